@@ -142,10 +142,11 @@ fn head(stream: &mut TcpStream) -> String {
     String::from_utf8(head).unwrap()
 }
 
-/// Parses the number that follows `after` in an HTTP head. Returns 0 if there is none.
-fn parse_number(head: &str, after: &str) -> u64 {
+/// Parses the number that follows `prefix` in the request line or headers. Returns 0 if there is no
+/// such number.
+fn parse_number(head: &str, prefix: &str) -> u64 {
     let head = head.to_ascii_lowercase();
-    let from = head.find(after).map_or(head.len(), |at| at + after.len());
+    let from = head.find(prefix).map_or(head.len(), |at| at + prefix.len());
     let digits: String = head[from..]
         .chars()
         .take_while(char::is_ascii_digit)

@@ -1,5 +1,6 @@
-//! The accepted-results file: `--accept` saves results to it, and `--check` compares new results
-//! with it.
+//! Reads and writes accepted results: the known results of an earlier run. `--accept` saves them to
+//! a file, and `--check` compares new results with that file. The result of a single test is called
+//! its *mark*, such as `survived` or `caught`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,27 +13,27 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// The category of an entry in an accepted-results file, such as a kind of fault or mutant.
-pub trait Subject: Clone + fmt::Debug + Serialize + DeserializeOwned {
+pub trait EntryKind: Clone + fmt::Debug + Serialize + DeserializeOwned {
     /// The result of one test, such as `survived` or `caught`.
     type Mark: Copy + Eq + fmt::Debug + fmt::Display + Serialize + DeserializeOwned;
 
     /// The default file, relative to the manifest's directory.
     const DEFAULT_FILE: &'static str;
 
-    /// Returns the exit status for `mark` if it is worse than `accepted`.
+    /// Returns an exit status if the new result `mark` is worse than the `accepted` result.
     fn regression(mark: Self::Mark, accepted: Option<Self::Mark>) -> Option<Exit>;
 }
 
 /// The contents of an accepted-results file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(bound = "", deny_unknown_fields)]
-pub struct Accepted<S: Subject> {
+pub struct Accepted<S: EntryKind> {
     /// A digest of the manifest at the time the results were saved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manifest: Option<String>,
     /// The results by name.
     pub results: BTreeMap<String, Entry<S>>,
-    /// The durations of the last complete runs.
+    /// How long the latest complete runs took.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub timings: Vec<Timing<S>>,
 }
@@ -40,18 +41,18 @@ pub struct Accepted<S: Subject> {
 /// One accepted result.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(bound = "")]
-pub struct Entry<S: Subject> {
+pub struct Entry<S: EntryKind> {
     pub kind: S,
     pub mark: S::Mark,
-    /// The rule or scenario that decided the mark.
+    /// The rule or scenario that determined the result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
-    /// A digest of the scenario that produced the mark.
+    /// A digest of the scenario that produced the result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fingerprint: Option<String>,
 }
 
-/// The duration of a run that tested everything of these kinds.
+/// The duration of a run that tested every entry in the categories listed in `kinds`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timing<S> {
     pub kinds: Vec<S>,
@@ -67,11 +68,12 @@ pub struct Regression {
     accepted: Option<String>,
 }
 
-impl<S: Subject> Accepted<S> {
+impl<S: EntryKind> Accepted<S> {
     /// Reads an accepted-results file.
     ///
     /// # Errors
-    /// If it cannot be read or holds something else, such as the results of another command.
+    /// If the file cannot be read or has another format, for example because a different command
+    /// wrote it.
     pub fn read(path: &Path) -> Result<Self, FileError> {
         read_json(path)
     }
@@ -84,23 +86,24 @@ impl<S: Subject> Accepted<S> {
         write_json(path, self)
     }
 
-    /// Lists the results in `found` that are worse than the accepted ones. An accepted result that
-    /// is missing from `found` is also a regression if `is_required` returns true for it.
+    /// Lists the entries in `current_results` that are worse than the accepted ones. An accepted
+    /// entry that is missing from `current_results` is also a regression if `is_required` returns
+    /// true for that entry.
     pub fn regressions(
         &self,
-        found: &Self,
+        current_results: &Self,
         is_required: impl Fn(&str, &S) -> bool,
     ) -> Vec<Regression> {
-        let worse = found.results.iter().filter_map(|(name, entry)| {
+        let worse = current_results.results.iter().filter_map(|(name, entry)| {
             let accepted = self.results.get(name).map(|accepted| accepted.mark);
             let exit = S::regression(entry.mark, accepted)?;
             Some(self.regression(exit, name, entry.mark))
         });
-        let gone = self.results.iter().filter(|(name, entry)| {
-            !found.results.contains_key(*name) && is_required(name, &entry.kind)
+        let removed = self.results.iter().filter(|(name, entry)| {
+            !current_results.results.contains_key(*name) && is_required(name, &entry.kind)
         });
-        let gone = gone.map(|(name, _)| self.regression(Exit::Failed, name, "no longer exists"));
-        worse.chain(gone).collect()
+        let removed = removed.map(|(name, _)| self.regression(Exit::Failed, name, "no longer exists"));
+        worse.chain(removed).collect()
     }
 
     /// Creates a regression for the entry `name`, whose current result is `now`.
@@ -114,13 +117,13 @@ impl<S: Subject> Accepted<S> {
     }
 }
 
-impl<S: Subject> Default for Accepted<S> {
+impl<S: EntryKind> Default for Accepted<S> {
     fn default() -> Self {
         Self::from_iter([])
     }
 }
 
-impl<S: Subject> FromIterator<(String, Entry<S>)> for Accepted<S> {
+impl<S: EntryKind> FromIterator<(String, Entry<S>)> for Accepted<S> {
     fn from_iter<I: IntoIterator<Item = (String, Entry<S>)>>(results: I) -> Self {
         Self {
             manifest: None,
@@ -130,8 +133,8 @@ impl<S: Subject> FromIterator<(String, Entry<S>)> for Accepted<S> {
     }
 }
 
-impl<S: Subject> Entry<S> {
-    /// Creates a result that does not depend on a scenario.
+impl<S: EntryKind> Entry<S> {
+    /// Creates an entry that is not tied to a scenario.
     pub fn new(kind: S, mark: S::Mark) -> Self {
         Self {
             kind,

@@ -3,12 +3,12 @@
 //! A [`Redactor`] replaces three things:
 //!
 //! - Registered secrets and the password of any URL become `***`.
-//! - Values of registered JSON members become digests.
-//! - Values that were seen in a registered member, column or header become digests wherever they
-//!   appear later.
+//! - If a JSON member name is registered, its values become digests.
+//! - Once a value has been seen in a registered member, column or header, it becomes a digest
+//!   wherever it appears.
 //!
-//! A digest is keyed with a random key that is never stored. Equal values have equal digests within
-//! one process, but a short value cannot be recovered by brute force.
+//! Digests use a random key that is never stored. Within one process, equal values have equal
+//! digests. Without the key, even a short value cannot be recovered by brute force.
 //!
 //! Only output is redacted. Traffic, correlation and the checker use the real values.
 
@@ -33,9 +33,11 @@ const ELLIPSIS: &[u8] = "…".as_bytes();
 const DOTS: &[u8] = b"...";
 /// The number of leading bytes that `State::filter` hashes. No pattern may be shorter.
 const MIN_PATTERN_LEN: usize = 3;
-/// The minimum length at which a value, or a truncated part of one, is masked without any context.
+/// The minimum length of a value that is masked wherever it appears. A shorter value is masked only
+/// in quotes or after its name. The same minimum applies to the start of a truncated value.
 const MIN_BARE_LEN: usize = 6;
-/// The same minimum for lowercase words and numbers, which are more likely to occur by chance.
+/// Like `MIN_BARE_LEN`, but for lowercase words and numbers, which are more likely to occur by
+/// chance.
 const MIN_BARE_WORD_LEN: usize = 12;
 /// The maximum number of bytes that a stream buffers while it waits for the rest of a match.
 const MAX_PENDING: usize = 64 * 1024;
@@ -57,7 +59,7 @@ pub fn printable(text: &str) -> String {
     crate::escape::terminal(&redactor().text(text)).into_owned()
 }
 
-/// The kind of name that marks a value as sensitive.
+/// The place that a sensitive value comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
     /// An environment variable. Its value is masked.
@@ -79,7 +81,8 @@ pub struct Redactor {
 
 struct State {
     patterns: BTreeMap<Vec<u8>, Rule>,
-    /// A bitset of the hashes of each pattern's first bytes. It rules out most positions quickly.
+    /// A bitset with one bit set for the first bytes of each pattern. It quickly rules out most
+    /// positions in the input.
     filter: Vec<u64>,
     names: BTreeMap<Source, BTreeSet<String>>,
 }
@@ -95,7 +98,7 @@ enum Rule {
 
 /// The way in which the scanned input ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum End {
+enum InputEnd {
     Complete,
     /// The input may have been cut in the middle of a secret.
     Truncated,
@@ -125,7 +128,7 @@ impl Redactor {
     pub fn add_url_passwords(&self, text: &str) {
         for (at, _) in text.match_indices("://") {
             let url = &text[at..];
-            let in_authority = match url_password(url.as_bytes(), End::Complete) {
+            let in_authority = match url_password(url.as_bytes(), InputEnd::Complete) {
                 Match::Replace(start, end, _) => Some(&url[start..end]),
                 _ => None,
             };
@@ -143,7 +146,7 @@ impl Redactor {
         let mut state = self.write();
         let member = match source {
             Source::Member => Some(name),
-            // Reports show rows as JSON.
+            // Reports show rows as JSON, so a column name appears as a member name.
             Source::Column => name.rsplit('.').next(),
             Source::Variable | Source::Header => None,
         };
@@ -179,7 +182,7 @@ impl Redactor {
         }
     }
 
-    /// Registers the value of a header if its name was declared.
+    /// Registers the value of a header, if the header was declared as sensitive.
     pub fn observe_header(&self, name: &str, value: &str) {
         let declared = self.names(Source::Header);
         if declared.iter().any(|it| it.eq_ignore_ascii_case(name)) {
@@ -231,7 +234,7 @@ impl Redactor {
 
     /// Redacts the content of a call, which may be binary and may have been truncated.
     pub fn content<'c>(&self, content: &'c [u8]) -> Cow<'c, [u8]> {
-        self.scan(content, End::Truncated, true).0
+        self.scan(content, InputEnd::Truncated, true).0
     }
 
     /// Redacts the strings in JSON text. Its structure and numbers do not change.
@@ -239,9 +242,9 @@ impl Redactor {
         self.json_except(json, &[])
     }
 
-    /// Like [`json`](Self::json), but values of the top-level members in `identifiers` do not
-    /// become digests. Sensitive values are discovered during the run, so an ID could otherwise
-    /// change partway through a file.
+    /// Like [`json`](Self::json), but never replaces the top-level members in `identifiers` with
+    /// digests. The redactor discovers sensitive values during the run. Without this exception, an
+    /// ID could appear in plain text early in a file and as a digest later.
     pub fn json_except<'j>(&self, json: &'j str, identifiers: &[&str]) -> Cow<'j, str> {
         let bytes = json.as_bytes();
         if !self.read().may_match(bytes) {
@@ -278,18 +281,19 @@ impl Redactor {
         Cow::Owned(redacted + &json[copied..])
     }
 
-    /// Redacts the part of a stream that has arrived, and removes it from `pending`. Bytes that
-    /// may be the start of a secret stay in `pending` until `finished` is true.
+    /// Redacts the bytes of a stream that have arrived, and removes them from `pending`. Bytes that
+    /// may be the start of a secret stay in `pending` until more input arrives or `finished` is
+    /// true.
     pub fn drain(&self, pending: &mut Vec<u8>, finished: bool) -> Vec<u8> {
-        let end = if finished { End::Truncated } else { End::Open };
+        let end = if finished { InputEnd::Truncated } else { InputEnd::Open };
         let (redacted, consumed) = self.scan(pending, end, true);
         let redacted = redacted.into_owned();
         pending.drain(..consumed);
         redacted
     }
 
-    /// Registers a secret. A common word such as `postgres` would match ordinary text, so it is
-    /// masked only when it follows `name`.
+    /// Registers a secret. A common word such as `postgres` would match ordinary text, so such a
+    /// word is masked only when it follows `name`.
     fn add_secret(&self, name: &str, value: &str) {
         if value.is_empty() {
             return;
@@ -314,14 +318,14 @@ impl Redactor {
     }
 
     fn string<'t>(&self, text: &'t str, digests: bool) -> Cow<'t, str> {
-        match self.scan(text.as_bytes(), End::Complete, digests).0 {
+        match self.scan(text.as_bytes(), InputEnd::Complete, digests).0 {
             Cow::Borrowed(_) => Cow::Borrowed(text),
             Cow::Owned(bytes) => Cow::Owned(String::from_utf8_lossy(&bytes).into_owned()),
         }
     }
 
     /// Returns the redacted bytes and the number of input bytes that they replace.
-    fn scan<'i>(&self, input: &'i [u8], end: End, digests: bool) -> (Cow<'i, [u8]>, usize) {
+    fn scan<'i>(&self, input: &'i [u8], end: InputEnd, digests: bool) -> (Cow<'i, [u8]>, usize) {
         let mut values = Vec::new();
         let scanned = self.scan_once(input, end, digests, &mut values);
         if values.is_empty() {
@@ -337,7 +341,7 @@ impl Redactor {
     fn scan_once<'i>(
         &self,
         input: &'i [u8],
-        end: End,
+        end: InputEnd,
         digests: bool,
         values: &mut Vec<String>,
     ) -> (Cow<'i, [u8]>, usize) {
@@ -351,7 +355,7 @@ impl Redactor {
                 continue;
             }
             let end = match end {
-                End::Open if rest.len() > MAX_PENDING => End::Truncated,
+                InputEnd::Open if rest.len() > MAX_PENDING => InputEnd::Truncated,
                 end => end,
             };
             let (start, stop, replacement) = match state.find(rest, end, digests) {
@@ -411,7 +415,8 @@ impl State {
         let pattern = pattern.into_bytes();
         let bit = filter_bit(&pattern);
         self.filter[bit / 64] |= 1 << (bit % 64);
-        // A value that happens to equal a member name or a password must not replace its rule.
+        // A sensitive value may happen to equal a member name or a password. Keep the existing rule
+        // in that case.
         if !matches!(rule, Rule::Digest(_)) || !self.patterns.contains_key(&pattern) {
             self.patterns.insert(pattern, rule);
         }
@@ -428,11 +433,11 @@ impl State {
     }
 
     /// Finds the pattern that matches at the start of `rest`.
-    fn find(&self, rest: &[u8], end: End, digests: bool) -> Match<'_> {
+    fn find(&self, rest: &[u8], end: InputEnd, digests: bool) -> Match<'_> {
         let applies = |rule: &Rule| digests || matches!(rule, Rule::Secret(_) | Rule::Url);
         let after = self.patterns.range::<[u8], _>((Included(rest), Unbounded));
         let after = after.take(2).find(|(pattern, _)| pattern[..] != *rest);
-        if end == End::Open && after.is_some_and(|(pattern, _)| pattern.starts_with(rest)) {
+        if end == InputEnd::Open && after.is_some_and(|(pattern, _)| pattern.starts_with(rest)) {
             return Match::Incomplete;
         }
         // The patterns that share the longest prefix with `rest` are its neighbors in the map.
@@ -440,13 +445,13 @@ impl State {
             let shared = common_prefix(pattern, rest);
             let is_truncated = rest[shared..].starts_with(ELLIPSIS)
                 || rest[shared..].starts_with(DOTS)
-                || (end == End::Truncated && shared == rest.len());
+                || (end == InputEnd::Truncated && shared == rest.len());
             let is_value = matches!(rule, Rule::Secret(_) | Rule::Digest(_)) && applies(rule);
             if is_value && (MIN_BARE_LEN..pattern.len()).contains(&shared) {
                 if is_truncated {
                     return Match::Replace(0, shared, MASK);
                 }
-                if end == End::Open && DOTS.starts_with(&rest[shared..]) {
+                if end == InputEnd::Open && DOTS.starts_with(&rest[shared..]) {
                     return Match::Incomplete;
                 }
             }
@@ -537,11 +542,11 @@ fn encodings(value: &str) -> BTreeSet<String> {
 }
 
 /// Finds the password in `://user:password@host`.
-fn url_password(rest: &[u8], end: End) -> Match<'static> {
+fn url_password(rest: &[u8], end: InputEnd) -> Match<'static> {
     const START: usize = "://".len();
     let ends = |byte: &u8| byte.is_ascii_whitespace() || b"/?#\"'`<>\\".contains(byte);
     let length = rest[START..].iter().position(ends);
-    if length.is_none() && end == End::Open {
+    if length.is_none() && end == InputEnd::Open {
         return Match::Incomplete;
     }
     let authority = &rest[..length.map_or(rest.len(), |length| START + length)];
@@ -566,10 +571,10 @@ fn url_password(rest: &[u8], end: End) -> Match<'static> {
 }
 
 /// Finds the value in `"name": value`. The name ends at `name_end`.
-fn member_value(rest: &[u8], name_end: usize, end: End) -> Match<'static> {
+fn member_value(rest: &[u8], name_end: usize, end: InputEnd) -> Match<'static> {
     let skip_space = |at: usize| rest.len() - rest[at..].trim_ascii_start().len();
     let unfinished = |start: usize| match end {
-        End::Open => Match::Incomplete,
+        InputEnd::Open => Match::Incomplete,
         _ if start >= rest.len() => Match::None,
         _ => Match::Value(start, rest.len()),
     };
@@ -597,8 +602,8 @@ fn member_value(rest: &[u8], name_end: usize, end: End) -> Match<'static> {
     }
 }
 
-/// Returns the quote at the start of `bytes`, including the backslashes that escape it in nested
-/// JSON.
+/// Returns the quote at the start of `bytes`. In nested JSON, the result includes the backslashes
+/// before the quote.
 fn opening_quote(bytes: &[u8]) -> &[u8] {
     let backslashes = bytes.iter().take_while(|byte| **byte == b'\\').count();
     match bytes.get(backslashes) {

@@ -35,7 +35,7 @@ pub(crate) struct Servers {
 }
 
 /// A rehearsal's request for its dependencies.
-pub(crate) struct Tenant {
+pub(crate) struct ProvisionRequest {
     pub(crate) number: u32,
     /// The values of `${setting.…}` and the addresses of processes.
     pub(crate) settings: BTreeMap<String, String>,
@@ -98,8 +98,8 @@ impl Servers {
         Ok(())
     }
 
-    /// Returns the embedded server of another dependency with the same protocol, so they can share
-    /// it.
+    /// Returns an embedded server that `name` can share with another dependency of the same
+    /// protocol.
     fn find_embedded(&self, name: &DependencyName) -> Option<Arc<dyn Server>> {
         let kind = |name: &DependencyName| {
             let dependency = &self.context.manifest.dependencies[name];
@@ -116,16 +116,16 @@ impl Servers {
         name: &DependencyName,
         report: &ProgressFn,
     ) -> Result<Arc<dyn Server>, ProvideError> {
-        let site = ServerContext {
+        let server_context = ServerContext {
             progress: Arc::clone(report),
-            ..self.site(name, None)
+            ..self.server_context(name, None)
         };
-        let server = self.start(&site).await?;
+        let server = self.start(&server_context).await?;
         self.started.push(Arc::clone(&server));
         Ok(server)
     }
 
-    fn site<'a>(&'a self, name: &'a DependencyName, rehearsal: Option<u32>) -> ServerContext<'a> {
+    fn server_context<'a>(&'a self, name: &'a DependencyName, rehearsal: Option<u32>) -> ServerContext<'a> {
         ServerContext {
             resources: &self.context,
             name,
@@ -136,13 +136,13 @@ impl Servers {
 
     async fn start(
         &self,
-        site: &ServerContext<'_>,
+        server_context: &ServerContext<'_>,
     ) -> Result<Arc<dyn ManagedServer>, ProvideError> {
-        let provider = &self.providers[site.name];
-        if let Provide::Container { .. } = site.provide() {
-            container::start(site, provider.container_spec(site, &self.password)).await
+        let provider = &self.providers[server_context.name];
+        if let Provide::Container { .. } = server_context.provide() {
+            container::start(server_context, provider.container_spec(server_context, &self.password)).await
         } else {
-            provider.start_embedded(site).await
+            provider.start_embedded(server_context).await
         }
     }
 
@@ -150,24 +150,25 @@ impl Servers {
     pub(crate) async fn server_for(
         &self,
         name: &DependencyName,
-        tenant: &Tenant,
+        provision_request: &ProvisionRequest,
     ) -> Result<ProvisionedDependency, ProvideError> {
-        let site = self.site(name, Some(tenant.number));
-        // Use an embedded server instead of an external one, which must never be killed.
+        let server_context = self.server_context(name, Some(provision_request.number));
+        // A fault may kill a dedicated server. An external server must never be killed, so start an
+        // embedded one instead.
         let needs_dedicated =
-            tenant.dedicated.contains(name) && self.providers[name].is_shared(&Provide::Embedded);
+            provision_request.dedicated.contains(name) && self.providers[name].is_shared(&Provide::Embedded);
         let shared = self.shared.get(name).filter(|_| !needs_dedicated);
         let mut dedicated = None;
-        let server: Arc<dyn Server> = match (site.provide(), shared) {
+        let server: Arc<dyn Server> = match (server_context.provide(), shared) {
             (_, Some(server)) => Arc::clone(server),
-            (Provide::Stub, None) => Arc::clone(&tenant.stubs[name]) as _,
+            (Provide::Stub, None) => Arc::clone(&provision_request.stubs[name]) as _,
             (Provide::Process { process }, None) => {
-                let address = tenant.settings[&format!("process.{process}.address")].parse();
+                let address = provision_request.settings[&format!("process.{process}.address")].parse();
                 Arc::new(ExternalServer::new(
                     address.expect("a forwarder has a valid address"),
                 ))
             }
-            (_, None) => Arc::clone(dedicated.insert(self.start(&site).await?)) as _,
+            (_, None) => Arc::clone(dedicated.insert(self.start(&server_context).await?)) as _,
         };
         Ok(ProvisionedDependency {
             server,
@@ -181,27 +182,28 @@ impl Servers {
     pub(crate) async fn lease(
         &self,
         name: &DependencyName,
-        tenant: &Tenant,
+        provision_request: &ProvisionRequest,
         provided: &mut ProvisionedDependency,
     ) -> Result<(), ProvideError> {
-        let site = self.site(name, Some(tenant.number));
-        let tenancy = LeaseRequest {
+        let server_context = self.server_context(name, Some(provision_request.number));
+        let request = LeaseRequest {
             server: &*provided.server,
             shared: provided.shared,
-            tag: format!("{}-{}", self.context.registry.run(), tenant.number),
-            settings: &tenant.settings,
+            tag: format!("{}-{}", self.context.registry.run(), provision_request.number),
+            settings: &provision_request.settings,
         };
-        provided.lease = self.providers[name].lease(&site, tenancy).await?;
+        provided.lease = self.providers[name].lease(&server_context, request).await?;
         Ok(())
     }
 
-    /// Returns a handle to a dependency's template database on a server, if the protocol has one.
+    /// Returns the template database of dependency `name` on `server`, if the protocol uses
+    /// templates.
     pub(crate) fn template(
         &self,
         name: &DependencyName,
         server: &dyn Server,
     ) -> Option<Box<dyn DatabaseTemplate>> {
-        self.providers[name].template(&self.site(name, None), server)
+        self.providers[name].template(&self.server_context(name, None), server)
     }
 
     pub(crate) fn templates(&self) -> &[Box<dyn DatabaseTemplate>] {
@@ -223,7 +225,7 @@ impl Servers {
 }
 
 impl ProvisionedDependency {
-    /// Returns the placeholder values for a client that connects to `at`.
+    /// Returns the placeholder values for a client that connects to the given address.
     pub(crate) fn values(&self, name: &DependencyName, at: SocketAddr) -> Vec<(String, String)> {
         placeholders(name, at, self.lease.placeholders(at))
     }
@@ -232,7 +234,8 @@ impl ProvisionedDependency {
         self.lease.client_ports(&*self.server).await
     }
 
-    /// Releases the lease and stops the server unless it is shared. Returns the cleanup errors.
+    /// Removes the rehearsal's database or queues, and stops the server unless it is shared.
+    /// Returns the cleanup errors.
     pub(crate) async fn release(&self, name: &DependencyName) -> Vec<String> {
         let mut errors = self.lease.release(name).await;
         if let Some(dedicated) = &self.dedicated {

@@ -1,13 +1,14 @@
 //! Matches calls against the stages of the manifest.
 //!
-//! A stage is bound to one side of the calls that match a pattern. This module finds the stages
-//! that a call or its reply reaches, along with the IDs and captured values in it.
+//! The manifest defines most stages as the moment before or after a call that matches a pattern.
+//! This module finds the stages that a request or reply reaches, and extracts its IDs and captured
+//! values.
 
 pub use rehearsal_core::call::JOB;
 use rehearsal_core::call::Side;
 use rehearsal_core::ids::{DependencyName, Incarnation, RoleName, StageName};
 use rehearsal_manifest::{
-    Binding, CaptureSource, CorrelationRule, Manifest, Pattern, Selector, Stage, nearest,
+    StageTrigger, CaptureSource, CorrelationRule, Manifest, Pattern, Selector, Stage, nearest,
 };
 use rehearsal_proxy::call::{QueueNames, Subject};
 use rehearsal_proxy::intercept::{Call, Reply};
@@ -16,12 +17,13 @@ use rehearsal_proxy::intercept::{Call, Reply};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StageHit {
     pub stage: StageName,
-    /// The IDs and captured values of the matching part of the call. A batch has one per entry.
+    /// The IDs and captured values in the call. A batch has one [`Subject`] per entry.
     pub subjects: Vec<Subject>,
 }
 
-/// Returns the selected stages that a call matches, regardless of the side that they are bound to.
-/// Matches the request alone if `reply` is `None`.
+/// Returns the stages whose pattern matches a call and for which `is_selected` is true. It does not
+/// matter whether a stage lies before or after the call. If `reply` is `None`, only the request is
+/// matched.
 pub fn hits(
     manifest: &Manifest,
     call: &Call,
@@ -50,7 +52,8 @@ pub fn hits(
         .collect()
 }
 
-/// Keeps the subjects whose captured values satisfy `when`. Returns `None` if `when` rejects all.
+/// Keeps the rows or batch entries that satisfy the stage's `when` condition. Returns `None` if the
+/// condition rejects them all.
 fn filter_by_when(stage: &Stage, mut subjects: Vec<Subject>) -> Option<Vec<Subject>> {
     for (name, expected) in &stage.when {
         // PostgreSQL formats booleans as `t` and `f`.
@@ -70,11 +73,11 @@ fn filter_by_when(stage: &Stage, mut subjects: Vec<Subject>) -> Option<Vec<Subje
 pub(crate) fn reads_columns(manifest: &Manifest, database: &DependencyName) -> bool {
     manifest.stages.values().any(|stage| {
         stage.columns().next().is_some()
-            && matches!(&stage.binding, Binding::Call { dependency, .. } if dependency == database)
+            && matches!(&stage.trigger, StageTrigger::Call { dependency, .. } if dependency == database)
     })
 }
 
-/// Returns the stage of this role that is bound to a checkpoint name.
+/// Returns the stage that a process reaches by sending this checkpoint name.
 pub fn checkpoint_stage<'m>(
     manifest: &'m Manifest,
     incarnation: &Incarnation,
@@ -83,8 +86,8 @@ pub fn checkpoint_stage<'m>(
     manifest
         .stages
         .iter()
-        .find_map(|(name, stage)| match &stage.binding {
-            Binding::Checkpoint(checkpoint)
+        .find_map(|(name, stage)| match &stage.trigger {
+            StageTrigger::Checkpoint(checkpoint)
                 if stage.roles.contains(&incarnation.role) && checkpoint == announcement =>
             {
                 Some(name)
@@ -122,9 +125,9 @@ pub fn explain_unknown_checkpoint(
         manifest
             .stages
             .iter()
-            .filter_map(|(name, stage)| match &stage.binding {
-                Binding::Checkpoint(checkpoint) => Some((name, stage, checkpoint.as_str())),
-                Binding::Call { .. } => None,
+            .filter_map(|(name, stage)| match &stage.trigger {
+                StageTrigger::Checkpoint(checkpoint) => Some((name, stage, checkpoint.as_str())),
+                StageTrigger::Call { .. } => None,
             })
     };
     let prefix = format!("the {role} sent the checkpoint `{announcement}`");
@@ -139,15 +142,15 @@ pub fn explain_unknown_checkpoint(
     let binding = manifest
         .stages
         .get(&StageName::new(announcement))
-        .map(|stage| &stage.binding);
+        .map(|stage| &stage.trigger);
     match binding {
-        Some(Binding::Call { .. }) => {
+        Some(StageTrigger::Call { .. }) => {
             return format!(
                 "{prefix}, but that stage is bound to a call; use another name, or bind the stage \
                  to a `checkpoint`"
             );
         }
-        Some(Binding::Checkpoint(checkpoint)) => {
+        Some(StageTrigger::Checkpoint(checkpoint)) => {
             return format!("{prefix}, but the checkpoint of that stage is named `{checkpoint}`");
         }
         None => {}
@@ -172,7 +175,8 @@ pub fn explain_unknown_checkpoint(
 
 type BoundStage<'m> = (&'m StageName, &'m Stage, &'m Pattern);
 
-/// Returns the stages of the caller's role on the call's dependency, optionally for one side.
+/// Returns the stages that the caller can reach by calling this dependency. `only_side` limits the
+/// result to stages before the call or stages after it.
 fn bound_stages<'m>(
     manifest: &'m Manifest,
     call: &'m Call,
@@ -187,8 +191,8 @@ fn bound_stages<'m>(
         .stages
         .iter()
         .filter(move |_| declared)
-        .filter_map(move |(name, stage)| match &stage.binding {
-            Binding::Call {
+        .filter_map(move |(name, stage)| match &stage.trigger {
+            StageTrigger::Call {
                 side,
                 dependency,
                 pattern,
@@ -211,8 +215,8 @@ pub fn reads_bodies(manifest: &Manifest, dependency: &DependencyName) -> bool {
     };
     let captured = || {
         manifest.stages.values().any(|stage| {
-            let is_bound = matches!(&stage.binding,
-                Binding::Call { dependency: of, .. } if of == dependency);
+            let is_bound = matches!(&stage.trigger,
+                StageTrigger::Call { dependency: bound_dependency, .. } if bound_dependency == dependency);
             let mut selectors = stage.capture.values();
             is_bound
                 && selectors.any(|selector| matches!(selector, CaptureSource::Selector(selector) if is_body(selector)))

@@ -1,5 +1,6 @@
-//! A helper process that cleans up if the harness is killed. It waits on a pipe, which closes no
-//! matter how the harness exits.
+//! The watchdog: a helper process that cleans up if the harness is killed.
+//!
+//! The watchdog waits on a pipe from the harness. The pipe closes no matter how the harness exits.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -10,7 +11,7 @@ use nix::unistd::Pid;
 use rehearsal_core::private_dir::PrivateDir;
 
 use crate::child::spawn::{Isolation, Launch, reap};
-use crate::registry::HARNESS;
+use crate::registry::HARNESS_FILE;
 use crate::sweep::{self, SweptRun};
 use crate::variables::Variables;
 
@@ -24,20 +25,20 @@ pub struct WatchdogCommand {
 }
 
 /// Runs the watchdog: waits until the `harness` pipe closes, and then cleans up the run. Returns
-/// `None` if it was already cleaned up.
+/// `None` if the run was already cleaned up.
 ///
 /// # Errors
 /// Fails if the run's lock cannot be taken.
 pub fn run_watchdog(mut harness: impl Read, run_directory: &Path) -> io::Result<Option<SweptRun>> {
     io::copy(&mut harness, &mut io::sink())?;
     PrivateDir::open(run_directory).map_err(io::Error::other)?;
-    let lock = match File::open(run_directory.join(HARNESS)) {
+    let lock = match File::open(run_directory.join(HARNESS_FILE)) {
         Ok(lock) => lock,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
     };
     lock.lock()?;
-    // A sweep may have cleaned up in the meantime.
+    // Another harness may have cleaned up this run in the meantime.
     Ok(run_directory.is_dir().then(|| sweep::clean(run_directory)))
 }
 
@@ -54,7 +55,8 @@ impl Watchdog {
         let mut arguments = command.arguments.clone();
         arguments.push(run_directory.into());
         let (stdin, pipe) = io::pipe()?;
-        // The watchdog gets no run ID or marker, because cleanup kills every process that has one.
+        // Do not tag the watchdog with the run ID or a `Marker`, because cleanup kills every tagged
+        // process.
         let launch = Launch {
             program: command.program.clone(),
             arguments,

@@ -1,17 +1,20 @@
-//! Checkpoints: stages that a process announces itself because they cause no network traffic.
+//! Checkpoints are stages that cause no network traffic of their own, so the process must announce
+//! them.
 //!
 //! A process announces a stage with `POST $REHEARSE_CHECKPOINT_URL/STAGE`. It can identify its
 //! current work in query parameters or in a JSON body: `{"job": "...", "message_id": "..."}`. The
-//! 204 response is delayed while the interceptor holds the call, so the process waits at the stage
-//! until it is released or killed.
+//! response has status 204. The interceptor can hold the call to delay that response, which pauses
+//! the process at the stage.
 //!
 //! The interceptor sees an announcement as a call to a dependency named `checkpoint`. The proxy
 //! calls `before`, and then `on_forwarded` once the stage counts as reached. It never calls
 //! `after`, because an announcement has no further effect.
 //!
-//! The token in the URL stops other programs on the machine from announcing stages. It is left out
-//! of the recorded path, and a wrong token gets a 403. Every invalid announcement is reported to
-//! the interceptor, because a fault at that stage would otherwise silently never trigger.
+//! The URL contains a token, so that other programs on the machine cannot announce stages. The
+//! token is left out of the recorded path, and a wrong token gets a 403 response.
+//!
+//! Every invalid announcement is reported to the interceptor. Otherwise a fault at that stage would
+//! never trigger, and the user would not know why.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -19,7 +22,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 
 use crate::http::client::{Client, Incoming};
-use crate::http::connection::HttpEnd;
+use crate::http::connection::ConnectionEnd;
 use crate::http::message::{RequestMessage, ResponseMessage};
 use crate::http::{HttpReply, HttpRequest};
 use crate::intercept::{
@@ -89,13 +92,13 @@ impl Checkpoint {
         format!("http://{}/{}", self.proxy.address(), self.token)
     }
 
-    /// Stops accepting and waits until every connection has ended. Call this after the process has
-    /// exited.
+    /// Stops accepting connections and waits until the existing ones have ended. Call this after
+    /// the process has exited.
     pub async fn drain(&self) {
         self.proxy.drain().await;
     }
 
-    /// Stops accepting and closes every connection.
+    /// Stops accepting connections and closes the existing ones.
     pub async fn close(&self) {
         self.proxy.close().await;
     }
@@ -121,18 +124,18 @@ async fn serve_announcements(
     client: &mut Client,
     context: &ConnectionContext,
     token: &str,
-) -> HttpEnd {
+) -> ConnectionEnd {
     loop {
         let request = match client.next_complete_request().await {
             Incoming::Request(request, _) => request,
-            Incoming::Disconnected => return HttpEnd::client_closed(),
+            Incoming::Disconnected => return ConnectionEnd::client_closed(),
             Incoming::Malformed(malformed) => {
                 client.reject(&malformed).await;
-                return HttpEnd::with_close(format!("invalid checkpoint request: {malformed}"));
+                return ConnectionEnd::with_close(format!("invalid checkpoint request: {malformed}"));
             }
         };
         if context.proxy.gate.is_closed() {
-            return HttpEnd::gate_closed();
+            return ConnectionEnd::gate_closed();
         }
         let announcement = match parse_announcement(&request, token) {
             Ok(announcement) => announcement,
@@ -141,7 +144,7 @@ async fn serve_announcements(
                 interceptor.on_invalid_announcement(&context.proxy.caller, &reason);
                 let refusal = ResponseMessage::error(status, &reason);
                 client.send(&refusal, &request, false).await;
-                return HttpEnd::with_close(reason);
+                return ConnectionEnd::with_close(reason);
             }
         };
         if let Break(end) = handle_announcement(client, context, &request, announcement).await {
@@ -150,8 +153,8 @@ async fn serve_announcements(
     }
 }
 
-/// Validates an announcement and strips the token from its path. The error is the status and body
-/// of the response.
+/// Validates an announcement and strips the token from its path. On failure, returns the status and
+/// body of the error response.
 fn parse_announcement(request: &RequestMessage, token: &str) -> Result<HttpRequest, (u16, String)> {
     let recorded = request.to_recorded();
     let after_token = recorded
@@ -192,7 +195,7 @@ async fn handle_announcement(
     context: &ConnectionContext,
     request: &RequestMessage,
     announcement: HttpRequest,
-) -> ControlFlow<HttpEnd> {
+) -> ControlFlow<ConnectionEnd> {
     let interceptor = &context.proxy.interceptor;
     let call = Arc::new(Call {
         id: interceptor.next_call_id(),
@@ -207,13 +210,13 @@ async fn handle_announcement(
     {
         None => {
             interceptor.on_abandoned(&call, Side::Before);
-            return Break(HttpEnd::client_closed());
+            return Break(ConnectionEnd::client_closed());
         }
-        Some(RequestAction::Disconnect(mode)) => return Break(HttpEnd::discarded(mode)),
+        Some(RequestAction::Disconnect(mode)) => return Break(ConnectionEnd::discarded(mode)),
         Some(RequestAction::Respond(ref reply)) if let Some(reply) = reply.get() => {
             ResponseMessage::from_recorded(reply)
         }
-        Some(RequestAction::Respond(_)) => return Break(HttpEnd::discarded(CloseMode::Close)),
+        Some(RequestAction::Respond(_)) => return Break(ConnectionEnd::discarded(CloseMode::Close)),
         Some(
             RequestAction::Forward
             | RequestAction::ForwardTwice
@@ -227,7 +230,7 @@ async fn handle_announcement(
             let extent = forwarded.unwrap_or(Extent::Nothing);
             interceptor.on_forwarded(&call, extent);
             if extent != Extent::Full {
-                return Break(HttpEnd::gate_closed());
+                return Break(ConnectionEnd::gate_closed());
             }
             let no_content = HttpReply {
                 status: 204,
@@ -239,12 +242,12 @@ async fn handle_announcement(
     };
     let keep_alive = request.keep_alive();
     if !client.send(&response, request, keep_alive).await {
-        return Break(HttpEnd::client_closed());
+        return Break(ConnectionEnd::client_closed());
     }
     if keep_alive {
         Continue(())
     } else {
-        Break(HttpEnd::with_close("the client sent `Connection: close`"))
+        Break(ConnectionEnd::with_close("the client sent `Connection: close`"))
     }
 }
 

@@ -1,9 +1,9 @@
-//! Runs the current program as a helper process (the watchdog or the embedded queue server) if its
-//! arguments ask for that.
+//! Runs the current program as a helper process if its arguments ask for that.
 //!
-//! The harness starts both helpers by re-executing its own binary. That may be a test binary whose
-//! `main` belongs to libtest, so the arguments are checked before `main`, in every program that
-//! links this crate.
+//! There are two helpers: the embedded queue server, and the watchdog that cleans up if the harness
+//! is killed. The harness starts both by running its own binary again. In a test binary, libtest
+//! owns `main`. The arguments are therefore checked before `main`, in every program that links this
+//! crate.
 
 use std::error::Error;
 use std::ffi::{OsStr, OsString};
@@ -39,8 +39,8 @@ extern "C" fn run_if_helper() {
     let arguments: Vec<&OsStr> = words.skip(1).map(OsStr::from_bytes).collect();
     let result = match arguments.as_slice() {
         [first, directory] if *first == WATCHDOG => {
-            let guarded = deployment::run_watchdog(io::stdin(), Path::new(directory));
-            guarded.map(drop).map_err(Into::into)
+            let watchdog_result = deployment::run_watchdog(io::stdin(), Path::new(directory));
+            watchdog_result.map(drop).map_err(Into::into)
         }
         [first, rest @ ..] if *first == "serve" && env::var_os(QUEUE_SERVER_VARIABLE).is_some() => {
             serve(rest.iter().map(OsString::from))

@@ -33,7 +33,7 @@ use reqwest::StatusCode;
 use serde_json::{Map, Value};
 
 use super::sdk_error::describe_error;
-use crate::proxy::{QueueNames, Signer, Undeclared, open_signing};
+use crate::proxy::{QueueNames, Signer, Undeclared, open_with_signer};
 
 /// The timeout for the harness's own requests. None of them is a long poll.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,12 +45,12 @@ const MAX_BATCH: i32 = 10;
 const DEFAULT_VISIBILITY_TIMEOUT: u64 = 30;
 
 /// The queues of one rehearsal on an SQS server.
-pub(crate) struct QueueService {
+pub(crate) struct LeasedQueues {
     address: SocketAddr,
     client: aws_sdk_sqs::Client,
     /// The queues, by their names in the manifest.
     queues: IndexMap<String, LeasedQueue>,
-    /// The mapping between the system's queue names and the server's.
+    /// The mapping between the queue names that the system uses and the names on the server.
     names: Arc<QueueNames>,
     /// The signer, if the server requires signed requests.
     signer: Option<Arc<Signer>>,
@@ -69,37 +69,37 @@ struct LeasedQueue {
     visibility_timeout: Option<u64>,
 }
 
-impl QueueService {
+impl LeasedQueues {
     pub(crate) async fn create(
-        site: &ServerContext<'_>,
-        tenancy: &LeaseRequest<'_>,
+        context: &ServerContext<'_>,
+        request: &LeaseRequest<'_>,
         definitions: &IndexMap<String, Queue>,
         has_admin_api: bool,
     ) -> Result<Self, ProvideError> {
-        let address = tenancy.server.address();
-        let dependency = &site.resources.manifest.dependencies[site.name];
+        let address = request.server.address();
+        let dependency = &context.resources.manifest.dependencies[context.name];
         let mut service = Self {
             // The credentials were already checked at the start of the run.
-            signer: Signer::for_dependency(dependency, &site.resources.registry)
+            signer: Signer::for_dependency(dependency, &context.resources.registry)
                 .unwrap_or_default(),
             address,
             client: queue_client(address),
             queues: IndexMap::new(),
-            names: Arc::new(QueueNames::with_prefix(&tenancy.tag)),
+            names: Arc::new(QueueNames::with_prefix(&request.tag)),
             has_admin_api,
-            on_shared_server: tenancy.shared,
+            on_shared_server: request.shared,
         };
-        let Err((queue, reason)) = service.create_queues(definitions, tenancy.settings).await
+        let Err((queue, reason)) = service.create_queues(definitions, request.settings).await
         else {
             return Ok(service);
         };
         if !service.queues.is_empty() {
-            service.release(site.name).await;
+            service.release(context.name).await;
         }
         Err(ProvideError::Queue {
-            dependency: site.name.clone(),
+            dependency: context.name.clone(),
             queue,
-            address: site.resources.relays.server_address(address),
+            address: context.resources.relays.server_address(address),
             reason,
         })
     }
@@ -238,8 +238,8 @@ impl QueueService {
         let source = attribute(MessageSystemAttributeName::DeadLetterQueueSourceArn);
         let Some(source) = source.and_then(|arn| self.by_server_name(arn.rsplit(':').next()?))
         else {
-            let reason = "a message has no source queue in the manifest; only messages that a redrive policy \
-             moved here can be redriven";
+            let reason = "cannot redrive a message because its source queue is unknown; only messages that a \
+             redrive policy moved from a queue in the manifest can be redriven";
             return Err(QueueFailure::during("redrive")(reason));
         };
         let send_request = self
@@ -274,8 +274,8 @@ impl QueueService {
         Ok(())
     }
 
-    /// Sends an admin request to the harness's own server. Returns `false` if the target was not
-    /// found.
+    /// Sends an admin request to the embedded server. Returns `false` if the message or queue was
+    /// not found.
     async fn admin_request(
         &self,
         action: &str,
@@ -292,7 +292,7 @@ impl QueueService {
         }
     }
 
-    /// Returns the client ports that called a queue on the harness's own server.
+    /// Returns the client ports from which `queue` was accessed. This requires the embedded server.
     async fn callers(&self, queue: &str) -> Result<BTreeSet<u16>, reqwest::Error> {
         let url = format!(
             "http://{}{}callers?queue={queue}",
@@ -341,15 +341,15 @@ impl QueueService {
     }
 }
 
-impl Lease for QueueService {
-    fn placeholders(&self, at: SocketAddr) -> Vec<(String, String)> {
-        let mut values = vec![("url".to_owned(), format!("http://{at}"))];
+impl Lease for LeasedQueues {
+    fn placeholders(&self, address: SocketAddr) -> Vec<(String, String)> {
+        let mut values = vec![("url".to_owned(), format!("http://{address}"))];
         for (queue, leased) in &self.queues {
             let path = leased.url.splitn(4, '/').nth(3).unwrap_or_default();
             let account = path.rsplit_once('/').map_or("", |(account, _)| account);
             let system_name = self.names.system_name(&leased.name);
             let system_name = system_name.unwrap_or_else(|| leased.name.clone());
-            let url = format!("http://{at}/{account}/{system_name}");
+            let url = format!("http://{address}/{account}/{system_name}");
             values.push((format!("{queue}.url"), url));
             values.push((format!("{queue}.name"), system_name));
         }
@@ -361,12 +361,12 @@ impl Lease for QueueService {
             if !self.has_admin_api {
                 return Ok(None);
             }
-            let mut all = BTreeSet::new();
+            let mut ports = BTreeSet::new();
             for leased in self.queues.values() {
                 let callers = self.callers(&leased.name).await;
-                all.extend(callers.map_err(|error| error.to_string())?);
+                ports.extend(callers.map_err(|error| error.to_string())?);
             }
-            Ok(Some(all))
+            Ok(Some(ports))
         })
     }
 
@@ -389,7 +389,7 @@ impl Lease for QueueService {
         _: &dyn ProtocolRuntime,
         context: ProxyContext,
     ) -> BoxFuture<'a, io::Result<Proxy>> {
-        Box::pin(open_signing(
+        Box::pin(open_with_signer(
             context,
             Arc::clone(&self.names),
             self.signer.clone(),
@@ -397,16 +397,16 @@ impl Lease for QueueService {
     }
 }
 
-impl Queues for QueueService {
+impl Queues for LeasedQueues {
     fn server_name(&self, queue: &str) -> String {
         self.queues[queue].name.clone()
     }
 
     fn counts<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<QueueCounts, QueueFailure>> {
         Box::pin(async {
-            let all = self.attributes(queue, QueueAttributeName::All).await;
-            let all = all.map_err(QueueFailure::during("GetQueueAttributes"))?;
-            let count = |name| all.get(&name).and_then(|it| it.parse().ok()).unwrap_or(0);
+            let attributes = self.attributes(queue, QueueAttributeName::All).await;
+            let attributes = attributes.map_err(QueueFailure::during("GetQueueAttributes"))?;
+            let count = |name| attributes.get(&name).and_then(|it| it.parse().ok()).unwrap_or(0);
             Ok(QueueCounts {
                 visible: count(QueueAttributeName::ApproximateNumberOfMessages),
                 in_flight: count(QueueAttributeName::ApproximateNumberOfMessagesNotVisible),
@@ -465,8 +465,8 @@ impl Queues for QueueService {
         Box::pin(self.send(queue, body, message_attributes(attributes)))
     }
 
-    fn visibility_timeout(&self, name_at_server: &str) -> Option<u64> {
-        self.by_server_name(name_at_server)?.visibility_timeout
+    fn visibility_timeout(&self, server_name: &str) -> Option<u64> {
+        self.by_server_name(server_name)?.visibility_timeout
     }
 
     fn redrive<'a>(
@@ -489,15 +489,15 @@ impl Queues for QueueService {
         })
     }
 
-    fn end_timer<'a>(
+    fn expire_timer<'a>(
         &'a self,
-        name_at_server: &'a str,
+        server_name: &'a str,
         queue_message_id: &'a str,
         timer: MessageTimer,
     ) -> BoxFuture<'a, Result<bool, QueueFailure>> {
         Box::pin(async move {
             let (Some(_), Ok(message_id)) = (
-                self.by_server_name(name_at_server),
+                self.by_server_name(server_name),
                 queue_message_id.parse(),
             ) else {
                 return Ok(false);
@@ -526,9 +526,9 @@ impl Queues for QueueService {
     }
 
     fn undeclared_queues(&self, dependency: &DependencyName) -> Vec<UndeclaredQueue> {
-        let unlisted = |(server_name, Undeclared { received }): (String, _)| {
+        let to_undeclared = |(server_name, Undeclared { received }): (String, _)| {
             let queue = self.names.system_name(&server_name).unwrap_or(server_name);
-            let help = format!("declare it under `queues` of `{dependency}`");
+            let help = format!("add the queue to `dependencies.{dependency}.queues`");
             let message = if received > 0 {
                 format!(
                     "the system received {received} messages from queue `{queue}`, which is not in \
@@ -546,7 +546,7 @@ impl Queues for QueueService {
                 message,
             }
         };
-        self.names.undeclared().into_iter().map(unlisted).collect()
+        self.names.undeclared().into_iter().map(to_undeclared).collect()
     }
 }
 
@@ -601,5 +601,5 @@ fn sdk_failure<E: std::error::Error>(action: &'static str) -> impl FnOnce(E) -> 
 }
 
 fn admin_failure(reason: impl Display) -> QueueFailure {
-    QueueFailure::during("ending a timer early")(reason)
+    QueueFailure::during("fast-forwarding time")(reason)
 }

@@ -22,8 +22,8 @@ use rehearsal_proxy::dependency::server::{
 
 use crate::proxy::{AmqpCredentials, BrokerError};
 
-/// The directory of the real start script. The wrapper that distributions install in `/usr/sbin`
-/// switches to another user.
+/// The directory that contains the real start script. Linux distributions also install a wrapper in
+/// `/usr/sbin`, but the wrapper switches to another user.
 const PACKAGE_DIRECTORY: &str = "/usr/lib/rabbitmq/bin";
 const WRAPPER_DIRECTORIES: [&str; 4] = ["/usr/sbin", "/sbin", "/usr/bin", "/bin"];
 const START_TIMEOUT: Duration = Duration::from_mins(2);
@@ -45,7 +45,7 @@ struct Setup {
     home: PathBuf,
     log: PathBuf,
     registry: Registry,
-    access: AmqpCredentials,
+    credentials: AmqpCredentials,
     port: u16,
     mapper_port: u16,
     distribution_port: u16,
@@ -63,7 +63,7 @@ impl RabbitServer {
         path: Option<&OsStr>,
         log: PathBuf,
         registry: &Registry,
-        access: AmqpCredentials,
+        credentials: AmqpCredentials,
         shared: bool,
     ) -> Result<Self, BrokerError> {
         let (program, epmd) = (
@@ -76,7 +76,7 @@ impl RabbitServer {
             home: registry.create_directory(registry.directory(), &format!("rabbitmq-{port}"))?,
             log,
             registry: registry.clone(),
-            access,
+            credentials,
             port,
             mapper_port: free_port()?,
             distribution_port: free_port()?,
@@ -116,7 +116,7 @@ impl Server for RabbitServer {
     }
 
     fn login(&self) -> Login {
-        Login::new(&self.setup.access.user, &self.setup.access.password)
+        Login::new(&self.setup.credentials.user, &self.setup.credentials.password)
     }
 
     fn connection_log(&self) -> ConnectionLog {
@@ -146,12 +146,12 @@ impl ManagedServer for RabbitServer {
         Box::pin(async {
             // The helper processes run in their own sessions and exit when their pipes close.
             let pids = self.processes().into_iter();
-            let all: Vec<_> = pids
+            let processes: Vec<_> = pids
                 .filter_map(|pid| Some((pid, procfs::stat(pid)?.started)))
                 .collect();
             let outcome = self.node().kill().await;
             let all_exited = async {
-                while all
+                while processes
                     .iter()
                     .any(|(pid, started)| procfs::is_running(*pid, *started))
                 {
@@ -200,7 +200,7 @@ fn find_program(path: Option<&OsStr>, name: &'static str) -> Result<PathBuf, Bro
 
 impl Setup {
     fn configure(&self) -> io::Result<()> {
-        let AmqpCredentials { user, password } = &self.access;
+        let AmqpCredentials { user, password } = &self.credentials;
         let (plugins, management) = match self.management_port {
             None => ("[].", String::new()),
             Some(port) => (
@@ -210,8 +210,9 @@ impl Setup {
                 ),
             ),
         };
-        // The Erlang term format is used because the newer format adds seconds to each start.
-        // The bundled syslog client opens a UDP socket even if it is not used.
+        // Use the Erlang term format, because the newer `.conf` format adds seconds to each start.
+        // Bind the bundled syslog client to loopback, because it opens a UDP socket even when
+        // unused.
         let config = format!(
             r#"[{{rabbit, [{{tcp_listeners, [{{"127.0.0.1", {}}}]}},
                 {{default_user, <<"{user}">>}}, {{default_pass, <<"{password}">>}}]}},
@@ -219,8 +220,8 @@ impl Setup {
             self.port
         );
         fs::write(self.home.join("rabbitmq.config"), config)?;
-        // Write a random cookie. It grants code execution on the node, and the cookie that Erlang
-        // generates is guessable.
+        // Anyone who knows the cookie can run code on the node. Erlang's default cookie is
+        // guessable, so write a random one.
         let cookie = self.home.join(".erlang.cookie");
         fs::write(&cookie, uuid::Uuid::new_v4().simple().to_string())?;
         fs::set_permissions(&cookie, fs::Permissions::from_mode(0o400))?;
@@ -254,13 +255,13 @@ impl Setup {
         variables.map(|(name, value)| (name.into(), value)).into()
     }
 
-    /// Starts the node and waits for its client port, which is the last one to open.
+    /// Starts the node and waits until its AMQP port is open. The node opens that port last.
     async fn launch_node(&self) -> Result<Child, BrokerError> {
         self.launch("RabbitMQ", &self.program, self.port).await
     }
 
     async fn launch(&self, name: &str, program: &Path, port: u16) -> Result<Child, BrokerError> {
-        let start = ProcessSpec {
+        let spec = ProcessSpec {
             name: name.to_owned(),
             program: program.to_owned(),
             arguments: Vec::new(),
@@ -271,7 +272,7 @@ impl Setup {
             memory: None,
             namespace: false,
         };
-        let child = Child::start(start, &self.registry).await?;
+        let child = Child::start(spec, &self.registry).await?;
         let listening = readiness::listening(loopback(port));
         if let Err(error) = readiness::wait_until_ready(
             &child,

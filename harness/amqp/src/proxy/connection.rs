@@ -1,5 +1,11 @@
-//! One proxied AMQP connection. Each direction preserves its order and keeps flowing while the
-//! other is held.
+//! One proxied AMQP connection.
+//!
+//! The proxy *holds* each call, and later its reply, until the `Interceptor` decides whether to
+//! inject a fault. Frames stay in order in each direction, and a hold in one direction does not
+//! block the other.
+//!
+//! The *gate* is a switch that stops all traffic from a process, for example just before a kill. A
+//! *receipt* is the ID that the harness gives to one delivery.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
@@ -62,7 +68,8 @@ async fn next_decision(slot: &mut Option<HeldCall>) -> (Arc<Call>, Decision) {
 
 /// Resolves when a black-hole fault drops a held call.
 ///
-/// This future registers no waker. It must be polled after the decisions, which wake the task.
+/// This future registers no waker. Poll it after the decision futures, because it relies on them to
+/// wake the task.
 fn black_holed(
     interceptor: &dyn Interceptor,
     held: [Option<CallId>; 2],
@@ -84,7 +91,7 @@ fn black_holed(
 pub(super) struct Peer {
     pub(super) socket: BufferedSocket,
     pub(super) commands: CommandParser,
-    /// Channels that the proxy has closed and this peer has not yet confirmed as closed.
+    /// Channels that the proxy has closed and that are waiting for this peer's `channel.close-ok`.
     pub(super) closing: BTreeSet<u16>,
     /// The time of the last write to this peer.
     last_write: Instant,
@@ -100,11 +107,12 @@ impl Peer {
         }
     }
 
-    /// Returns `true` and resets the timer if the proxy should send this peer a heartbeat.
+    /// Returns `true` if the proxy should send this peer a heartbeat now, and restarts the
+    /// interval.
     ///
-    /// The other peer sends no heartbeats while it is sending frames. Those frames may never reach
-    /// this peer, because the proxy holds them or consumes them as barrier replies.
-    fn take_heartbeat_due(&mut self) -> bool {
+    /// A peer sends no heartbeats while it is sending other frames. If the proxy holds or consumes
+    /// those frames, the opposite peer receives nothing and would time out.
+    fn claim_heartbeat(&mut self) -> bool {
         let is_due = self.last_write.elapsed() >= HEARTBEAT_INTERVAL;
         if is_due {
             self.last_write = Instant::now();
@@ -122,8 +130,8 @@ impl Peer {
         if command.id == id::CHANNEL_CLOSE_OK {
             self.closing.remove(&command.channel);
         }
-        let closes_too = command.id == id::CHANNEL_CLOSE;
-        closes_too.then(|| frame::method(command.channel, id::CHANNEL_CLOSE_OK, |fields| fields))
+        let is_close = command.id == id::CHANNEL_CLOSE;
+        is_close.then(|| frame::method(command.channel, id::CHANNEL_CLOSE_OK, |fields| fields))
     }
 }
 
@@ -144,11 +152,11 @@ pub(super) struct AmqpConnection {
     /// Frames that are waiting to go to the client. A held delivery stays at the front.
     pub(super) to_client: VecDeque<Outbound>,
     pub(super) held_delivery: Option<HeldCall>,
-    /// Bytes that are released to the client but not yet written to its socket.
-    pub(super) out: BytesMut,
+    /// Bytes that are ready to be written to the client's socket.
+    pub(super) output: BytesMut,
     /// Output that is already encoded for the transport, such as TLS records, but not yet written.
     pub(super) unsent: BytesMut,
-    wrote: bool,
+    wrote_to_broker: bool,
 }
 
 /// Serves a connection until both sides are closed, and returns the reason.
@@ -166,7 +174,7 @@ pub(super) async fn serve(
     let broker = match broker {
         Ok(broker) => broker,
         Err(error) => {
-            // A reset is the closest thing to "connection refused" once a connection is accepted.
+            // The connection is already accepted and cannot be refused, so reset it instead.
             let _ = client.stream.reset_on_close();
             return format!("the dependency could not be reached: {error}");
         }
@@ -185,13 +193,13 @@ pub(super) async fn serve(
         held_call: None,
         to_client: VecDeque::new(),
         held_delivery: None,
-        out: BytesMut::new(),
+        output: BytesMut::new(),
         unsent: BytesMut::new(),
-        wrote: false,
+        wrote_to_broker: false,
     });
-    let Err(ending) = connection.run().await;
-    connection.close(&ending).await;
-    ending.to_string()
+    let Err(cause) = connection.run().await;
+    connection.close(&cause).await;
+    cause.to_string()
 }
 
 impl AmqpConnection {
@@ -200,7 +208,7 @@ impl AmqpConnection {
     }
 
     async fn run(&mut self) -> Result<Infallible, CloseReason> {
-        self.read_greeting().await?;
+        self.read_protocol_header().await?;
         let tokens = (
             self.context.closing.clone(),
             self.disconnector.revoked.clone(),
@@ -212,7 +220,7 @@ impl AmqpConnection {
             let finished = self.close_reason();
             let reads_client =
                 self.client.is_connected() && self.from_client_bytes < MAX_BUFFERED_BYTES;
-            let unwritten = self.out.len() + self.unsent.len();
+            let unwritten = self.output.len() + self.unsent.len();
             let has_room =
                 self.to_client.len() < MAX_QUEUED_COMMANDS && unwritten < MAX_BUFFERED_BYTES;
             let reads_broker =
@@ -221,9 +229,9 @@ impl AmqpConnection {
             let BufferedSocket { stream, buffer, .. } = &mut self.client.socket;
             tokio::select! {
                 biased;
-                _ = stream.write_buffered(&mut self.out, &mut self.unsent), if unwritten > 0 => {
+                _ = stream.write_buffered(&mut self.output, &mut self.unsent), if unwritten > 0 => {
                     // If the write failed, the next read detects that the client is gone.
-                    self.out.clear();
+                    self.output.clear();
                     self.unsent.clear();
                     self.client.last_write = Instant::now();
                 }
@@ -235,7 +243,7 @@ impl AmqpConnection {
                 (call, decision) = next_decision(&mut self.held_delivery) => {
                     self.resume_delivery(&call, decision).await?;
                 }
-                Some(ending) = std::future::ready(finished) => return Err(ending),
+                Some(cause) = std::future::ready(finished) => return Err(cause),
                 () = &mut closing => return Err(CloseReason::Closing),
                 () = &mut revoked => return Err(CloseReason::Revoked),
                 () = black_holed(&*self.context.proxy.interceptor, held) => return Err(CloseReason::BlackHoled),
@@ -245,15 +253,15 @@ impl AmqpConnection {
         }
     }
 
-    /// Processes all buffered input. It loops because a blocked write reads more input while it
-    /// waits.
+    /// Processes all buffered input. Repeats after every write, because a blocked write buffers
+    /// more input while it waits.
     async fn process_input(&mut self) -> Result<(), CloseReason> {
         loop {
-            self.wrote = false;
+            self.wrote_to_broker = false;
             self.read_client().await?;
             self.read_broker().await?;
             self.next_call().await?;
-            if !self.wrote {
+            if !self.wrote_to_broker {
                 return Ok(());
             }
         }
@@ -261,13 +269,13 @@ impl AmqpConnection {
 
     /// Returns the reason to close the connection, if it is finished.
     ///
-    /// Commands that a client sent before it disconnected are still forwarded unless they are held,
-    /// just as they would arrive without a proxy.
+    /// If the client disconnects, the commands that it already sent are still forwarded, as they
+    /// would be without a proxy. Held commands are the exception.
     fn close_reason(&self) -> Option<CloseReason> {
         if let Some(reason) = &self.client.socket.close_reason {
-            let is_late = |held: &HeldCall| self.interceptor().is_delayed(&held.call);
+            let is_delayed = |held: &HeldCall| self.interceptor().is_delayed(&held.call);
             let is_pending =
-                self.is_awaiting_broker() || self.held_call.as_ref().is_some_and(is_late);
+                self.is_awaiting_broker() || self.held_call.as_ref().is_some_and(is_delayed);
             return (!is_pending).then(|| CloseReason::Client(reason.clone()));
         }
         let is_held = self.held_call.is_some() || self.held_delivery.is_some();
@@ -279,7 +287,7 @@ impl AmqpConnection {
             .map(CloseReason::Broker)
     }
 
-    async fn read_greeting(&mut self) -> Result<(), CloseReason> {
+    async fn read_protocol_header(&mut self) -> Result<(), CloseReason> {
         while self.client.socket.buffer.len() < PROTOCOL_HEADER.len() {
             tokio::select! {
                 read = self.client.socket.fill() => if let Some(reason) = close_reason(read) {
@@ -289,8 +297,8 @@ impl AmqpConnection {
             }
         }
         if self.client.socket.buffer.split_to(PROTOCOL_HEADER.len()) != PROTOCOL_HEADER {
-            self.out.extend_from_slice(PROTOCOL_HEADER);
-            return Err(CloseReason::Malformed(MalformedAmqp::Greeting));
+            self.output.extend_from_slice(PROTOCOL_HEADER);
+            return Err(CloseReason::Malformed(MalformedAmqp::ProtocolHeader));
         }
         self.forward(PROTOCOL_HEADER).await
     }
@@ -310,7 +318,7 @@ impl AmqpConnection {
             }
             send_heartbeat |= self.heartbeats_enabled
                 && self.current.is_some()
-                && self.broker.take_heartbeat_due();
+                && self.broker.claim_heartbeat();
             self.from_client_bytes += command.bytes.len();
             self.from_client.push_back(command);
         }
@@ -325,17 +333,17 @@ impl AmqpConnection {
     /// The future is boxed because it is large. It would otherwise be copied with the futures of
     /// all its callers on every loop iteration.
     fn forward<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<(), CloseReason>> {
-        let passed =
-            |(_, stopped): (_, Option<Interrupted>)| stopped.map_or(Ok(()), |it| Err(it.into()));
-        self.write_to_broker(bytes).map(passed).boxed()
+        let to_result =
+            |(_, interrupted): (_, Option<Interrupted>)| interrupted.map_or(Ok(()), |it| Err(it.into()));
+        self.write_to_broker(bytes).map(to_result).boxed()
     }
 
-    /// Writes to the broker through the gate.
+    /// Writes to the broker, unless the gate is closed.
     pub(super) fn write_to_broker(
         &mut self,
         bytes: &[u8],
     ) -> impl Future<Output = (Extent, Option<Interrupted>)> {
-        self.wrote = true;
+        self.wrote_to_broker = true;
         self.broker.last_write = Instant::now();
         let (broker, client) = (&mut self.broker.socket, &mut self.client.socket);
         socket::forward(bytes, &self.context, broker, client, MAX_BUFFERED_BYTES)
@@ -377,7 +385,7 @@ impl AmqpConnection {
         current.map(|current| current.command.channel)
     }
 
-    /// Forwards queued client commands until it reaches one that is a call.
+    /// Forwards queued client commands, and stops at the first command that counts as a call.
     async fn next_call(&mut self) -> Result<(), CloseReason> {
         // Wait for pending channel closes, because the client may reopen a channel that the broker
         // is still closing.
@@ -400,8 +408,8 @@ impl AmqpConnection {
         Ok(())
     }
 
-    /// Starts a call and submits it to the `Interceptor`. Hands the command back if it is not a
-    /// call.
+    /// Starts a call and submits it to the `Interceptor`. Returns `command` if it does not count as
+    /// a call.
     fn begin_call(&mut self, mut command: AmqpCommand) -> Option<AmqpCommand> {
         // The broker ignores commands on a channel that it has closed.
         let channel = self.channels.get_mut(&command.channel);
@@ -456,8 +464,8 @@ impl AmqpConnection {
 
     async fn forward_non_call(&mut self, command: AmqpCommand) -> Result<(), CloseReason> {
         match (&command.method, &self.view.vhost) {
-            (Method::Open { vhost }, Some(own)) if vhost != own => {
-                let replacement = frame::open(own);
+            (Method::Open { vhost }, Some(assigned_vhost)) if vhost != assigned_vhost => {
+                let replacement = frame::open(assigned_vhost);
                 return self.forward(&replacement).await;
             }
             (Method::Tune { heartbeat, .. }, _) => self.heartbeats_enabled = *heartbeat > 0,
@@ -486,12 +494,12 @@ impl AmqpConnection {
             }
             Decision::After(_) if !current.is_deliverable => (Bytes::new(), None),
             Decision::After(ReplyAction::Deliver) => (current.reply_bytes.clone(), None),
-            Decision::Before(RequestAction::Disconnect(how))
-            | Decision::After(ReplyAction::Disconnect(how)) => {
-                return Err(CloseReason::Discarded(how));
+            Decision::Before(RequestAction::Disconnect(mode))
+            | Decision::After(ReplyAction::Disconnect(mode)) => {
+                return Err(CloseReason::Discarded(mode));
             }
-            // If the broker closed the channel, the client must receive that close instead of the
-            // replacement.
+            // If the broker closed the channel, the client must receive the broker's
+            // `channel.close` instead of the replacement reply.
             Decision::After(ReplyAction::Replace(_))
                 if !self.channels.contains_key(&current.command.channel) =>
             {
@@ -511,8 +519,8 @@ impl AmqpConnection {
                 return Ok(Some(current));
             }
         };
-        // Fill the reply's placeholder. Search from the back, because only frames that arrived
-        // during the hold follow it.
+        // Put the reply in its placeholder. Search from the back, because the placeholder is near
+        // the end: only frames that arrived during the hold come after it.
         let mut from_back = self.to_client.iter_mut().rev();
         if current.is_deliverable
             && !current.reply_bytes.is_empty()
@@ -562,7 +570,7 @@ impl AmqpConnection {
             Some(InjectedError::Connection(code)) => code,
             Some(InjectedError::Nack) | None => INTERNAL_ERROR,
         };
-        self.out.extend_from_slice(&frame::close(0, code, &reason));
+        self.output.extend_from_slice(&frame::close(0, code, &reason));
         Err(CloseReason::Discarded(CloseMode::Close))
     }
 
@@ -571,7 +579,7 @@ impl AmqpConnection {
         let view = Arc::clone(&self.view);
         let _order_guard = view.order.read().await;
         let channel = self.channels.get(&command.channel);
-        let (extent, stopped) = match channel.map(|channel| channel.expects_reply(command)) {
+        let (extent, interrupted) = match channel.map(|channel| channel.expects_reply(command)) {
             None => (Extent::Nothing, None),
             Some(true) => self.write_to_broker(&command.bytes).await,
             Some(false) => {
@@ -582,24 +590,24 @@ impl AmqpConnection {
             }
         };
         self.interceptor().on_forwarded(call, extent);
-        if let Some(stopped) = stopped {
-            return Err(stopped.into());
+        if let Some(interrupted) = interrupted {
+            return Err(interrupted.into());
         }
-        let mut moved = ForwardedEffects::default();
+        let mut forwarded = ForwardedEffects::default();
         let channel = self
             .channels
             .get_mut(&command.channel)
             .filter(|_| extent == Extent::Full);
         if let Some(channel) = channel {
             let in_transit = Arc::clone(&view.in_transit);
-            channel.on_forwarded(command, &mut view.queues(), &mut moved);
-            if !moved.effects.is_empty() {
-                self.interceptor().on_queue_effects(call, &moved.effects);
+            channel.on_forwarded(command, &mut view.queues(), &mut forwarded);
+            if !forwarded.effects.is_empty() {
+                self.interceptor().on_queue_effects(call, &forwarded.effects);
             }
-            let is_moving = !moved.effects.is_empty() || !moved.unconfirmed.is_empty();
+            let is_moving = !forwarded.effects.is_empty() || !forwarded.unconfirmed.is_empty();
             current.in_transit = is_moving.then_some(in_transit);
         }
-        current.awaited = Some(moved);
+        current.awaited = Some(forwarded);
         self.current = Some(current);
         if extent == Extent::Nothing {
             self.fail_call("its channel was closed");
@@ -607,8 +615,8 @@ impl AmqpConnection {
         Ok(())
     }
 
-    /// Ends the awaited call because no reply can arrive. It is unknown whether the broker accepted
-    /// a publish.
+    /// Fails the current call because its reply can no longer arrive. If the call was a publish,
+    /// the broker may or may not have accepted the message.
     fn fail_call(&mut self, reason: &str) {
         if self
             .current
@@ -637,7 +645,8 @@ impl AmqpConnection {
         self.current = Some(current);
     }
 
-    /// Consumes a broker command if it belongs to the awaited call, and returns whether it did.
+    /// Consumes a broker command if it is a reply to the current call. Returns `true` if the
+    /// command was consumed.
     fn consume_reply(&mut self, reply_frame: &AmqpCommand) -> bool {
         let Some(current) = self.current.as_mut().filter(|it| it.awaited.is_some()) else {
             return false;
@@ -664,10 +673,10 @@ impl AmqpConnection {
             _ => {}
         }
         reply.empty = current.returned || reply_frame.id == id::GET_EMPTY;
-        let moved = current.awaited.take().unwrap_or_default();
+        let forwarded = current.awaited.take().unwrap_or_default();
         let updates_state = !matches!(sent.method, Method::Publish { .. } | Method::Settle { .. });
         let sent = updates_state.then(|| (Arc::clone(&current.call), sent.clone()));
-        for index in moved.unconfirmed {
+        for index in forwarded.unconfirmed {
             let mut queues = self.view.queues();
             if reply.took_effect() {
                 reply.effects.push(QueueEffect::Sent(queues.item(index)));
@@ -677,9 +686,9 @@ impl AmqpConnection {
             queues.set_unconfirmed(index, false);
         }
         if reply.took_effect() {
-            reply.effects.extend(moved.ambiguous);
-            let learned = sent.and_then(|(call, sent)| self.on_accepted(&call, sent, reply_frame));
-            reply.effects.extend(learned.into_iter().flatten());
+            reply.effects.extend(forwarded.ambiguous);
+            let new_effects = sent.and_then(|(call, sent)| self.on_accepted(&call, sent, reply_frame));
+            reply.effects.extend(new_effects.into_iter().flatten());
         }
         self.complete_call(Reply::new(reply), bytes);
         true
@@ -742,8 +751,8 @@ impl AmqpConnection {
             .map_err(malformed)?
         {
             let is_heartbeat = command.method == Method::Heartbeat;
-            // A confirm needs no lock. It refers to a publish on this connection, which is already
-            // recorded.
+            // A confirm does not need the `order` lock. It refers to a publish on this connection,
+            // and that publish is already recorded.
             let is_confirm = matches!(command.method, Method::Settle { .. });
             if !is_heartbeat && !is_confirm && order_guard.is_none() {
                 order_guard = Some(view.order.write().await);
@@ -751,9 +760,9 @@ impl AmqpConnection {
             if is_heartbeat
                 || (self.heartbeats_enabled
                     && command.channel != 0
-                    && self.client.take_heartbeat_due())
+                    && self.client.claim_heartbeat())
             {
-                self.out.extend_from_slice(HEARTBEAT);
+                self.output.extend_from_slice(HEARTBEAT);
             }
             if self.broker.closing.contains(&command.channel) {
                 // A call that was in flight on this channel still gets its reply.
@@ -798,7 +807,7 @@ impl AmqpConnection {
         else {
             return self.to_client.push_back(Outbound::Bytes(command.bytes));
         };
-        // The broker requeues a delivery on a channel that the client is closing.
+        // If the client is closing the channel, drop the delivery. The broker will requeue it.
         let Some(channel) = self.channels.get(&command.channel) else {
             return;
         };
@@ -813,7 +822,8 @@ impl AmqpConnection {
             .push_back(Outbound::Delivery(Box::new(delivery)));
     }
 
-    /// Records that a message left its queue. Returns its receipt if the queue is in the manifest.
+    /// Records that a message left its queue. Returns the delivery's receipt if the queue is in the
+    /// manifest.
     fn receive(&mut self, source: &Source, command: &AmqpCommand) -> Option<String> {
         let Method::Delivery {
             tag,
@@ -848,14 +858,14 @@ impl AmqpConnection {
         }
     }
 
-    /// Works like [`Self::release`], but returns the recorded deliveries instead of reporting their
-    /// release.
+    /// Removes channels like [`Self::release`], but does not notify the `Interceptor`. Returns the
+    /// call and the receipt of each requeued delivery.
     pub(super) fn forget(&mut self, channel: u16) -> Vec<(Arc<Call>, String)> {
-        let ended: Vec<_> = match channel {
+        let removed: Vec<_> = match channel {
             0 => std::mem::take(&mut self.channels).into_values().collect(),
             _ => self.channels.remove(&channel).into_iter().collect(),
         };
-        let receipts = ended
+        let receipts = removed
             .into_iter()
             .flat_map(|it| it.unacknowledged.into_values());
         let mut queues = self.view.queues();
@@ -869,7 +879,7 @@ impl AmqpConnection {
     fn next_delivery(&mut self) {
         while self.held_delivery.is_none() && self.client.is_connected() {
             match self.to_client.front() {
-                Some(Outbound::Bytes(bytes)) => self.out.extend_from_slice(bytes),
+                Some(Outbound::Bytes(bytes)) => self.output.extend_from_slice(bytes),
                 Some(Outbound::Delivery(delivery)) if !self.context.proxy.gate.is_closed() => {
                     if let Some(request) = self.delivery_request(delivery) {
                         self.held_delivery = Some(self.hold_before(request));
@@ -882,7 +892,8 @@ impl AmqpConnection {
         }
     }
 
-    /// Builds the request for a delivery. Returns `None` if the broker requeued it in the meantime.
+    /// Builds the request that represents `delivery`. Returns `None` if the broker has already
+    /// requeued the message.
     fn delivery_request(&self, delivery: &Delivery) -> Option<AmqpRequest> {
         let item = match &delivery.receipt {
             Some(receipt) => self.view.queues().in_flight_item(receipt)?,
@@ -909,9 +920,9 @@ impl AmqpConnection {
             unreachable!("a held delivery should be at the front of the queue");
         };
         match decision {
-            Decision::Before(RequestAction::Disconnect(how))
-            | Decision::After(ReplyAction::Disconnect(how)) => {
-                return Err(CloseReason::Discarded(how));
+            Decision::Before(RequestAction::Disconnect(mode))
+            | Decision::After(ReplyAction::Disconnect(mode)) => {
+                return Err(CloseReason::Discarded(mode));
             }
             Decision::Before(RequestAction::Respond(reply))
             | Decision::After(ReplyAction::Replace(reply)) => {
@@ -921,7 +932,7 @@ impl AmqpConnection {
                 receipt.and_then(|receipt| self.view.queues().release(&receipt));
             }
             Decision::After(ReplyAction::Deliver) => {
-                self.out.extend_from_slice(&delivery.command.bytes)
+                self.output.extend_from_slice(&delivery.command.bytes)
             }
             Decision::Before(_) => {
                 let effects = match &delivery.receipt {
@@ -952,16 +963,16 @@ impl AmqpConnection {
         Ok(())
     }
 
-    async fn close(&mut self, ending: &CloseReason) {
+    async fn close(&mut self, cause: &CloseReason) {
         let _closed_guard = self.disconnector.closed.clone().drop_guard();
-        if let CloseReason::Revoked = ending {
+        if let CloseReason::Revoked = cause {
             // Close the broker side first. The fault that requested the close may be holding a call
             // on this connection.
             self.close_broker(false).await;
             self.finish_decisions().await;
-            return self.close_client(ending).await;
+            return self.close_client(cause).await;
         }
-        if let CloseReason::BlackHoled = ending {
+        if let CloseReason::BlackHoled = cause {
             // Without heartbeats, neither side ever notices that traffic is being dropped.
             tokio::select! {
                 () = tokio::time::sleep(HEARTBEAT_TIMEOUT), if self.heartbeats_enabled => {}
@@ -975,16 +986,17 @@ impl AmqpConnection {
             self.finish_decisions().await;
         }
         self.abandon();
-        if let CloseReason::GateClosed = ending {
-            // A client that is about to be killed must not see its connection close first.
+        if let CloseReason::GateClosed = cause {
+            // The client is about to be killed. Keep its connection open until then, so that it
+            // cannot react to the close.
             tokio::select! {
                 () = self.client.socket.drain() => {}
                 () = self.context.closing.cancelled() => {}
             }
         }
-        self.close_broker(is_gated || matches!(ending, CloseReason::Client(_)))
+        self.close_broker(is_gated || matches!(cause, CloseReason::Client(_)))
             .await;
-        self.close_client(ending).await;
+        self.close_client(cause).await;
     }
 
     /// Waits for the decisions on held calls, unless the client disconnects first.
@@ -1005,7 +1017,8 @@ impl AmqpConnection {
             .into_iter()
             .flatten()
         {
-            // Poll the decision once, because a reply's stage hits are recorded on the first poll.
+            // Poll the decision once, because the first poll records the stages that the reply
+            // reached.
             if held.side == Side::Before || held.decision.now_or_never().is_none() {
                 self.interceptor().on_abandoned(&held.call, held.side);
             }
@@ -1020,8 +1033,8 @@ impl AmqpConnection {
             .values()
             .flat_map(|it| it.unacknowledged.values());
         let has_in_flight = unacknowledged.any(Option::is_some);
-        // The history must show which messages the process had in flight when it exited. Wait for
-        // the exit before the broker requeues them.
+        // The history must show which messages the process had in flight when it exited. Wait until
+        // the exit is recorded before letting the broker requeue those messages.
         if has_in_flight
             && may_be_dead
             && self
@@ -1044,7 +1057,7 @@ impl AmqpConnection {
         self.disconnector.closed.cancel();
     }
 
-    /// Waits for the reply to a call that already reached the broker, and records it.
+    /// If a call has already reached the broker, waits for its reply and records the reply.
     async fn record_last_reply(&mut self) {
         let Some(current) = self.current.as_ref().filter(|_| self.is_awaiting_broker()) else {
             return;
@@ -1059,10 +1072,10 @@ impl AmqpConnection {
         }
     }
 
-    async fn close_client(&mut self, ending: &CloseReason) {
+    async fn close_client(&mut self, cause: &CloseReason) {
         self.current = None;
         if self.context.reset.is_cancelled()
-            || matches!(ending, CloseReason::Discarded(CloseMode::Reset))
+            || matches!(cause, CloseReason::Discarded(CloseMode::Reset))
         {
             // With `SO_LINGER` set to zero, closing the socket sends a reset.
             let _ = self.client.socket.stream.reset_on_close();
@@ -1070,7 +1083,7 @@ impl AmqpConnection {
         }
         let graceful_close = async {
             let stream = &self.client.socket.stream;
-            let _ = stream.write_buffered(&mut self.out, &mut self.unsent).await;
+            let _ = stream.write_buffered(&mut self.output, &mut self.unsent).await;
             self.client.socket.shutdown().await;
             // Unread bytes would turn the close into a reset.
             self.client.socket.drain().await;
@@ -1083,8 +1096,8 @@ impl AmqpConnection {
     }
 }
 
-/// The consumer tag that a barrier cancels. No such consumer exists. See the `proxy` module for an
-/// explanation of barriers.
+/// The tag of a consumer that does not exist. The proxy cancels this consumer to force a reply from
+/// the broker. See "Barriers" in the `proxy` module.
 pub(super) const BARRIER_TAG: &str = "rehearsal.barrier";
 
 /// The client call that is in progress.
@@ -1094,10 +1107,11 @@ pub(super) struct CurrentCall {
     /// The sequence number that the client expects in the confirm. After a fault, the broker's
     /// number can differ.
     confirm: Option<u64>,
-    /// Whether this is the first of the two sends of a duplicated request. The client never sees
-    /// its reply.
+    /// Whether the request is being sent twice and this is the first send. The client never sees
+    /// the first reply.
     is_first_of_duplicate: bool,
-    /// The pending queue effects. Set only while the broker's reply is awaited.
+    /// The changes to queues that depend on the broker's reply. `Some` only while the proxy waits
+    /// for that reply.
     awaited: Option<ForwardedEffects>,
     /// Whether the broker returned the message with `basic.return`.
     returned: bool,
@@ -1127,11 +1141,12 @@ pub(super) struct Delivery {
     no_ack: bool,
 }
 
-/// How long a client has to read the remaining bytes and close its side. An idle client may never
-/// do so.
+/// How long the proxy waits for the client to read the remaining bytes and close the connection. An
+/// idle client may never close it.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A short substitute for the negotiated heartbeat timeout, which is often a minute.
+/// How long a black-holed connection stays open if heartbeats are enabled. The negotiated timeout
+/// is often a minute, which would slow down tests.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The reason why a connection closed.
@@ -1156,8 +1171,8 @@ pub(super) enum CloseReason {
 }
 
 impl From<Interrupted> for CloseReason {
-    fn from(stopped: Interrupted) -> Self {
-        match stopped {
+    fn from(interrupted: Interrupted) -> Self {
+        match interrupted {
             Interrupted::GateClosed => Self::GateClosed,
             Interrupted::Client(reason) => Self::Client(reason),
             Interrupted::Closing => Self::Closing,

@@ -53,8 +53,8 @@ impl Correlate for AmqpRequest {
 
     fn matches(&self, _: CallContext<'_>, pattern: &Pattern) -> bool {
         match pattern {
-            // Patterns use the SQS name `ReceiveMessage` for a consumer's first receive in every
-            // protocol.
+            // Patterns use the SQS name `ReceiveMessage` for every protocol. In AMQP, it matches
+            // any call that receives from a queue or subscribes to one.
             Pattern::Action { action, queue } if action == "ReceiveMessage" => self
                 .receive_queue()
                 .is_some_and(|name| queue.as_ref().is_none_or(|it| it == name)),
@@ -67,21 +67,21 @@ impl Correlate for AmqpRequest {
 
     fn stage_hit_before(
         &self,
-        wire: CallContext<'_>,
+        context: CallContext<'_>,
         stage: &Stage,
         pattern: &Pattern,
     ) -> Option<Vec<Subject>> {
-        stage_hits(self, wire, stage, pattern, None)
+        stage_hits(self, context, stage, pattern, None)
     }
 
     fn stage_hit_after(
         &self,
-        wire: CallContext<'_>,
+        context: CallContext<'_>,
         stage: &Stage,
         pattern: &Pattern,
         reply: &Reply,
     ) -> Option<Vec<Subject>> {
-        stage_hits(self, wire, stage, pattern, Some(reply)).filter(|_| reply.took_effect())
+        stage_hits(self, context, stage, pattern, Some(reply)).filter(|_| reply.took_effect())
     }
 
     fn ids_in_item(
@@ -107,7 +107,7 @@ impl Correlate for AmqpRequest {
 
 fn stage_hits(
     request: &AmqpRequest,
-    wire: CallContext<'_>,
+    context: CallContext<'_>,
     stage: &Stage,
     pattern: &Pattern,
     reply: Option<&Reply>,
@@ -127,9 +127,9 @@ fn stage_hits(
                 }
                 CaptureSource::Bind(_) | CaptureSource::Column(_) => None,
             });
-        let ids = ids(wire.manifest, wire.dependency, item);
+        let ids = ids(context.manifest, context.dependency, item);
         match subjects.first_mut() {
-            // A commit is a single stage hit, regardless of how many operations it contains.
+            // A commit reaches a stage only once, no matter how many operations it contains.
             Some(commit) if operation.method != action => {
                 commit.ids.extend(ids);
                 commit.captured.extend(captured);

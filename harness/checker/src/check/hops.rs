@@ -1,7 +1,8 @@
 //! Tracks jobs that are forwarded from one queue message to another.
 //!
 //! A job is not lost if the receiver sends a new message to a proxied queue before it deletes the
-//! old one. Relays, retries that send a new message, and manual redrives all work this way.
+//! old one. This is how a pipeline passes a job to the next queue, how some libraries retry, and
+//! how operators redrive dead letters.
 
 use rehearsal_core::ids::{CallId, Caller, MessageName, RoleName};
 use rustc_hash::FxHashMap;
@@ -88,11 +89,11 @@ impl<'e> Hops<'e> {
         deletion: &Deletion,
     ) -> bool {
         self.forwards(message, account, deletion)
-            .any(|send| send.at < deletion.began || send.call == deletion.call)
+            .any(|send| send.at < deletion.started_at || send.call == deletion.call)
     }
 
-    /// Returns whether the job was forwarded after the deletion started. A crash between the two
-    /// would have lost it.
+    /// Returns whether the job was forwarded after the deletion started. A crash between the
+    /// deletion and the send would have lost the job.
     pub(super) fn is_forwarded_late(
         &self,
         message: &MessageName,
@@ -100,11 +101,12 @@ impl<'e> Hops<'e> {
         deletion: &Deletion,
     ) -> bool {
         self.forwards(message, account, deletion)
-            .any(|send| send.at > deletion.began)
+            .any(|send| send.at > deletion.started_at)
     }
 
-    /// Returns whether the deleting role first sent the job to `subscriber` after the deletion,
-    /// while it held no other queue message of the job.
+    /// Returns whether a role deleted its queue message before it first sent the job to
+    /// `subscriber`. Returns `false` if the role still held another queue message for the job,
+    /// because a crash could not have lost the job then.
     pub(super) fn is_fanned_out_late(
         &self,
         subscriber: SubscriberAccount<'_>,
@@ -113,26 +115,26 @@ impl<'e> Hops<'e> {
     ) -> bool {
         let mut sends = self.sends(subscriber.message).iter();
         let first = sends.find(|send| subscriber.account.sent.get(send.message_id).is_some());
-        let (Some(first), Some(by)) = (first, &deletion.by) else {
+        let (Some(first), Some(deleter)) = (first, &deletion.deleter) else {
             return false;
         };
         let is_held = |id: &Text| {
             let mut receives = self.receives(id);
             Some(id) != deletion.message_id.as_ref()
-                && job.deleted.get(id).is_none_or(|at| *at > deletion.began)
-                && receives.any(|it| it.at < first.at && role(Some(&it.receiver)) == Some(&by.role))
+                && job.deleted.get(id).is_none_or(|at| *at > deletion.started_at)
+                && receives.any(|it| it.at < first.at && role(Some(&it.receiver)) == Some(&deleter.role))
         };
-        first.at > deletion.began
+        first.at > deletion.started_at
             && first.call != deletion.call
-            && role(first.sender) == Some(&by.role)
+            && role(first.sender) == Some(&deleter.role)
             && !job.sent.keys().any(is_held)
     }
 
-    /// Returns the sends that forward the job, from the first receive of the deleted message
-    /// onward.
+    /// Returns the sends that forward the job. Only sends after the deleted message was first
+    /// received count.
     ///
-    /// A send to the same queue counts only if its role received the deleted message. Otherwise it
-    /// is just a duplicate from the publisher.
+    /// A send to the same queue counts only if the sending role had received the deleted message.
+    /// Otherwise the send is just a duplicate from the publisher.
     fn forwards(
         &self,
         message: &MessageName,

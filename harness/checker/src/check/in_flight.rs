@@ -1,4 +1,5 @@
-//! Tracks how many messages each process had in flight over time, and how many it polled for.
+//! Tracks how many messages each process had in flight over time, and how many messages each poll
+//! requested.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,8 @@ pub(crate) struct Poll {
 /// The in-flight counts and polls of a whole history.
 #[derive(Clone, Debug, Default)]
 pub struct InFlightHistory {
-    /// Each change, as the sequence number, the process and its new count.
+    /// The changes of the in-flight counts. Each has a sequence number, a process and the new
+    /// count.
     changes: Vec<(u64, Incarnation, usize)>,
     pub(crate) polls: Vec<Poll>,
 }
@@ -78,8 +80,8 @@ impl InFlightHistory {
         in_flight
     }
 
-    /// Returns the highest in-flight count of any one process of `role`, strictly between the
-    /// entries `from` and `to`.
+    /// Returns the most messages that a single process of `role` had in flight. Only entries after
+    /// `from` and before `to` count.
     pub fn peak(&self, role: &RoleName, from: u64, to: u64) -> usize {
         self.changes
             .iter()
@@ -93,31 +95,31 @@ impl InFlightHistory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, Story, packer};
+    use crate::check::story::{MANIFEST, HistoryBuilder, packer};
     use rehearsal_core::ids::CallId;
 
-    fn in_flight(story: &Story) -> InFlightHistory {
+    fn in_flight(history: &HistoryBuilder) -> InFlightHistory {
         InFlightHistory::new(Evidence {
             manifest: &MANIFEST,
-            entries: &story.entries(),
+            entries: &history.entries(),
         })
     }
 
     #[test]
     fn message_is_in_flight_until_owner_exits() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .delivered("M1", "one")
             .delivered("M2", "two")
             .exited(crate::history::ExitCause::Requested, &["M1", "M2"])
             .delivered("M2", "two")
             .delivered("M1", "one");
-        // Reassign the last delivery to a live process. The one before it goes to the exited
+        // Give the last delivery to a live process. The previous delivery still goes to the exited
         // process.
-        let mut events = story.events().to_vec();
+        let mut events = history.events().to_vec();
         if let Some(Event::Delivered { caller, .. }) = events.last_mut() {
             *caller = Caller::Process(packer(2));
         }
-        let in_flight = in_flight(&Story::from_events(events));
+        let in_flight = in_flight(&HistoryBuilder::from_events(events));
         let counts: Vec<usize> = in_flight
             .changes
             .iter()
@@ -137,7 +139,7 @@ mod tests {
             max_messages: 2,
             visibility_timeout: None,
         };
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .then(poll_event(1))
             .delivered("M1", "one")
             .then(Event::VisibilityChanged {
@@ -148,7 +150,7 @@ mod tests {
             })
             .then(poll_event(2))
             .then(poll_event(3));
-        let peaks: Vec<usize> = in_flight(&story)
+        let peaks: Vec<usize> = in_flight(&history)
             .polls
             .iter()
             .map(|poll| poll.peak_in_flight)

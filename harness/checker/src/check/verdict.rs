@@ -21,13 +21,14 @@ pub enum Verdict {
     Failed,
     /// The harness or its environment failed, or an observation was ambiguous.
     Error,
-    /// The scenario did not test what it intended, for example because a fault was not confirmed.
+    /// The scenario did not test what it was meant to test, for example because a fault was not
+    /// confirmed.
     Inconclusive,
 }
 
 impl Verdict {
-    /// Returns the most severe outcome. If an observation was ambiguous, violations that depend on
-    /// a missing event are ignored.
+    /// Returns the most severe outcome. If an observation was ambiguous, the harness may have
+    /// missed events, so violations that report a missing event are ignored.
     pub(super) fn from_result(result: &CheckResult) -> Self {
         let CheckResult {
             violations,
@@ -49,14 +50,14 @@ impl Verdict {
 
 /// A summary of what happened to one fault.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Fault {
+pub struct FaultSummary {
     /// The description of the fault.
     pub text: String,
     /// How often the fault must be confirmed.
     pub expected: u32,
     /// How often the fault was confirmed.
     pub confirmed: u32,
-    /// The reason for each time that the fault was not confirmed.
+    /// The reason for each failed confirmation.
     pub unconfirmed: Vec<String>,
     /// How often the fault was triggered.
     pub triggered: u32,
@@ -64,7 +65,7 @@ pub struct Fault {
     pub entries: Vec<u64>,
 }
 
-impl Fault {
+impl FaultSummary {
     /// Returns whether the fault took effect every time that it should have.
     fn is_confirmed(&self) -> bool {
         self.confirmed >= self.expected
@@ -80,14 +81,14 @@ pub struct CheckResult {
     pub violations: Vec<Violation>,
     /// Harness errors and ambiguous observations.
     pub errors: Vec<Finding>,
-    /// The errors that are ambiguous observations: an event cannot be attributed, or the manifest
-    /// contradicts the observed traffic.
+    /// The subset of `errors` that are ambiguous observations. For example, an event matches no
+    /// message, or the manifest contradicts the observed traffic.
     pub ambiguities: Vec<Finding>,
     /// The reasons why the scenario is inconclusive.
     pub inconclusive: Vec<Finding>,
     /// Violations of rules that are set to `warn`. They do not affect the verdict.
     pub warnings: Vec<Violation>,
-    pub faults: BTreeMap<FaultId, Fault>,
+    pub faults: BTreeMap<FaultId, FaultSummary>,
 }
 
 impl CheckResult {
@@ -100,9 +101,9 @@ impl CheckResult {
 
 /// Checks a complete history.
 ///
-/// A violation takes precedence over an error, and an error over an inconclusive result. The
-/// exception is a violation that depends on a missing event: if any observation was ambiguous, the
-/// verdict is an error.
+/// A violation takes precedence over an error, and an error over an inconclusive result. There is
+/// one exception. If any observation was ambiguous, a violation that reports a missing event gives
+/// the verdict `error`.
 pub fn check_history(evidence: Evidence<'_>) -> CheckResult {
     check_with_ledger(evidence, &Ledger::new(evidence))
 }
@@ -156,7 +157,7 @@ pub fn check_with_ledger(evidence: Evidence<'_>, ledger: &Ledger) -> CheckResult
     result
 }
 
-fn inconclusive(evidence: Evidence<'_>, faults: &BTreeMap<FaultId, Fault>) -> Vec<Finding> {
+fn inconclusive(evidence: Evidence<'_>, faults: &BTreeMap<FaultId, FaultSummary>) -> Vec<Finding> {
     let mut inconclusive: Vec<Finding> = faults
         .values()
         .filter(|fault| !fault.is_confirmed())
@@ -190,7 +191,8 @@ fn inconclusive(evidence: Evidence<'_>, faults: &BTreeMap<FaultId, Fault>) -> Ve
     inconclusive
 }
 
-/// Runs two passes over a history, in parallel if it is long enough to be worth a thread.
+/// Runs two passes over a history. They run in parallel if the history is long enough to justify a
+/// thread.
 fn run_both<A, B: Send>(
     evidence: Evidence<'_>,
     one: impl FnOnce() -> A,
@@ -281,8 +283,8 @@ fn recorded_errors(evidence: Evidence<'_>, only_ambiguous: bool) -> impl Iterato
         })
 }
 
-fn faults(evidence: Evidence<'_>) -> BTreeMap<FaultId, Fault> {
-    let mut faults: BTreeMap<FaultId, Fault> = BTreeMap::new();
+fn faults(evidence: Evidence<'_>) -> BTreeMap<FaultId, FaultSummary> {
+    let mut faults: BTreeMap<FaultId, FaultSummary> = BTreeMap::new();
     for entry in evidence.entries {
         match &entry.event {
             Event::Armed {

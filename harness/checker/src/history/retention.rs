@@ -1,7 +1,7 @@
-//! Decides whether compaction must keep the calls that belong to a message.
+//! Decides whether a message's calls must stay in memory when a long history is compacted.
 //!
-//! If a queue delivers a message twice, the checker needs these calls to see who kept working on
-//! it.
+//! If a queue delivers a message twice, the checker needs these calls to see which process kept
+//! working on the message.
 
 use rehearsal_core::ids::MessageName;
 use rustc_hash::FxHashMap;
@@ -9,8 +9,8 @@ use rustc_hash::FxHashMap;
 use super::late_attribution::index_of;
 use super::{Entry, Event, Text};
 
-/// The number of deliveries to compare per message. A message that reaches this limit counts as
-/// redelivered.
+/// The maximum number of deliveries to track per message. A message that reaches this limit is
+/// assumed to have been redelivered.
 const MAX_DELIVERIES: usize = 16;
 
 /// The reason to keep a message's calls, from weakest to strongest.
@@ -27,8 +27,9 @@ pub(super) enum Retention {
 #[derive(Default)]
 pub(super) struct RetentionTracker {
     deliveries: FxHashMap<MessageName, Vec<Delivery>>,
-    /// Whether any queue message carries several jobs. A delivery names only one of them, so every
-    /// message then counts as redelivered.
+    /// Whether any queue message carries several jobs. A delivery entry names only one of those
+    /// jobs, so redeliveries of the others would be missed. To be safe, every message then counts
+    /// as redelivered.
     has_multi_job_messages: bool,
 }
 
@@ -62,9 +63,9 @@ impl RetentionTracker {
                 message: Some(message),
                 ..
             } => {
-                let known = self.deliveries.entry(message.clone()).or_default();
-                if known.len() < MAX_DELIVERIES && known.iter().all(|it| it.seq != entry.seq) {
-                    known.push(Delivery {
+                let deliveries = self.deliveries.entry(message.clone()).or_default();
+                if deliveries.len() < MAX_DELIVERIES && deliveries.iter().all(|it| it.seq != entry.seq) {
+                    deliveries.push(Delivery {
                         seq: entry.seq,
                         queue: queue.clone(),
                         message_id: Some(message_id.clone()),
@@ -91,16 +92,16 @@ impl RetentionTracker {
     }
 
     fn for_message(&self, message: &MessageName) -> Retention {
-        let known = self.deliveries.get(message).map_or(&[][..], Vec::as_slice);
+        let deliveries = self.deliveries.get(message).map_or(&[][..], Vec::as_slice);
         let is_redelivery = |(index, delivery): (usize, &Delivery)| {
-            known[..index].iter().any(|it| it.queue == delivery.queue)
+            deliveries[..index].iter().any(|it| it.queue == delivery.queue)
         };
         if self.has_multi_job_messages
-            || known.len() == MAX_DELIVERIES
-            || known.iter().enumerate().any(is_redelivery)
+            || deliveries.len() == MAX_DELIVERIES
+            || deliveries.iter().enumerate().any(is_redelivery)
         {
             Retention::Redelivered
-        } else if known.iter().any(|it| it.message_id.is_some()) {
+        } else if deliveries.iter().any(|it| it.message_id.is_some()) {
             Retention::InFlight
         } else {
             Retention::None

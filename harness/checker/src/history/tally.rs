@@ -1,4 +1,5 @@
-//! Running counts over a history, so that waits and queries do not have to scan it again.
+//! Keeps running counts of a history's events, so that callers do not have to scan the history for
+//! each query.
 
 use std::collections::HashMap;
 use std::num::NonZeroU32;
@@ -13,20 +14,21 @@ use super::{Entry, Event, Shared, Text, Timestamps};
 /// Counts over all entries of a history so far.
 #[derive(Debug, Default)]
 pub struct Tally {
-    /// The sequence number of the latest hit of each stage.
+    /// The sequence number at which each stage was last reached.
     stages: IndexMap<StageName, u64>,
     stage_hits: HashMap<MessageName, Vec<StageHits>>,
     extensions: HashMap<MessageName, usize>,
     calls: HashMap<RoleName, usize>,
-    /// The calls of each process, by kind.
-    call_groups: IndexMap<Incarnation, IndexMap<NonZeroU32, KindCalls>>,
+    /// The calls of each process, grouped by the number of their [`Event::Kind`].
+    call_groups: IndexMap<Incarnation, IndexMap<NonZeroU32, StoredCallGroup>>,
     jobs: HashMap<MessageName, Text>,
     aliases: HashMap<MessageName, Text>,
-    /// Needed to reclassify an exit when its message is attributed late.
-    pub(super) kills: CrashedRoles,
+    /// The role that each message is expected to crash. An exit is reclassified as expected if the
+    /// harness later learns that the process held such a message.
+    pub(super) crashed_roles: CrashedRoles,
 }
 
-/// All calls of one kind by one process.
+/// The times at which one process repeated the same call.
 #[derive(Clone, Copy, Debug)]
 pub struct CallGroup<'t> {
     /// The time of each call, in microseconds since the rehearsal started.
@@ -36,7 +38,7 @@ pub struct CallGroup<'t> {
 }
 
 #[derive(Debug)]
-struct KindCalls {
+struct StoredCallGroup {
     normalized: Shared<NormalizedCall>,
     at_us: Timestamps,
 }
@@ -59,14 +61,14 @@ impl Tally {
         tally
     }
 
-    /// Moves an entry's counts from the message `before` to the message that the entry names now.
-    pub(super) fn reattribute(&mut self, entries: &[Entry], seq: u64, before: &MessageName) {
+    /// Moves the counts for the entry `seq` from `old_message` to the entry's current message.
+    pub(super) fn reattribute(&mut self, entries: &[Entry], seq: u64, old_message: &MessageName) {
         let (earlier, rest) = entries.split_at(index_of(entries, seq));
         let Some(entry) = rest.first() else { return };
         match &entry.event {
-            Event::Stage { stage, .. } => self.remove_hit(earlier, seq, stage, before),
+            Event::Stage { stage, .. } => self.remove_hit(earlier, seq, stage, old_message),
             Event::VisibilityChanged { seconds, .. } if *seconds > 0 => {
-                if let Some(extensions) = self.extensions.get_mut(before) {
+                if let Some(extensions) = self.extensions.get_mut(old_message) {
                     *extensions = extensions.saturating_sub(1);
                 }
             }
@@ -75,7 +77,7 @@ impl Tally {
         self.apply(entry);
     }
 
-    /// Removes a stage hit that was attributed to the wrong message.
+    /// Undoes the count for the entry `seq`, which wrongly said that `owner` reached `hit_stage`.
     fn remove_hit(
         &mut self,
         earlier: &[Entry],
@@ -84,8 +86,8 @@ impl Tally {
         owner: &MessageName,
     ) {
         let index = self.stages.get_index_of(hit_stage);
-        let mut all = self.stage_hits.get_mut(owner).into_iter().flatten();
-        let Some(hits) = all.find(|hits| Some(hits.stage as usize) == index) else {
+        let mut message_hits = self.stage_hits.get_mut(owner).into_iter().flatten();
+        let Some(hits) = message_hits.find(|hits| Some(hits.stage as usize) == index) else {
             return;
         };
         hits.times = hits.times.saturating_sub(1);
@@ -100,7 +102,8 @@ impl Tally {
         }
     }
 
-    /// Counts an entry. Entries arrive in order, except for those that are attributed late.
+    /// Counts an entry. Entries normally arrive in order, but an old entry is applied again once
+    /// its message becomes known.
     pub(super) fn apply(&mut self, entry: &Entry) {
         match &entry.event {
             Event::Stage { stage, message, .. } => {
@@ -121,7 +124,7 @@ impl Tally {
                     *self.calls.entry(process.role.clone()).or_default() += 1;
                     if let (Some(kind), Some(normalized)) = (kind, normalized) {
                         let kinds = self.call_groups.entry(process.clone()).or_default();
-                        let calls_of_kind = kinds.entry(*kind).or_insert_with(|| KindCalls {
+                        let calls_of_kind = kinds.entry(*kind).or_insert_with(|| StoredCallGroup {
                             normalized: normalized.clone(),
                             at_us: Timestamps::default(),
                         });
@@ -146,13 +149,13 @@ impl Tally {
         let last = slot.or_default();
         *last = seq.max(*last);
         let Some(message) = message else { return };
-        let all = self.stage_hits.entry(message.clone()).or_default();
-        if let Some(hits) = all.iter_mut().find(|hits| hits.stage == stage) {
+        let message_hits = self.stage_hits.entry(message.clone()).or_default();
+        if let Some(hits) = message_hits.iter_mut().find(|hits| hits.stage == stage) {
             hits.times = hits.times.saturating_add(1);
             hits.last = hits.last.max(seq);
         } else {
-            all.reserve_exact(1);
-            all.push(StageHits {
+            message_hits.reserve_exact(1);
+            message_hits.push(StageHits {
                 stage,
                 times: 1,
                 last: seq,
@@ -160,7 +163,8 @@ impl Tally {
         }
     }
 
-    /// Returns the calls of all processes, grouped by process and kind.
+    /// Returns the calls of all processes. Repeats of the same call by the same process form one
+    /// group.
     pub fn call_groups(&self) -> impl Iterator<Item = CallGroup<'_>> {
         self.call_groups.iter().flat_map(|(caller, kinds)| {
             kinds.values().map(move |calls_of_kind| CallGroup {
@@ -180,7 +184,7 @@ impl Tally {
         self.stage_hits(message, stage).times as usize
     }
 
-    /// Returns the sequence number of a message's latest hit of a stage, or 0 if there is none.
+    /// Returns the sequence number at which `message` last reached `stage`, or 0 if it never did.
     pub fn last_hit(&self, message: &MessageName, stage: &StageName) -> u64 {
         self.stage_hits(message, stage).last
     }
@@ -192,13 +196,12 @@ impl Tally {
 
     fn stage_hits(&self, message: &MessageName, stage: &StageName) -> StageHits {
         let index = self.stages.get_index_of(stage);
-        let mut all = self.stage_hits.get(message).into_iter().flatten();
-        let hits = all.find(|hits| Some(hits.stage as usize) == index);
+        let mut message_hits = self.stage_hits.get(message).into_iter().flatten();
+        let hits = message_hits.find(|hits| Some(hits.stage as usize) == index);
         hits.copied().unwrap_or_default()
     }
 
-    /// Returns the sequence number of the latest hit of a stage by any message, or 0 if there is
-    /// none.
+    /// Returns the sequence number at which any message last reached `stage`, or 0 if none did.
     pub fn last_hit_by_any(&self, stage: &StageName) -> u64 {
         self.stages.get(stage).copied().unwrap_or_default()
     }
@@ -213,8 +216,8 @@ impl Tally {
         self.calls.get(role).copied().unwrap_or_default()
     }
 
-    /// Returns the job ID that the client received, or else the first ID that was seen for the
-    /// message.
+    /// Returns the job ID that the client received. If there is none, returns the first ID that was
+    /// seen for the message.
     pub fn job(&self, message: &MessageName) -> Option<&Text> {
         self.jobs.get(message).or_else(|| self.aliases.get(message))
     }
@@ -223,21 +226,21 @@ impl Tally {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::Story;
+    use crate::check::story::HistoryBuilder;
 
-    fn tally_of(story: &Story) -> Tally {
-        Tally::from_entries(&story.entries())
+    fn tally_of(history: &HistoryBuilder) -> Tally {
+        Tally::from_entries(&history.entries())
     }
 
     #[test]
     fn counts_hits_per_message_and_stage() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .reached("tried", "M1")
             .reached("tried", "M1")
             .reached("shipped", "M2")
             .reached_unattributed("shipped");
-        let tally = tally_of(&story);
+        let tally = tally_of(&history);
         let at = |message: &str, stage: &str| {
             let (message, stage) = (message.into(), stage.into());
             let last = tally.last_hit(&message, &stage);
@@ -256,26 +259,26 @@ mod tests {
             id: id.into(),
             message: "M1".into(),
         };
-        let seen = Story::new().then(alias("first")).then(alias("second"));
-        let job = |story: &Story| tally_of(story).job(&"M1".into()).cloned();
+        let seen = HistoryBuilder::new().then(alias("first")).then(alias("second"));
+        let job = |history: &HistoryBuilder| tally_of(history).job(&"M1".into()).cloned();
         assert_eq!(job(&seen).as_deref(), Some("first"));
         assert_eq!(job(&seen.accepted("M1")).as_deref(), Some("job-of-M1"));
-        assert_eq!(job(&Story::new()), None);
+        assert_eq!(job(&HistoryBuilder::new()), None);
     }
 
     #[test]
     fn reattributed_hit_moves_to_new_message() {
         let (one, other, stage) = ("M1".into(), "M2".into(), "tried".into());
-        let story = |first, second| {
-            Story::new()
+        let history = |first, second| {
+            HistoryBuilder::new()
                 .reached("tried", first)
                 .reached("tried", second)
         };
         let counts = |tally: &Tally| {
             [&one, &other].map(|it| (tally.hit_count(it, &stage), tally.last_hit(it, &stage)))
         };
-        let mut tally = tally_of(&story("M1", "M1"));
-        for (renamed, seq) in [(story("M1", "M2"), 3), (story("M2", "M2"), 2)] {
+        let mut tally = tally_of(&history("M1", "M1"));
+        for (renamed, seq) in [(history("M1", "M2"), 3), (history("M2", "M2"), 2)] {
             tally.reattribute(&renamed.entries(), seq, &one);
             assert_eq!(counts(&tally), counts(&tally_of(&renamed)));
         }

@@ -1,18 +1,24 @@
-//! The delivery table: which process holds which queue message, and when and why each delivery
-//! ended. The engine maintains one table during a run. The rules and the timeline use the table in
-//! the ledger.
+//! Tracks which process holds which queue message, and when and why each delivery ended. The
+//! process that received a message is its *owner*. The engine keeps one [`Deliveries`] table during
+//! a run. The rules and the timeline use a second table in the `Ledger`.
 //!
 //! Every delivery has a permanent [`DeliveryRecord`], and every receipt has a list of [`End`]s.
-//! Callers differ in which causes they count as ending a delivery, so each has its own query
-//! method.
+//! Users of the table disagree about which events end a delivery, so there is a separate query
+//! method for each use.
 //!
-//! A delivery is **unsettled** until it is deleted, released (visibility 0), orphaned or followed
-//! by another delivery of the same queue message, or until its owner is drained or suspended
-//! permanently. The engine uses this to find the messages that it must make visible again.
+//! A delivery is **orphaned** if its owner never got the message or can no longer work on it.
 //!
-//! An unsettled delivery is **in flight** until its owner exits or the harness expires it. It stays
-//! in flight if its visibility timeout is changed or revoked, because the owner may still be
-//! working.
+//! The engine looks at **unsettled** deliveries to find the messages that it must make visible
+//! again. A delivery is unsettled until one of these things happens:
+//!
+//! - The message is deleted, released or delivered again.
+//! - The delivery is orphaned.
+//! - The owner is suspended permanently.
+//! - The owner has exited and all its connections are closed.
+//!
+//! An unsettled delivery is **in flight** until its owner exits or the harness makes the message
+//! visible again. Changing or ending the visibility timeout leaves the delivery in flight, because
+//! the owner may still be working.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,8 +44,8 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Extracts a delivery to a process from an event, along with whether the caller was still
-    /// there to receive it.
+    /// Extracts a delivery to a process from an event. Also returns whether the process was still
+    /// connected and could receive the message.
     pub fn from_event(event: &Event) -> Option<(Self, bool)> {
         let Event::Delivered {
             call,
@@ -81,15 +87,16 @@ impl Delivery {
 pub enum DeliveryState {
     /// The owner holds the message.
     Held,
-    /// The owner changed the visibility timeout, either to extend it or to release the message with
-    /// a backoff. It counts as released once the owner polls again.
+    /// The owner changed the visibility timeout. It may be extending the timeout, or it may be
+    /// releasing the message for a delayed retry. The message counts as released once the owner
+    /// polls again.
     VisibilityChanged,
 }
 
 /// One delivery to any receiver. The record is kept after the delivery has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DeliveryRecord {
-    /// The sequence number of its entry.
+    /// The sequence number of the `Delivered` entry.
     pub at: u64,
     pub call: CallId,
     pub receiver: Caller,
@@ -99,9 +106,10 @@ pub(crate) struct DeliveryRecord {
     pub message: Option<MessageName>,
 }
 
-/// An entry that ended a delivery. A receipt can have several, such as an expiry and a late delete.
+/// An entry that ended a delivery. One receipt can have several such entries, for example an expiry
+/// followed by a late delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct End {
+struct DeliveryEnd {
     at: u64,
     cause: EndCause,
 }
@@ -120,19 +128,21 @@ enum EndCause {
     Orphaned,
 }
 
-/// The history of one receipt. If its delivery was not observed, `records` is empty.
+/// The deliveries that used one receipt, and how they ended. `records` is empty if the harness did
+/// not observe the delivery.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct ReceiptLog {
-    /// Positions in `Deliveries::records`. There are several only if a queue reuses the receipt.
+    /// Positions in `Deliveries::records`. There are several positions only if a queue reuses the
+    /// receipt.
     records: Vec<usize>,
-    ends: Vec<End>,
+    ends: Vec<DeliveryEnd>,
 }
 
 /// All deliveries of a rehearsal. The engine's queries use indexes, so their cost does not grow
 /// with the length of the history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Deliveries {
-    /// In the order of the history.
+    /// All deliveries, in history order.
     records: Vec<DeliveryRecord>,
     /// Positions in `records`, by the queue's message ID.
     records_by_message_id: FxHashMap<Text, Vec<usize>>,
@@ -147,7 +157,8 @@ pub struct Deliveries {
     /// The unsettled deliveries that the harness made visible again.
     expired: Index<Incarnation, Text>,
     by_message: Index<MessageName, Text>,
-    /// When and why each process exited. Its deliveries are settled when it is drained.
+    /// When and why each process exited. A process's deliveries stay unsettled until all its
+    /// connections are closed.
     exits: BTreeMap<Incarnation, (u64, ExitCause)>,
     /// The processes that are suspended permanently.
     left_suspended: BTreeSet<Incarnation>,
@@ -174,19 +185,19 @@ impl Deliveries {
                 ..
             } => {
                 let (call, by) = (*call, caller.clone());
-                self.end(receipt, at, EndCause::Deleted { call, by });
+                self.end_delivery(receipt, at, EndCause::Deleted { call, by });
             }
             Event::VisibilityChanged {
                 call,
                 receipt,
                 seconds: 0,
                 ..
-            } => self.end(receipt, at, EndCause::Released { call: *call }),
+            } => self.end_delivery(receipt, at, EndCause::Released { call: *call }),
             Event::VisibilityChanged { receipt, .. } => self.mark_visibility_changed(receipt),
-            Event::Expired { receipt, .. } => self.end(receipt, at, EndCause::Expired),
+            Event::Expired { receipt, .. } => self.end_delivery(receipt, at, EndCause::Expired),
             Event::Orphaned { receipts } => {
                 for receipt in receipts {
-                    self.end(&receipt.as_str().into(), at, EndCause::Orphaned);
+                    self.end_delivery(&receipt.as_str().into(), at, EndCause::Orphaned);
                 }
             }
             Event::Revoked { receipts } => receipts
@@ -195,7 +206,7 @@ impl Deliveries {
             Event::LeftSuspended { incarnation } => {
                 self.left_suspended.insert(incarnation.clone());
                 for receipt in self.by_owner.get(incarnation).clone() {
-                    self.end(&receipt, at, EndCause::Orphaned);
+                    self.end_delivery(&receipt, at, EndCause::Orphaned);
                 }
             }
             Event::Exited {
@@ -228,13 +239,13 @@ impl Deliveries {
         };
         let latest = self.by_message_id(message_id).next_back();
         if let Some(earlier) = latest.map(|it| it.receipt.clone()) {
-            self.end(&earlier, entry.seq, EndCause::Redelivered);
+            self.end_delivery(&earlier, entry.seq, EndCause::Redelivered);
         }
         if let Some((delivery, deliverable)) = Delivery::from_event(&entry.event) {
             let is_lost = self.is_lost(&delivery.owner, deliverable);
             self.open(receipt, delivery);
             if is_lost {
-                self.end(receipt, entry.seq, EndCause::Orphaned);
+                self.end_delivery(receipt, entry.seq, EndCause::Orphaned);
             }
         }
         let position = self.records.len();
@@ -260,7 +271,7 @@ impl Deliveries {
         log.records.push(position);
     }
 
-    fn end(&mut self, receipt: &Text, at: u64, cause: EndCause) {
+    fn end_delivery(&mut self, receipt: &Text, at: u64, cause: EndCause) {
         match cause {
             EndCause::Deleted { .. } | EndCause::Released { .. } | EndCause::Orphaned => {
                 self.settle(receipt);
@@ -278,11 +289,12 @@ impl Deliveries {
         if ends.is_empty() {
             ends.reserve_exact(1);
         }
-        ends.push(End { at, cause });
+        ends.push(DeliveryEnd { at, cause });
     }
 
     /// Returns whether a new delivery is orphaned immediately, because its owner has disconnected
-    /// or is suspended permanently. Deliveries to an exited process are settled when it is drained.
+    /// or is suspended permanently. Returns `false` if the owner has exited, because those
+    /// deliveries are settled once its connections are closed.
     pub fn is_lost(&self, owner: &Incarnation, deliverable: bool) -> bool {
         (!deliverable || self.is_left_suspended(owner)) && !self.exits.contains_key(owner)
     }
@@ -291,7 +303,8 @@ impl Deliveries {
         self.left_suspended.contains(incarnation)
     }
 
-    /// Adds an unsettled delivery and settles the previous one of the same queue message.
+    /// Adds an unsettled delivery. If the same queue message was delivered before, settles the
+    /// earlier delivery.
     fn open(&mut self, receipt: &Text, delivery: Delivery) {
         if let Some(earlier) = self.unsettled(&delivery.message_id) {
             self.settle(&Text::from(earlier.receipt.as_str()));
@@ -340,7 +353,7 @@ impl Deliveries {
         })
     }
 
-    /// Attributes the delivery in an earlier entry to a message.
+    /// Records that the delivery with the sequence number `entry` belongs to `message`.
     fn attribute(&mut self, entry: u64, message: &MessageName) {
         let record = self.position(entry).map(|at| &mut self.records[at]);
         let Some(record) = record.filter(|it| it.message.is_none()) else {
@@ -382,8 +395,8 @@ impl Deliveries {
             .map(|receipt| &self.open[receipt])
     }
 
-    /// Returns the deliveries that a process holds or has released with a backoff. These would stay
-    /// invisible if it crashed.
+    /// Returns the deliveries that `owner` holds or has released for a delayed retry. These
+    /// messages would stay invisible if `owner` crashed.
     pub fn unsettled_by_owner(
         &self,
         owner: &Incarnation,
@@ -394,11 +407,11 @@ impl Deliveries {
             .map(|receipt| &self.open[receipt])
     }
 
-    /// Returns the only delivery that a process holds. If it holds none, returns the only one that
-    /// it released with a backoff.
+    /// Returns the delivery that `owner` holds, if there is exactly one. If `owner` holds none,
+    /// falls back to the deliveries that it released for a delayed retry.
     ///
-    /// This runs for every call without an ID, and a process may hold thousands of messages, so it
-    /// looks at no more than two.
+    /// This method runs for every call that contains no ID, and a process may hold thousands of
+    /// messages. It therefore looks at no more than two deliveries.
     pub fn sole_delivery(&self, owner: &Incarnation) -> Option<&Delivery> {
         let mut first: Vec<&Delivery> = self.held_by(owner).take(2).collect();
         if first.is_empty() {
@@ -491,14 +504,14 @@ impl Deliveries {
         self.records.len() > self.records_by_message_id.len()
     }
 
-    fn ends<'t>(&'t self, receipt: &str) -> impl Iterator<Item = &'t End> + use<'t> {
+    fn ends<'t>(&'t self, receipt: &str) -> impl Iterator<Item = &'t DeliveryEnd> + use<'t> {
         let log = self.receipts.get(receipt).into_iter();
         log.flat_map(|log| &log.ends)
     }
 
     /// Returns whether the queue may ignore a delete with this receipt, because the message became
-    /// visible or was redelivered. Orphans and exits do not count, because the queue does not know
-    /// about them.
+    /// visible or was redelivered. A receipt stays valid if its owner exits or loses the message,
+    /// because the queue does not know about that.
     pub(crate) fn is_stale(&self, receipt: &str) -> bool {
         self.ends(receipt).any(|end| {
             matches!(
@@ -508,7 +521,8 @@ impl Deliveries {
         })
     }
 
-    /// Returns the sequence number and the call of each delete or release with this receipt.
+    /// Returns the calls that deleted or released a message with this receipt, each with a sequence
+    /// number.
     pub(crate) fn settling_calls(&self, receipt: &str) -> impl Iterator<Item = (u64, CallId)> {
         self.ends(receipt).filter_map(|end| match end.cause {
             EndCause::Deleted { call, .. } | EndCause::Released { call } => Some((end.at, call)),
@@ -516,9 +530,9 @@ impl Deliveries {
         })
     }
 
-    /// Returns the deliveries that a process received and did not delete itself before the entry
-    /// `seq`. Deliveries that ended in another way are included, because the message may still
-    /// affect the process.
+    /// Returns the deliveries that `owner` received before the entry `seq` and had not deleted by
+    /// then. Deliveries that ended in another way are included, because the process may still be
+    /// working on the message.
     pub(crate) fn undeleted_by(
         &self,
         owner: &Incarnation,
@@ -526,9 +540,9 @@ impl Deliveries {
     ) -> impl Iterator<Item = &DeliveryRecord> {
         let positions = self.records_by_process.get(owner).into_iter().flatten();
         let received = positions.map(|position| &self.records[*position]);
-        let before = received.take_while(move |it| it.at < seq);
-        before.filter(move |record| {
-            let is_own_delete = |end: &End| {
+        let earlier_records = received.take_while(move |it| it.at < seq);
+        earlier_records.filter(move |record| {
+            let is_own_delete = |end: &DeliveryEnd| {
                 (record.at..seq).contains(&end.at)
                     && matches!(&end.cause, EndCause::Deleted { by, .. } if *by == record.receiver)
             };
@@ -536,9 +550,9 @@ impl Deliveries {
         })
     }
 
-    /// Returns the sequence number at which the timeline stops drawing a delivery. A redelivery
-    /// with a new receipt does not end it, so that overlapping owners are visible. An orphan is
-    /// drawn until it expires.
+    /// Returns the sequence number at which the timeline stops drawing a delivery. Drawing
+    /// continues past a redelivery with a new receipt, so that the timeline shows when two owners
+    /// overlap. An orphaned delivery is drawn until it expires.
     pub(crate) fn held_until(&self, record: &DeliveryRecord) -> Option<u64> {
         let ends = self
             .ends(&record.receipt)
@@ -546,8 +560,8 @@ impl Deliveries {
         let reuses = self.by_receipt(&record.receipt).map(|it| it.at);
         let owner = record.receiver.incarnation();
         let exit = owner.and_then(|it| self.exits.get(it)).map(|(at, _)| *at);
-        let all = ends.map(|end| end.at).chain(reuses).chain(exit);
-        all.filter(|at| *at > record.at).min()
+        let end_seqs = ends.map(|end| end.at).chain(reuses).chain(exit);
+        end_seqs.filter(|at| *at > record.at).min()
     }
 
     /// Returns the process that had a queue message in flight when the harness shut the system
@@ -567,7 +581,7 @@ impl Deliveries {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{Story, packer};
+    use crate::check::story::{HistoryBuilder, packer};
 
     fn delivered(receipt: &str, message_id: &str, start: u32) -> Event {
         Event::Delivered {
@@ -615,13 +629,14 @@ mod tests {
 
     fn table(events: impl IntoIterator<Item = Event>) -> Deliveries {
         let mut table = Deliveries::default();
-        for entry in Story::from_events(events.into_iter().collect()).entries() {
+        for entry in HistoryBuilder::from_events(events.into_iter().collect()).entries() {
             table.apply(&entry);
         }
         table
     }
 
-    /// Lists the queries that still assign receipt `r1` to the first process after `event`.
+    /// Applies `event`, and lists the query methods that still say that the first process has
+    /// receipt `r1`.
     fn remaining(event: Event) -> String {
         let (table, owner) = (table([delivered("r1", "m", 1), event]), packer(1));
         let in_flight = table.in_flight("m").is_some_and(|it| it.receipt == "r1");

@@ -1,5 +1,5 @@
-//! The timeline data for the HTML report: lanes, spans and point events. The data is small enough
-//! to keep for every scenario.
+//! The timeline data for the HTML report. A timeline has rows (*lanes*) that show events with a
+//! duration (*spans*) and events without one. The data is small enough to keep for every scenario.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io::{self, Read as _, Write as _};
@@ -18,8 +18,8 @@ use crate::history::{CountSource, Event};
 use rehearsal_core::ids::MessageName;
 use rehearsal_core::redact::{printable, redactor};
 
-/// The maximum number of messages to draw. Each takes 5 kB of memory, or up to 30 kB with its
-/// calls.
+/// The maximum number of messages to draw. Each message takes 5 kB of memory, or up to 30 kB if its
+/// calls are drawn too.
 const MAX_DRAWN_MESSAGES: usize = 500;
 
 /// The timeline of one rehearsal.
@@ -31,10 +31,10 @@ pub struct Record {
     pub(crate) took_us: u64,
     /// The number of entries in the history.
     pub entries: u64,
-    /// All messages in order of appearance. If there are too many to draw, the cited ones come
-    /// first.
+    /// All messages in order of appearance. If there are too many to draw, the messages involved in
+    /// a failure come first.
     pub messages: Vec<MessageName>,
-    /// The number of leading `messages` that are drawn, or `None` if all are.
+    /// How many of the first `messages` are drawn, or `None` if all are drawn.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) drawn_messages: Option<usize>,
     /// The lanes, from top to bottom.
@@ -143,14 +143,14 @@ impl Record {
         Self::with_calls(evidence, &Ledger::new(evidence), &[])
     }
 
-    /// Like [`Record::new`], but reuses an up-to-date ledger and always draws the messages of the
-    /// `cited` entries.
+    /// Like [`Record::new`], but reuses an up-to-date `Ledger`. Messages that appear in the `cited`
+    /// entries are always drawn.
     pub fn with_calls(evidence: Evidence<'_>, ledger: &Ledger, cited: &[u64]) -> Self {
         Self::build(evidence, ledger, cited, |_| true)
     }
 
-    /// Builds a timeline without routine calls. For a scenario that passed, the movement of
-    /// messages is enough.
+    /// Builds a timeline that omits ordinary calls. If a scenario passed, it is enough to show how
+    /// the messages moved.
     pub fn without_calls(evidence: Evidence<'_>, ledger: &Ledger) -> Self {
         Self::build(evidence, ledger, &[], |line| line.kind != LineKind::Call)
     }
@@ -249,9 +249,9 @@ impl Record {
     pub fn with_output(mut self, processes: &Path) -> Self {
         const LINES: usize = 15;
         let logged: HashSet<String> = self.logs.iter().map(|log| log.process.clone()).collect();
-        let mut ended: HashMap<&str, u64> = HashMap::new();
+        let mut exited_at: HashMap<&str, u64> = HashMap::new();
         for mark in self.marks.iter().filter(|mark| mark.3 == LineKind::Exited) {
-            ended.entry(&self.lanes[mark.2].name).or_insert(mark.0);
+            exited_at.entry(&self.lanes[mark.2].name).or_insert(mark.0);
         }
         for lane in self
             .lanes
@@ -269,7 +269,7 @@ impl Record {
             let mut lines: Vec<String> = output.lines().rev().take(LINES).map(printable).collect();
             lines.reverse();
             self.logs.push(Log {
-                seq: ended.get(lane.name.as_str()).copied().unwrap_or(0),
+                seq: exited_at.get(lane.name.as_str()).copied().unwrap_or(0),
                 process: lane.name.clone(),
                 path: path.display().to_string(),
                 lines,
@@ -300,7 +300,7 @@ impl Record {
     }
 }
 
-/// Returns whether an event for the messages at these indexes is drawn.
+/// Returns whether to draw an event. `positions` are the indexes of the event's messages.
 pub(super) fn is_drawn(positions: &[usize]) -> bool {
     positions.is_empty()
         || positions
@@ -400,17 +400,17 @@ fn logs(evidence: Evidence<'_>) -> Vec<Log> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, Story};
+    use crate::check::story::{MANIFEST, HistoryBuilder};
 
     #[test]
     fn draws_cited_and_first_messages_of_large_run() {
         let names = (0..=MAX_DRAWN_MESSAGES).map(|number| format!("M{number}"));
-        let story = names.fold(Story::new(), |story, name| {
-            story
+        let history = names.fold(HistoryBuilder::new(), |history, name| {
+            history
                 .accepted(&name)
                 .sent(&name, &format!("copy-of-{name}"))
         });
-        let entries = story.entries();
+        let entries = history.entries();
         let evidence = Evidence {
             manifest: &MANIFEST,
             entries: &entries,

@@ -1,5 +1,5 @@
-//! Builds the timeline's spans: process lifetimes, waiting and in-flight messages, held calls,
-//! outages and pauses.
+//! Builds the timeline's spans, which are events with a duration. Examples are the lifetime of a
+//! process, the time that a message waits in a queue, and an outage.
 
 use std::collections::HashMap;
 
@@ -53,13 +53,13 @@ pub(crate) struct Span(
 /// A span that has not ended yet.
 struct OpenSpan {
     lane: usize,
-    began: (u64, u64),
+    start: (u64, u64),
     kind: SpanKind,
     text: String,
     messages: Vec<usize>,
 }
 
-/// The subject of an open span.
+/// Identifies an open span, so that a later event can end it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Key {
     Running(Incarnation),
@@ -76,7 +76,7 @@ struct SpanBuilder<'a, 'l> {
     lanes: &'l mut Lanes,
     positions: &'l HashMap<MessageName, usize>,
     open: HashMap<Key, OpenSpan>,
-    /// The held calls on each lane. They end when the lane's process exits.
+    /// The calls that faults are holding, by lane. Their spans end when the lane's process exits.
     held_by_lane: HashMap<usize, Vec<Key>>,
     spans: Vec<Span>,
     outages: HashMap<FaultId, (DependencyName, String)>,
@@ -115,7 +115,7 @@ pub(super) fn build(
     }
     let end = evidence.entries.last().map_or(0, |entry| entry.at_us);
     let mut rest: Vec<OpenSpan> = builder.open.drain().map(|(_, open)| open).collect();
-    rest.sort_by_key(|open| open.began);
+    rest.sort_by_key(|open| open.start);
     for open in rest {
         builder.spans.push(span(open, (0, end)));
     }
@@ -126,25 +126,26 @@ pub(super) fn build(
 fn span(open: OpenSpan, ended: (u64, u64)) -> Span {
     Span(
         open.lane,
-        open.began.1,
+        open.start.1,
         ended.1,
         open.kind,
         open.text,
         open.messages,
-        open.began.0,
+        open.start.0,
         ended.0,
     )
 }
 
-/// Returns the lane of a dependency. Polled queue services are grouped with the queues.
+/// Returns the timeline row for a dependency. A queue server that consumers poll is shown next to
+/// its queues.
 pub(super) fn dependency_lane(
     evidence: Evidence<'_>,
     lanes: &mut Lanes,
     dependency: &DependencyName,
 ) -> usize {
-    let known = evidence.manifest.dependencies.get(dependency);
+    let declared = evidence.manifest.dependencies.get(dependency);
     let is_queue =
-        known.is_some_and(|known| known.protocol.receive_mode() == Some(ReceiveMode::Polled));
+        declared.is_some_and(|declared| declared.protocol.receive_mode() == Some(ReceiveMode::Polled));
     let kind = if is_queue {
         LaneKind::Queue
     } else {
@@ -174,7 +175,7 @@ impl SpanBuilder<'_, '_> {
         }
         let open = OpenSpan {
             lane,
-            began: (entry.seq, entry.at_us),
+            start: (entry.seq, entry.at_us),
             kind,
             text,
             messages,
@@ -277,7 +278,7 @@ impl SpanBuilder<'_, '_> {
         let (_, name) = server_queue_location(self.evidence.manifest, &delivery.queue);
         let open = OpenSpan {
             lane,
-            began: (entry.seq, entry.at_us),
+            start: (entry.seq, entry.at_us),
             kind: SpanKind::InFlight,
             text: format!("in flight in {holder}, received from {name}"),
             messages,

@@ -15,15 +15,15 @@ use rehearsal_core::normalized::SqlDetail;
 use rehearsal_gherkin as gherkin;
 use rehearsal_gherkin::report::command_line;
 use rehearsal_gherkin::{
-    Exit, Interrupt, Plan, Project as _, RunEvent, RunInfo, RunOptions, Selection, Selector, Shard,
+    Exit, Interrupt, Plan, Project as _, RunEvent, RunInfo, RunOptions, Selection, PathFilter, Shard,
     new_run_id,
 };
 use rehearsal_manifest::Manifest;
 
-use self::scope::{Scope, build_request};
-use super::options::{Gate, GateArguments, SystemArguments, report_regressions};
+use self::scope::{ScopeArguments, build_request};
+use super::options::{AcceptedFiles, AcceptArguments, SystemArguments, report_regressions};
 use super::{Application, CommandError, Console, VerboseArgument, with_environment};
-use crate::explore::gate::{self, PointKind};
+use crate::explore::gate::{self, TestCategory};
 use crate::explore::{
     Exploration, ExploreError, Outcome, Progress, Request, Rerun, Summary, collect_reruns,
     explore as run, save_report, write_counterexamples,
@@ -34,11 +34,11 @@ pub(super) struct ExploreArguments {
     #[command(flatten)]
     system: SystemArguments,
     #[command(flatten)]
-    scope: Scope,
+    scope: ScopeArguments,
     /// Number of tests to run in parallel [default: two per CPU core]
     #[arg(long, short, value_name = "N", value_parser = super::number::parse_positive)]
     jobs: Option<NonZeroUsize>,
-    /// Run only shard K of N (combine the results with `rehearse merge`)
+    /// Split the tests into N shards and run only shard K (see `rehearse merge`)
     #[arg(long, value_name = "K/N")]
     shard: Option<Shard>,
     /// Resume the interrupted run in this directory, using its original options
@@ -47,7 +47,7 @@ pub(super) struct ExploreArguments {
     #[command(flatten)]
     verbose: VerboseArgument,
     #[command(flatten)]
-    gate: GateArguments,
+    gate: AcceptArguments,
 }
 
 pub(super) fn explore<A: Application>(
@@ -114,7 +114,8 @@ fn to_command_error(error: &ExploreError, sql: SqlDetail) -> CommandError {
     };
     let help = match error {
         ExploreError::BaselineFailed { .. } => {
-            Some("fix this first: `explore` compares every test with a run that has no faults")
+            Some("make the system pass without faults first, because `explore` uses that run as the \
+             expected result")
         }
         ExploreError::NothingToCompare => Some(
             "define a terminal state under `terminal` (`rehearse record` suggests one), or \
@@ -130,7 +131,7 @@ fn to_command_error(error: &ExploreError, sql: SqlDetail) -> CommandError {
     CommandError { exit, report }
 }
 
-/// Writes a counterexample for each failure and reruns it to confirm the failure.
+/// Writes a counterexample for each failure, and runs each counterexample to confirm that it fails.
 fn confirm_failures(
     arguments: &ExploreArguments,
     suite: &Arc<Suite>,
@@ -169,7 +170,7 @@ fn rerun(
     interrupt: &Interrupt,
 ) -> Result<gherkin::RunResult, CommandError> {
     let selection = Selection {
-        selectors: vec![Selector::Path(directory.to_owned())],
+        paths: vec![PathFilter::Path(directory.to_owned())],
         ..Selection::default()
     };
     let scenarios = selection.select().map_err(CommandError::invalid)?;
@@ -264,14 +265,14 @@ fn describe_progress(progress: &Progress<'_>) -> String {
             outcome,
             done,
             total,
-            left,
+            remaining,
         } => format!(
             "[{done:>3}/{total}] {:<12}  {}: {}  {:.2} s, about {} s left\n",
             outcome.mark,
             outcome.point.fault,
             describe_location(outcome),
             outcome.duration.as_secs_f64(),
-            left.as_secs(),
+            remaining.as_secs(),
         ),
     }
 }
@@ -294,13 +295,13 @@ fn resume_command(arguments: &ExploreArguments, request: &Request) -> String {
 
 /// Applies `--check` and `--accept`, and returns the exit status.
 fn conclude(
-    gate: &Gate<PointKind>,
-    scope: &Scope,
+    gate: &AcceptedFiles<TestCategory>,
+    scope: &ScopeArguments,
     report: &Summary<'_>,
     shard: Option<Shard>,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
-    let found = gate::found(report.outcomes);
+    let found = gate::to_accepted(report.outcomes);
     let mut exit = report.exit(shard);
     if let Some(accepted) = &gate.accepted {
         let selected = scope.select(accepted)?;
@@ -322,10 +323,10 @@ fn conclude(
     Ok(exit)
 }
 
-/// Reports the combined results of the shards of an exploration.
+/// Combines the results of all shards and prints the report.
 pub(super) fn merge(
     runs: &[&Path],
-    gate: &Gate<PointKind>,
+    gate: &AcceptedFiles<TestCategory>,
     sql: SqlDetail,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
@@ -343,7 +344,7 @@ pub(super) fn merge(
         report.overview(merged.outcomes.len(), duration),
         report.limitations()
     ));
-    conclude(gate, &Scope::read(runs[0])?, &report, None, console)
+    conclude(gate, &ScopeArguments::read(runs[0])?, &report, None, console)
 }
 
 /// Describes the effective options at the start of a run.

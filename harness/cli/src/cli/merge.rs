@@ -7,11 +7,11 @@ use std::sync::Arc;
 use clap::Args;
 use rehearsal_core::private_dir::create_output_dir;
 use rehearsal_gherkin::report;
-use rehearsal_gherkin::report::{Recorded, RerunCommand};
+use rehearsal_gherkin::report::{RecordedResults, RerunCommand};
 use rehearsal_gherkin::{Exit, RunResult, ScenarioId};
 
 use super::known_failures::KnownFailures;
-use super::options::{GateArguments, SystemArguments};
+use super::options::{AcceptArguments, SystemArguments};
 use super::{CommandError, Console, VerboseArgument, explore, mutate};
 use crate::accepted::FileError;
 use crate::shards::{Command, Shards};
@@ -19,7 +19,7 @@ use crate::shards::{Command, Shards};
 #[derive(Clone, Debug, Args)]
 #[command(mut_arg("driver", |driver| driver.hide(true)))]
 pub(super) struct MergeArguments {
-    /// Run directories of the shards, as paths or as names under --reports
+    /// Run directory of each shard, as a path or as a name in the reports directory
     #[arg(value_name = "RUN", required = true)]
     runs: Vec<PathBuf>,
     #[command(flatten)]
@@ -27,8 +27,10 @@ pub(super) struct MergeArguments {
     #[command(flatten)]
     verbose: VerboseArgument,
     #[command(flatten)]
-    gate: GateArguments,
-    /// Update the results table in this Markdown file (requires --accept and shards of `mutate`)
+    gate: AcceptArguments,
+    /// Update the results table in this Markdown file
+    ///
+    /// This option applies only to the results of `mutate`, and requires --accept.
     #[arg(long, value_name = "FILE", requires = "accept")]
     results_page: Option<PathBuf>,
 }
@@ -42,7 +44,8 @@ pub(super) fn merge(
     let shards = Shards::read(&runs.collect::<Vec<_>>()).map_err(CommandError::invalid)?;
     match (shards.check_complete(), shards.command()) {
         (Ok(()), _) => {}
-        // Only warn: `explore` reports the missing tests itself, and does not pass without them.
+        // A warning is enough, because `explore` reports the missing tests itself and does not
+        // pass.
         (Err(missing), Command::Explore) => console.print(&format!(
             "{}\n",
             rehearsal_core::warning::format(&missing.to_string())
@@ -52,7 +55,7 @@ pub(super) fn merge(
     let (runs, results_page) = (shards.directories(), arguments.results_page.as_deref());
     match shards.command() {
         Command::Run | Command::Explore if results_page.is_some() => Err(CommandError::invalid(
-            miette::miette!("`--results-page` can only be used with shards of `mutate`"),
+            miette::miette!("`--results-page` can only be used when merging the results of `mutate`"),
         )),
         Command::Run => merge_runs(&runs, system, gate, console),
         Command::Explore => explore::merge(
@@ -65,20 +68,20 @@ pub(super) fn merge(
     }
 }
 
-/// Writes the reports of all shards of `run` into the directory of a new run.
+/// Combines the shards of `rehearse run`, and writes the reports into a new run directory.
 fn merge_runs(
     runs: &[&Path],
     system: &SystemArguments,
-    gate: &GateArguments,
+    gate: &AcceptArguments,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     let known_failures = KnownFailures::open(gate, &system.manifest)?;
-    let shards: Result<Vec<_>, _> = runs.iter().map(|run| Recorded::read(run)).collect();
+    let shards: Result<Vec<_>, _> = runs.iter().map(|run| RecordedResults::read(run)).collect();
     let shards = shards.map_err(CommandError::invalid)?;
     let run = system.new_run(&shards[0].run.system, shards[0].run.seed);
-    let unwritable =
+    let to_write_error =
         |error| CommandError::harness_error(FileError::new("write to", &run.directory, error));
-    create_output_dir(&run.directory).map_err(unwritable)?;
+    create_output_dir(&run.directory).map_err(to_write_error)?;
     let results = || shards.iter().map(|shard| &shard.result);
     let mut result = RunResult {
         exit: results().map(|it| it.exit).fold(Exit::Passed, Exit::max),
@@ -100,10 +103,10 @@ fn merge_runs(
                 && let (Some(name), Ok(target)) = (dir.file_name(), dir.canonicalize())
                 && !run.directory.join(name).exists()
             {
-                std::os::unix::fs::symlink(target, run.directory.join(name)).map_err(unwritable)?;
+                std::os::unix::fs::symlink(target, run.directory.join(name)).map_err(to_write_error)?;
             }
             if outcome.ran && outcome.verdict != Exit::Passed {
-                let (verdict, location) = (outcome.verdict, info.selector());
+                let (verdict, location) = (outcome.verdict, info.location());
                 let _ = writeln!(text, "{verdict}  {location}");
             }
             result.scenarios.push((info, Arc::clone(outcome)));
@@ -116,13 +119,13 @@ fn merge_runs(
         result.scenarios.len(),
         run.directory.display()
     );
-    let merged = Recorded {
+    let merged = RecordedResults {
         run: Arc::new(run),
         result: Arc::new(result),
         rerun: shards.into_iter().flat_map(|shard| shard.rerun).collect(),
     };
-    let repeat = RerunCommand::Recorded(Arc::new(merged.rerun.clone()));
-    let mut reports = report::files(&merged.run.directory, &repeat, true);
+    let rerun_command = RerunCommand::Recorded(Arc::new(merged.rerun.clone()));
+    let mut reports = report::standard_reports(&merged.run.directory, &rerun_command, true);
     merged.replay(&mut reports);
     console.print(&text);
     let mut exit = known_failures.apply(&merged.result, console)?;

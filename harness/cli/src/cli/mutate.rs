@@ -12,11 +12,11 @@ use clap::{Args, ValueEnum};
 use rehearsal::internal::suite::Suite;
 use rehearsal_gherkin::report::terminal::results::plural;
 use rehearsal_gherkin::{
-    Exit, Plan, Project as _, RunOptions, Scenario, Selection, SelectionError, Selector, Shard,
+    Exit, Plan, Project as _, RunOptions, Scenario, Selection, SelectionError, PathFilter, Shard,
 };
 
 use super::options::{
-    DEFAULT_FILE, Gate, GateArguments, SystemArguments, accepted_file, report_regressions,
+    DEFAULT_FILE, AcceptedFiles, AcceptArguments, SystemArguments, accepted_file, report_regressions,
 };
 use super::{Application, CommandError, Console, FEATURES, ManifestArgument};
 use crate::accepted::write_file;
@@ -30,7 +30,7 @@ use crate::shards::{Command, ShardFile};
 /// The values of `--only`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Category {
-    /// Remove the faults from each scenario, to check that they affect its result
+    /// Run each scenario without its faults, to check that it then fails
     Controls,
     /// Enable the bugs listed under `mutants` in the manifest
     Code,
@@ -56,8 +56,10 @@ impl Category {
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct MutateArguments {
-    /// Scenarios to use: feature files, directories, FILE:LINE or @LIST [default: features/ next to
-    /// the manifest]
+    /// Scenarios to use [default: features/ next to the manifest]
+    ///
+    /// Each value is a feature file, a directory or FILE:LINE. Use @LIST to read the values from
+    /// the file LIST, one per line.
     #[arg(value_name = "SELECTION")]
     paths: Vec<String>,
     #[command(flatten)]
@@ -65,42 +67,48 @@ pub(super) struct MutateArguments {
     /// Test only these kinds of mutant, separated by commas [default: all]
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
     only: Vec<Category>,
-    /// Use only scenarios that match this tag expression (if repeated, all must match)
+    /// Use only scenarios that match this tag expression
+    ///
+    /// If you repeat this option, a scenario must match every expression.
     #[arg(long, value_name = "EXPRESSION")]
     tags: Vec<String>,
-    /// Test only mutants whose name contains this text (if repeated, any may match)
+    /// Test only mutants whose name contains this text (can be repeated)
     #[arg(long, value_name = "TEXT")]
     mutant: Vec<String>,
-    /// Test each mutant only with the scenarios that target it, if there are any
+    /// Test each mutant only with the scenarios that are expected to catch it
+    ///
+    /// A mutant that has no such scenarios is still tested with the others.
     #[arg(long)]
     targeted_only: bool,
     /// Time to wait for a mutated system to become idle
     ///
-    /// A slow scenario gets at least twice its normal run time. After a timeout, the scenario is
-    /// retried once with three times the limit.
+    /// For a slow scenario, the timeout is raised to at least twice the scenario's normal duration.
+    /// A scenario that times out is retried once, with a timeout that is three times as long.
     #[arg(long, value_name = "DURATION", default_value = "7s", value_parser = parse_idle_timeout)]
     idle_timeout: Duration,
     /// Number of scenarios to run in parallel [default: two per CPU core]
     #[arg(long, short, value_name = "N", value_parser = super::number::parse_positive)]
     jobs: Option<NonZeroUsize>,
-    /// Run only shard K of N (combine the results with `rehearse merge`)
+    /// Split the mutants into N shards and test only shard K (see `rehearse merge`)
     #[arg(long, value_name = "K/N")]
     shard: Option<Shard>,
     #[command(flatten)]
-    gate: GateArguments,
-    /// Test only mutants that are new, were not caught, or whose scenario or manifest has changed
-    /// (requires --accept)
+    gate: AcceptArguments,
+    /// Skip mutants that were already caught (requires --accept)
+    ///
+    /// A mutant is tested again if the manifest or the scenario that caught it has changed.
     #[arg(long, requires = "accept")]
     stale: bool,
-    /// Check that this accepted-results file is up to date, without running anything [default: same
-    /// as --check]
+    /// Check that the results saved in FILE are up to date, without running any tests
+    ///
+    /// FILE has the same default as for --check.
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = DEFAULT_FILE,
         group = "accepted-results", conflicts_with_all = ["check", "shard", "paths", "only", "mutant", "tags"])]
     current: Option<PathBuf>,
-    /// Markdown file with a results table, which --accept updates and --current checks
+    /// Markdown file that contains a table of the results
     ///
-    /// The table goes between `<!-- mutation results: SYSTEM -->` and `<!-- end of mutation results
-    /// -->`.
+    /// --accept updates the table, and --current checks that it is up to date. Mark the table's
+    /// position with `<!-- mutation results: SYSTEM -->` and `<!-- end of mutation results -->`.
     #[arg(long, value_name = "FILE", requires = "accepted-results")]
     results_page: Option<PathBuf>,
     /// Seed for the random number generator
@@ -111,7 +119,7 @@ pub(super) struct MutateArguments {
 
 impl MutateArguments {
     /// Returns whether all scenarios are selected.
-    fn is_whole_suite(&self) -> bool {
+    fn is_full_suite(&self) -> bool {
         let default_path = self.system.manifest.sibling(FEATURES);
         let is_default =
             |paths: &[String]| matches!(paths, [only] if Path::new(only) == default_path);
@@ -120,38 +128,39 @@ impl MutateArguments {
 }
 
 /// Applies `--check`, `--accept` and `--results-page` to the results.
-struct ResultsGate<'a> {
-    gate: Gate<MutantKind>,
+struct AcceptedResultsUpdater<'a> {
+    gate: AcceptedFiles<MutantKind>,
     manifest: &'a ManifestArgument,
     results_page: Option<&'a Path>,
 }
 
-/// Describes which mutants a run covered, so that removed mutants can be distinguished from untested ones.
+/// The mutants that a run covered. This shows whether a mutant without a result was removed or was
+/// just not tested.
 struct Coverage {
-    /// The kinds for which every mutant was tested.
+    /// The mutant kinds that were tested completely.
     complete_kinds: Vec<MutantKind>,
-    /// The kinds for which the run listed every mutant, tested or not, and the names of those
-    /// mutants.
-    known: Option<(Vec<MutantKind>, BTreeSet<String>)>,
+    /// The kinds whose mutants were all generated, and the names of those mutants. Includes mutants
+    /// that were not tested.
+    generated: Option<(Vec<MutantKind>, BTreeSet<String>)>,
 }
 
-impl<'a> ResultsGate<'a> {
-    /// Validates the files up front, so that a long run is not wasted.
+impl<'a> AcceptedResultsUpdater<'a> {
+    /// Validates the files before the run starts, so that a bad path does not waste a long run.
     fn new(
-        gate: &GateArguments,
+        gate: &AcceptArguments,
         manifest: &'a ManifestArgument,
         results_page: Option<&'a Path>,
         system: &str,
     ) -> Result<Self, CommandError> {
-        let results_gate = Self {
+        let updater = Self {
             gate: gate.open(manifest)?,
             manifest,
             results_page,
         };
-        if let (Some(list), Some(page)) = (results_gate.load_output()?, results_page) {
+        if let (Some(list), Some(page)) = (updater.load_output()?, results_page) {
             render_results_page(&list, system, page)?;
         }
-        Ok(results_gate)
+        Ok(updater)
     }
 
     /// Loads the results that `--accept` will update. They are empty if the file does not exist
@@ -165,7 +174,7 @@ impl<'a> ResultsGate<'a> {
             .then(|| AcceptedMutants::read(file))
             .transpose();
         let mut list = list.map_err(CommandError::invalid)?.unwrap_or_default();
-        gate::set_manifest(&mut list, &digest(self.manifest)?);
+        gate::set_manifest(&mut list, &manifest_digest(self.manifest)?);
         Ok(Some(list))
     }
 
@@ -175,11 +184,11 @@ impl<'a> ResultsGate<'a> {
         results: &Results,
         Coverage {
             complete_kinds,
-            known,
+            generated,
         }: &Coverage,
         console: &mut Console,
     ) -> Result<Exit, CommandError> {
-        let found = gate::found(results);
+        let found = gate::to_accepted(results);
         let exit = match &self.gate.accepted {
             Some(accepted) => {
                 let regressions =
@@ -190,7 +199,7 @@ impl<'a> ResultsGate<'a> {
         };
         if let (Some(mut list), Some(file)) = (self.load_output()?, &self.gate.output) {
             gate::update(&mut list, found, complete_kinds, results.duration);
-            if let Some((kinds, names)) = known {
+            if let Some((kinds, names)) = generated {
                 list.results
                     .retain(|name, entry| !kinds.contains(&entry.kind) || names.contains(name));
             }
@@ -205,7 +214,7 @@ impl<'a> ResultsGate<'a> {
     }
 }
 
-fn digest(manifest: &ManifestArgument) -> Result<String, CommandError> {
+fn manifest_digest(manifest: &ManifestArgument) -> Result<String, CommandError> {
     let path = manifest.path();
     let text = fs::read_to_string(&path).map_err(|error| {
         CommandError::invalid(miette::miette!("cannot read {}: {error}", path.display()))
@@ -227,10 +236,10 @@ fn report(results: &Results, run: &Path, console: &mut Console) -> Result<(), Co
 }
 
 fn parse_idle_timeout(text: &str) -> Result<Duration, String> {
-    let read = rehearsal_core::duration::parse(text)
+    let parsed = rehearsal_core::duration::parse(text)
         .ok()
         .filter(|duration| !duration.is_zero());
-    read.ok_or_else(|| "expected a positive duration with a unit, such as `15s`".to_owned())
+    parsed.ok_or_else(|| "expected a positive duration with a unit, such as `15s`".to_owned())
 }
 
 pub(super) fn mutate<A: Application>(
@@ -246,7 +255,7 @@ pub(super) fn mutate<A: Application>(
         .system
         .new_run(&suite.manifest().name, arguments.seed);
     let results_page = arguments.results_page.as_deref();
-    let results_gate = ResultsGate::new(&arguments.gate, manifest, results_page, &info.system)?;
+    let updater = AcceptedResultsUpdater::new(&arguments.gate, manifest, results_page, &info.system)?;
     let mut scenarios = selection(arguments)?
         .select()
         .map_err(CommandError::invalid)?;
@@ -259,12 +268,12 @@ pub(super) fn mutate<A: Application>(
         let list = accepted_file::<MutantKind>(list, manifest);
         return check_current(arguments, &suite, &scenarios, &list, console);
     }
-    let build_request = build_request(arguments, results_gate.load_output()?);
+    let request = build_request(arguments, updater.load_output()?);
     console.print(&format!(
         "mutation testing {}: {}, {} in parallel, seed {}\n",
         suite.manifest().name,
         plural(scenarios.len(), "scenario"),
-        build_request.jobs,
+        request.jobs,
         info.seed,
     ));
     let interrupt = console.interrupt.clone();
@@ -273,7 +282,7 @@ pub(super) fn mutate<A: Application>(
         &suite,
         &scenarios,
         &info,
-        &build_request,
+        &request,
         &interrupt,
         &mut on_progress,
     );
@@ -282,7 +291,7 @@ pub(super) fn mutate<A: Application>(
         system: suite.manifest().name.clone(),
         passing: mutation_run.passing.0,
         scenarios: mutation_run.passing.1,
-        unused: if arguments.is_whole_suite() {
+        unused: if arguments.is_full_suite() {
             unused(suite.manifest(), &scenarios, &library)
         } else {
             Vec::new()
@@ -297,7 +306,7 @@ pub(super) fn mutate<A: Application>(
         mutation_run
             .all_keys
             .iter()
-            .chain(&build_request.names)
+            .chain(&request.names)
             .cloned(),
     );
     let shard = ShardFile::new(Command::Mutate, &info.system, arguments.shard, work);
@@ -307,40 +316,40 @@ pub(super) fn mutate<A: Application>(
     if mutation_run.interrupted {
         return Ok(Exit::Interrupted);
     }
-    let is_whole_suite = arguments.is_whole_suite();
+    let is_full_suite = arguments.is_full_suite();
     let is_partial = arguments.shard.is_some() || !arguments.mutant.is_empty() || arguments.stale;
     let coverage = Coverage {
-        complete_kinds: if is_whole_suite && !is_partial {
-            build_request.kinds.clone()
+        complete_kinds: if is_full_suite && !is_partial {
+            request.kinds.clone()
         } else {
             Vec::new()
         },
-        known: is_whole_suite.then_some((build_request.kinds, mutation_run.all_keys)),
+        generated: is_full_suite.then_some((request.kinds, mutation_run.all_keys)),
     };
-    results_gate.apply(&results, &coverage, console)
+    updater.apply(&results, &coverage, console)
 }
 
-/// Reports the combined results of the shards of a mutation run.
+/// Combines the results of all shards and prints the report.
 pub(super) fn merge(
     runs: &[&Path],
     system: &SystemArguments,
-    gate: &GateArguments,
+    gate: &AcceptArguments,
     results_page: Option<&Path>,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     let results = Results::merge(runs).map_err(CommandError::invalid)?;
-    let results_gate = ResultsGate::new(gate, &system.manifest, results_page, &results.system)?;
+    let updater = AcceptedResultsUpdater::new(gate, &system.manifest, results_page, &results.system)?;
     let directory = system
         .reports()
         .join(rehearsal_gherkin::new_run_id().as_str());
     report(&results, &directory, console)?;
     let has_results = |kind: &MutantKind| results.mutants.iter().any(|one| one.kind == *kind);
     let complete_kinds = MutantKind::ALL.into_iter().filter(has_results).collect();
-    results_gate.apply(
+    updater.apply(
         &results,
         &Coverage {
             complete_kinds,
-            known: None,
+            generated: None,
         },
         console,
     )
@@ -369,7 +378,7 @@ fn selection(arguments: &MutateArguments) -> Result<Selection, CommandError> {
         &arguments.paths
     };
     Ok(Selection {
-        selectors: all::<Selector>(paths)?,
+        paths: all::<PathFilter>(paths)?,
         tags: all(&arguments.tags)?,
         ..Selection::default()
     })
@@ -406,7 +415,7 @@ fn describe_progress(progress: &Progress<'_>) -> String {
             format!(
                 "{}  skipping {} because it does not pass without mutations: {}\n",
                 outcome.verdict,
-                scenario.selector(),
+                scenario.location(),
                 cause.unwrap_or("it did not run"),
             )
         }
@@ -426,7 +435,7 @@ fn describe_progress(progress: &Progress<'_>) -> String {
             "[{done:>4}/{total}] {mark:<15} {}: {}  {}\n",
             mutant.kind,
             mutant.name,
-            scenario.selector()
+            scenario.location()
         ),
     }
 }
@@ -443,12 +452,13 @@ fn to_command_error(error: &MutateError) -> CommandError {
             "{error}"
         )),
         MutateError::NoEffect { .. } => CommandError::invalid(miette::miette!(
-            help = "set the variable that enables it under `mutants` in the manifest, such as \
-             `environment: { MUTANT: \"${{mutant}}\" }`",
+            help = "under `mutants` in the manifest, set the environment variable that enables the \
+             mutant, such as `environment: { MUTANT: \"${{mutant}}\" }`",
             "{error}"
         )),
         MutateError::NoMutants => CommandError::invalid(miette::miette!(
-            help = "check `--only` and `--mutant`; controls also need at least one scenario with a fault",
+            help = "check the values of `--only` and `--mutant`; `--only controls` needs at least one \
+             scenario that injects a fault",
             "{error}"
         )),
         MutateError::Manifest(error) => {
@@ -476,7 +486,7 @@ fn check_current(
     }
     let known = static_mutants(suite, scenarios).map_err(|error| to_command_error(&error))?;
     let mut stale = gate::stale(&list, &known, scenarios);
-    if gate::set_manifest(&mut list, &digest(&arguments.system.manifest)?) {
+    if gate::set_manifest(&mut list, &manifest_digest(&arguments.system.manifest)?) {
         stale.push("all results: the manifest has changed".to_owned());
     }
     if let Some(page) = page {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use clap::{Args, CommandFactory as _};
 use regex::Regex;
-use rehearsal_gherkin::{Exit, Order, Scenario, Selection, SelectionError, Selector};
+use rehearsal_gherkin::{Exit, Order, Scenario, Selection, SelectionError, PathFilter};
 
 use super::{CommandError, Console, FEATURES, ManifestArgument};
 use crate::mutate::fingerprint;
@@ -13,21 +13,24 @@ use crate::shards::{Command, ShardFile};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct SelectionArguments {
-    /// Feature files, directories, FILE:LINE, or @LIST for a file that lists one of these per line
-    /// [default: features/ next to the manifest]
+    /// Scenarios to select [default: features/ next to the manifest]
+    ///
+    /// Each value is a feature file, a directory or FILE:LINE. Use @LIST to read the values from
+    /// the file LIST, one per line.
     #[arg(value_name = "SELECTION")]
     paths: Vec<String>,
-    /// Select scenarios by tag expression, such as '@slow and not @docker' (if repeated, all must
-    /// match)
+    /// Select scenarios by tag expression, such as '@slow and not @docker'
+    ///
+    /// If you repeat this option, a scenario must match every expression.
     #[arg(long, short, value_name = "EXPRESSION")]
     tags: Vec<String>,
-    /// Select scenarios whose name matches this pattern (if repeated, any may match)
+    /// Select scenarios whose name matches this regular expression (can be repeated)
     #[arg(long, short, value_name = "REGEX")]
     name: Vec<String>,
-    /// Select only shard K of N (combine the results with `rehearse merge`)
+    /// Split the scenarios into N shards and select only shard K (see `rehearse merge`)
     #[arg(long, value_name = "K/N")]
     shard: Option<String>,
-    /// Order in which scenarios start: defined or random:SEED
+    /// Order in which scenarios start: `defined` (as written) or `random:SEED`
     #[arg(long, value_name = "ORDER", default_value = "defined")]
     order: String,
 }
@@ -51,17 +54,17 @@ impl SelectionArguments {
             )));
         }
         let selection = self.selection(&default_dir)?;
-        let is_whole_suite = !selection.has_filters()
-            && matches!(selection.selectors.as_slice(), [Selector::Path(path)] if *path == default_dir);
+        let is_full_suite = !selection.has_filters()
+            && matches!(selection.paths.as_slice(), [PathFilter::Path(path)] if *path == default_dir);
         match selection.select() {
-            Ok(scenarios) => Ok(Picked::Scenarios(scenarios, is_whole_suite)),
+            Ok(scenarios) => Ok(Picked::Scenarios(scenarios, is_full_suite)),
             Err(SelectionError::EmptyRerunList { path }) => Ok(Picked::EmptyRerunList(path)),
             Err(error) => Err(to_command_error(error)),
         }
     }
 
-    /// Like [`Self::pick`], but allows a missing features directory, because `explore` needs no
-    /// scenarios.
+    /// Like [`Self::pick`], but allows a missing features directory. A project that only uses
+    /// `explore` has no scenarios.
     pub(super) fn pick_if_any(&self, manifest: &ManifestArgument) -> Result<Picked, CommandError> {
         if self.paths.is_empty() && !manifest.sibling(FEATURES).exists() {
             return Ok(Picked::Scenarios(Vec::new(), true));
@@ -103,13 +106,13 @@ impl SelectionArguments {
                 ))
             })
         });
-        let selectors = if self.paths.is_empty() {
-            vec![Selector::Path(default_dir.to_owned())]
+        let paths = if self.paths.is_empty() {
+            vec![PathFilter::Path(default_dir.to_owned())]
         } else {
-            all::<Selector>(&self.paths)?
+            all::<PathFilter>(&self.paths)?
         };
         Ok(Selection {
-            selectors,
+            paths,
             tags: all(&self.tags)?,
             names: names.collect::<Result<_, _>>()?,
             shard: self
@@ -160,7 +163,7 @@ fn to_command_error(error: SelectionError) -> CommandError {
     }
 }
 
-/// Returns the command that `path` is probably a typo of.
+/// Returns the name of a command if `path` looks like a misspelling of that name.
 fn similar_command(path: &Path) -> Option<String> {
     let word = path.to_str()?;
     let command = super::Arguments::command();
@@ -168,8 +171,8 @@ fn similar_command(path: &Path) -> Option<String> {
         .get_subcommands()
         .map(|command| command.get_name().to_owned())
         .collect();
-    // Allow fewer typos in short names, which resemble many words.
+    // Allow fewer typos in short names, because many unrelated words are close to them.
     let max_distance = |name: &String| if name.len() > 3 { 2 } else { 1 };
-    let near = |name: &String| strsim::damerau_levenshtein(name, word) <= max_distance(name);
-    names.into_iter().find(near)
+    let is_similar = |name: &String| strsim::damerau_levenshtein(name, word) <= max_distance(name);
+    names.into_iter().find(is_similar)
 }

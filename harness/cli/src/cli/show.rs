@@ -13,7 +13,7 @@ use rehearsal_checker::timeline;
 use rehearsal_checker::timeline::{Highlight, Importance, Line};
 use rehearsal_core::ids::MessageName;
 use rehearsal_core::redact::printable;
-use rehearsal_gherkin::report::Recorded;
+use rehearsal_gherkin::report::RecordedResults;
 use rehearsal_gherkin::report::terminal::color::Painter;
 use rehearsal_gherkin::{Exit, ScenarioOutcome};
 use rehearsal_manifest::{Manifest, nearest};
@@ -22,16 +22,20 @@ use super::{CommandError, Console, ManifestArgument, VerboseArgument};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ShowArguments {
-    /// A scenario's directory or `history.jsonl`, or a run's directory to show its failures
+    /// Path to a scenario directory, history file or run directory
+    ///
+    /// For a run directory, the command shows the scenarios that did not pass.
     #[arg(value_name = "HISTORY")]
     history: PathBuf,
-    /// Show only the steps and the entries for this message
+    /// Show only timeline entries for this message (steps are always shown)
     #[arg(long, value_name = "NAME")]
     message: Option<String>,
-    /// Show only the steps and the entries for this process, such as worker, worker-1 or worker-1#2
+    /// Show only timeline entries for this process (steps are always shown)
+    ///
+    /// NAME is a role (worker), an instance (worker-1) or an incarnation (worker-1#2).
     #[arg(long, value_name = "NAME")]
     process: Option<String>,
-    /// Show all entries near the one with this number
+    /// Show all timeline entries around sequence number SEQ
     #[arg(long, value_name = "SEQ")]
     around: Option<u64>,
     /// Include calls, connections, polls and other details
@@ -43,7 +47,7 @@ pub(super) struct ShowArguments {
     manifest: ManifestArgument,
 }
 
-/// The number of entries that `--around` shows on each side.
+/// The number of entries that `--around` shows before and after the given entry.
 const CONTEXT_ENTRIES: u64 = 20;
 
 pub(super) fn show(arguments: &ShowArguments, console: &mut Console) -> Result<Exit, CommandError> {
@@ -60,7 +64,7 @@ pub(super) fn show(arguments: &ShowArguments, console: &mut Console) -> Result<E
 
 enum Source {
     History(PathBuf),
-    Run(Recorded),
+    Run(RecordedResults),
 }
 
 /// Finds the history file in a scenario's directory.
@@ -78,15 +82,15 @@ fn open_source(path: &Path) -> Result<Source, CommandError> {
     if let Some(history) = find_history(path) {
         return Ok(Source::History(history));
     }
-    Recorded::read(path)
+    RecordedResults::read(path)
         .map(Source::Run)
         .map_err(CommandError::invalid)
 }
 
-/// Renders the failures of a run: the full timeline if there is one failure, or else an excerpt of
-/// each.
+/// Renders the failures of a run. If only one scenario failed, shows its full timeline. Otherwise,
+/// shows an excerpt from each failed scenario.
 fn render_run(
-    recorded: &Recorded,
+    recorded: &RecordedResults,
     arguments: &ShowArguments,
     console: &mut Console,
 ) -> Result<String, CommandError> {
@@ -133,7 +137,7 @@ fn render_timeline(
         .map_err(|error| CommandError::invalid(miette::miette!("{error}")))?;
     let lines = timeline::lines(&entries);
     let cited = cited(path, &entries, &arguments.manifest.path());
-    let chosen = choose(&lines, &cited, arguments)?;
+    let chosen = select_lines(&lines, &cited, arguments)?;
     let paint = Painter {
         color: console.use_color_on_out(),
     };
@@ -148,9 +152,9 @@ fn render_timeline(
         let count = format!("{} of {} entries", chosen.len(), lines.len());
         text += &printable(&format!("{scenario} ({location}), run {run}, {count}\n"));
     }
-    let painted = |mark, line: &str| {
+    let painted = |highlight, line: &str| {
         let line = arguments.verbose.sql().format_text(&printable(line));
-        match mark {
+        match highlight {
             Highlight::Cited => paint.bold(&paint.failure(&line)),
             Highlight::Critical => paint.failure(&line),
             Highlight::Step => paint.bold(&line),
@@ -172,8 +176,9 @@ fn render_timeline(
     Ok(text)
 }
 
-/// Selects the lines to show. Lines cited as evidence are shown even if they are minor details.
-fn choose<'l>(
+/// Selects the lines to show. Lines in `cited` explain the failure, so they are shown even if they
+/// are minor details.
+fn select_lines<'l>(
     lines: &'l [Line],
     cited: &BTreeSet<u64>,
     arguments: &ShowArguments,
@@ -227,14 +232,14 @@ fn choose<'l>(
         let around = arguments
             .around
             .is_none_or(|seq| line.seq.abs_diff(seq) <= CONTEXT_ENTRIES);
-        // When filtering by message or process, individual calls are useful too.
-        let min_weight = match (&arguments.message, &arguments.process) {
+        // A message or process filter leaves few lines, so there is room to show individual calls.
+        let min_importance = match (&arguments.message, &arguments.process) {
             (None, None) => Importance::Notable,
             _ => Importance::Normal,
         };
         let is_relevant = arguments.all
             || arguments.around.is_some()
-            || line.importance >= min_weight
+            || line.importance >= min_importance
             || cited.contains(&line.seq);
         matches_message && matches_process && around && is_relevant
     };
@@ -286,7 +291,7 @@ fn cited(path: &Path, entries: &[Entry], manifest: &Path) -> BTreeSet<u64> {
 
 fn cited_by_run(history: &Path) -> Option<BTreeSet<u64>> {
     let dir = history.parent()?;
-    let recorded = Recorded::read(dir.parent()?).ok()?;
+    let recorded = RecordedResults::read(dir.parent()?).ok()?;
     let is_in_dir = |outcome: &ScenarioOutcome| {
         let written = outcome.history.as_ref();
         written.and_then(|path| path.parent()?.file_name()) == dir.file_name()

@@ -1,4 +1,4 @@
-//! Infers a system's call patterns from the baseline runs.
+//! Analyzes the calls of the baseline runs to learn how the system uses its queues and tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use rehearsal_engine::rehearsal::SurveyedCall;
 
 use super::trial::Trial;
 
-/// Queue calls grouped by their effect, independent of the protocol.
+/// The queue calls that received, deleted or released a message, for any queue protocol.
 #[derive(Default)]
 pub(super) struct QueueCalls {
     pub(super) receives: BTreeSet<CallId>,
@@ -41,7 +41,7 @@ impl QueueCalls {
     }
 }
 
-/// Counts the calls that belong to a message, and tracks which of them were committed.
+/// How often each call was made while processing a message, and which calls committed data.
 #[derive(Clone, Debug, Default)]
 pub(super) struct WriteCounts {
     counts: BTreeMap<NormalizedCall, usize>,
@@ -51,18 +51,18 @@ pub(super) struct WriteCounts {
 }
 
 impl WriteCounts {
-    pub(super) fn from_sites<'s>(sites: impl Iterator<Item = &'s SurveyedCall>) -> Self {
+    pub(super) fn from_calls<'s>(calls: impl Iterator<Item = &'s SurveyedCall>) -> Self {
         let mut written = Self::default();
-        for site in sites.filter(|site| site.after.is_some()) {
-            if site.durable {
-                written.all_durable.insert(site.normalized.clone());
+        for call in calls.filter(|call| call.after.is_some()) {
+            if call.durable {
+                written.all_durable.insert(call.normalized.clone());
             }
             // Skip startup writes, because every restart repeats them.
-            if !site.messages().is_empty() {
-                *written.counts.entry(site.normalized.clone()).or_default() += 1;
+            if !call.messages().is_empty() {
+                *written.counts.entry(call.normalized.clone()).or_default() += 1;
                 written
                     .durable
-                    .extend(site.durable.then(|| site.normalized.clone()));
+                    .extend(call.durable.then(|| call.normalized.clone()));
             }
         }
         written
@@ -81,9 +81,12 @@ impl WriteCounts {
             .any(|normalized| normalized.writes_to(table))
     }
 
-    /// Returns whether a write to the table was repeated: the table has more commits than in the
-    /// baseline, and one of the baseline's writes ran more often. Rollbacks and compensating
-    /// statements do not count.
+    /// Returns whether this run repeated a write to `table`.
+    ///
+    /// Two counts must be higher than in `baseline`: the number of commits to the table, and the
+    /// number of times that one of the baseline's statements ran. The first condition rules out
+    /// writes that were rolled back. The second rules out statements that only undo an earlier
+    /// write.
     pub(super) fn repeats(&self, baseline: &Self, table: &str) -> bool {
         let is_repeated = |(normalized, times): (&NormalizedCall, _)| {
             normalized.writes_to(table) && self.counts.get(normalized) > Some(times)
@@ -103,14 +106,14 @@ enum Phase {
 fn phases(table: &str, trial: &Trial) -> BTreeSet<Phase> {
     let mut working: BTreeSet<&Incarnation> = BTreeSet::new();
     let mut phases = BTreeSet::new();
-    for (index, site) in trial.sites.iter().enumerate() {
-        if site.has_id {
-            working.insert(&site.incarnation);
+    for (index, call) in trial.calls.iter().enumerate() {
+        if call.has_id {
+            working.insert(&call.incarnation);
         }
-        if site.durable && site.normalized.writes_to(table) {
-            phases.insert(if index >= trial.first_idle.calls && !site.has_id {
+        if call.durable && call.normalized.writes_to(table) {
+            phases.insert(if index >= trial.first_idle.calls && !call.has_id {
                 Phase::Idle
-            } else if working.contains(&site.incarnation) {
+            } else if working.contains(&call.incarnation) {
                 Phase::Working
             } else {
                 Phase::Starting
@@ -120,12 +123,12 @@ fn phases(table: &str, trial: &Trial) -> BTreeSet<Phase> {
     phases
 }
 
-/// Finds the tables that are written for messages but whose rows contain no message ID, such as
-/// balances and counters.
+/// Finds aggregate tables, such as balances and counters. Processing a message updates these
+/// tables, but their rows contain no message ID.
 ///
-/// Returns two sets: the tables that can be compared, and those that cannot because they also hold
-/// bookkeeping that changes on every restart. Seed rows that are identical on each start do not
-/// count as bookkeeping.
+/// Returns the tables that can be compared, followed by those that cannot. A table cannot be
+/// compared if a process also writes to it while idle. The same applies to writes at startup,
+/// unless both runs end with identical rows.
 pub(super) fn aggregate_tables(trials: [&Trial; 2]) -> (BTreeSet<String>, BTreeSet<String>) {
     let tables = trials[0].durable.tables.iter().filter(|table| {
         trials.iter().all(|trial| {
@@ -134,32 +137,35 @@ pub(super) fn aggregate_tables(trials: [&Trial; 2]) -> (BTreeSet<String>, BTreeS
         })
     });
     tables.cloned().partition(|table| {
-        let when: BTreeSet<Phase> = trials
+        let write_phases: BTreeSet<Phase> = trials
             .iter()
             .flat_map(|trial| phases(table, trial))
             .collect();
         let [one, other] =
             trials.map(|trial| Mask::Exact.lines(&values(&rows(&trial.durable, table, true))));
-        !when.contains(&Phase::Idle) && (!when.contains(&Phase::Starting) || one == other)
+        !write_phases.contains(&Phase::Idle) && (!write_phases.contains(&Phase::Starting) || one == other)
     })
 }
 
-/// Returns whether deleting a message is always the last write for it, ignoring timers. If so, a
-/// worker is assumed to do no further work after a delete, even with faults.
-pub(super) fn deletes_last(trial: &Trial) -> bool {
+/// Returns whether workers always delete a message after their last write. Periodic background
+/// writes are ignored.
+///
+/// If this holds without faults, tests assume that a worker is also done after a delete when faults
+/// are injected.
+pub(super) fn is_delete_last_write(trial: &Trial) -> bool {
     let QueueCalls {
         receives, deletes, ..
     } = QueueCalls::from_trial(trial);
-    let idle = trial.sites.iter().skip(trial.first_idle.calls);
-    let timers: BTreeSet<&NormalizedCall> = idle.map(|site| &site.normalized).collect();
+    let idle = trial.calls.iter().skip(trial.first_idle.calls);
+    let background_calls: BTreeSet<&NormalizedCall> = idle.map(|call| &call.normalized).collect();
     let mut done: BTreeSet<&Incarnation> = BTreeSet::new();
-    for site in &trial.sites {
-        let is_timer = !site.has_id && timers.contains(&site.normalized);
-        if deletes.contains(&site.call) {
-            done.insert(&site.incarnation);
-        } else if receives.contains(&site.call) {
-            done.remove(&site.incarnation);
-        } else if site.durable && !is_timer && done.contains(&site.incarnation) {
+    for call in &trial.calls {
+        let is_background_call = !call.has_id && background_calls.contains(&call.normalized);
+        if deletes.contains(&call.call) {
+            done.insert(&call.incarnation);
+        } else if receives.contains(&call.call) {
+            done.remove(&call.incarnation);
+        } else if call.durable && !is_background_call && done.contains(&call.incarnation) {
             return false;
         }
     }

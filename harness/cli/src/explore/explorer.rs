@@ -13,19 +13,20 @@ use rehearsal_gherkin::{Interrupt, Scheduler, Slot};
 use rehearsal_manifest::Manifest;
 
 use super::baseline::Baseline;
-use super::call_patterns::{WriteCounts, aggregate_tables, deletes_last};
+use super::call_patterns::{WriteCounts, aggregate_tables, is_delete_last_write};
 use super::counterexample::Expected;
 use super::difference::Difference;
 use super::driver::{ExploreError, Request};
 use super::mark::Mark;
-use super::point::{Plan, PlanOptions, Point};
+use super::point::{Plan, PlanOptions, TestCase};
 use super::results::Outcome;
 use super::trial::{TerminalStates, Trial, TrialConfig, rehearse, rehearse_both};
 
-/// The maximum number of attempts for a test whose fault is not confirmed.
+/// How many times to try a test before giving up because its fault was not confirmed.
 const MAX_ATTEMPTS: u32 = 3;
-/// The starting values of database sequences in the two baseline runs. They are large so that small
-/// numbers are not mistaken for IDs, and different so that generated IDs are not compared.
+/// The starting values of database sequences in the two baseline runs. Large values prevent other
+/// small numbers from being mistaken for IDs. The two values differ, so that generated IDs look
+/// nondeterministic and are not compared.
 const SEQUENCE_OFFSETS: [i64; 2] = [700_000, 810_000];
 
 #[derive(Clone)]
@@ -59,21 +60,21 @@ impl Explorer {
         names.map(MessageName::new).collect()
     }
 
-    fn trial_config(&self, name: &str, offset: i64, point: Option<&Point>) -> TrialConfig {
+    fn trial_config(&self, name: &str, sequence_offset: i64, point: Option<&TestCase>) -> TrialConfig {
         TrialConfig {
-            title: RehearsalInfo {
+            info: RehearsalInfo {
                 run: self.request.run.clone(),
-                scenario: point.map_or_else(|| "baseline".to_owned(), Point::key),
+                scenario: point.map_or_else(|| "baseline".to_owned(), TestCase::key),
                 location: name.to_owned(),
                 seed: self.request.seed,
                 real_time: false,
             },
             messages: self.messages(),
-            faults: point.map(Point::faults).unwrap_or_default(),
+            faults: point.map(TestCase::faults).unwrap_or_default(),
             instances: self.instances_for(point.map_or(&[], std::slice::from_ref)),
-            offset,
+            sequence_offset,
             directory: self.request.directory.join("points").join(name),
-            recorded: false,
+            record_calls: false,
             idle_after: None,
             kinds: BTreeMap::new(),
             should_observe: Box::new(|_, _| true),
@@ -90,10 +91,11 @@ impl Explorer {
             .collect()
     }
 
-    /// Returns instance counts that provide a second instance to receive a redelivered message.
-    fn instances_for(&self, points: &[Point]) -> Vec<(RoleName, u32)> {
+    /// Returns the instance counts for these tests. A fault that redelivers a message needs a
+    /// second instance to receive it.
+    fn instances_for(&self, points: &[TestCase]) -> Vec<(RoleName, u32)> {
         let mut roles: BTreeSet<RoleName> = BTreeSet::new();
-        for part in points.iter().flat_map(Point::parts) {
+        for part in points.iter().flat_map(TestCase::parts) {
             if part.fault.redelivers() {
                 roles.insert(part.group.crash_point.process);
             }
@@ -118,8 +120,8 @@ impl Explorer {
             .iter()
             .any(|fault| fault.redelivers())
         {
-            // Run several instances, so that instance-specific values are excluded from the
-            // comparison.
+            // Use more instances in the second run. Values that depend on the instance then differ
+            // between the runs and are not compared.
             second_config.instances = self.doubled_consumers();
         }
         let trials = rehearse_both(&self.environment, [first, second_config], &self.interrupt)?;
@@ -146,10 +148,10 @@ impl Explorer {
             let target = Some(self.request.target.clone());
             return Err(ExploreError::NoPoints { target });
         }
-        let is_done_at_delete = deletes_last(&first) && deletes_last(&second);
+        let is_done_at_delete = is_delete_last_write(&first) && is_delete_last_write(&second);
         let (whole, mixed) = aggregate_tables([&first, &second]);
         let mut baseline = Baseline::new(&manifest.explore, first.durable, &second.durable, whole);
-        baseline.written = WriteCounts::from_sites(first.sites.iter());
+        baseline.write_counts = WriteCounts::from_calls(first.calls.iter());
         baseline.mixed_tables = mixed;
         baseline.has_late_writes = [&first.first_idle, &second.first_idle]
             .iter()
@@ -164,8 +166,8 @@ impl Explorer {
         Ok((Arc::new(baseline), plan))
     }
 
-    /// Reruns each failure with only the target message, and keeps that simpler result if it fails
-    /// in the same way.
+    /// Reruns each failed test with only the target message. If the test fails in the same way, the
+    /// simpler result replaces the original.
     pub(super) fn minimize_failures(&self, outcomes: &mut [Outcome]) -> Result<(), ExploreError> {
         if self.request.messages == 1 || !outcomes.iter().any(|outcome| outcome.mark.is_failure()) {
             return Ok(());
@@ -196,10 +198,11 @@ impl Explorer {
     }
 
     /// Runs tests in parallel and yields each outcome with its index in the plan. No test starts
-    /// after `deadline` or an interrupt. An urgent interrupt also cancels running tests.
+    /// after `deadline` or an interrupt. Running tests are canceled only if
+    /// [`Interrupt::is_urgent`] is true.
     pub(super) fn test_points(
         &self,
-        points: &[(usize, &Point)],
+        points: &[(usize, &TestCase)],
         baseline: &Arc<Baseline>,
         jobs: NonZeroUsize,
         deadline: Option<Instant>,
@@ -228,7 +231,7 @@ impl Explorer {
     fn test_point(
         &self,
         index: usize,
-        point: &Point,
+        point: &TestCase,
         baseline: &Arc<Baseline>,
         slot: &Slot,
     ) -> Outcome {
@@ -243,8 +246,9 @@ impl Explorer {
             let restarts = parts.iter().all(|part| part.fault.stops_process());
             config.idle_after = baseline.idle_after;
             if restarts && !baseline.has_late_writes {
-                // A restarted process has no memory. If the durable state matches the baseline, the
-                // rest of the run will too, so the observation period can be skipped.
+                // A restarted process has lost its in-memory state, so its future behavior depends
+                // only on the durable state. If that matches the baseline, there will be no late
+                // work and the observation period can be skipped.
                 let (baseline, manifest) = (
                     Arc::clone(baseline),
                     Arc::clone(self.environment.manifest()),
@@ -262,10 +266,10 @@ impl Explorer {
                     return Outcome::error(point, &error.to_string(), attempts, started.elapsed());
                 }
             };
-            let baseline = &baseline.for_trial(&trial.durable, &trial.sites);
+            let baseline = &baseline.for_trial(&trial.durable, &trial.calls);
             let mut differences = baseline.differences(&trial.durable, &self.excused(&trial));
             if differences.is_empty() {
-                differences = baseline.repetitions(&trial.durable, &trial.sites);
+                differences = baseline.repetitions(&trial.durable, &trial.calls);
             }
             let (mut mark, reasons) = Mark::classify(&trial, &differences);
             if matches!(mark, Mark::Survived | Mark::Inconclusive) && trial.unreached {
@@ -299,8 +303,9 @@ impl Explorer {
         }
     }
 
-    /// Returns the messages to exclude from the comparison: those from [`allowed`], and the target
-    /// message if a permanent fault may have dead-lettered it.
+    /// Returns the messages to exclude from the comparison. These are the messages from
+    /// [`allowed`]. The target message is also excluded if a fault on every attempt may have moved
+    /// it to a dead-letter queue.
     fn excused(&self, trial: &Trial) -> Vec<MessageName> {
         let manifest = self.environment.manifest();
         let mut excused = allowed(manifest, &trial.terminal_states);
@@ -328,18 +333,18 @@ impl Explorer {
 fn allowed(manifest: &Manifest, terminal_states: &TerminalStates) -> Vec<MessageName> {
     let allowed = terminal_states
         .iter()
-        .filter(|(_, end)| manifest.explore.allowed.contains(end));
+        .filter(|(_, state)| manifest.explore.allowed.contains(state));
     allowed.map(|(message, _)| message.clone()).collect()
 }
 
 /// Returns the history lines that explain a failure.
 fn excerpt(trial: &Trial, differences: &[Difference]) -> Vec<String> {
-    let violated = trial
+    let violation_entries = trial
         .check_result
         .violations
         .iter()
         .flat_map(|one| &one.evidence);
-    let ambiguous = trial
+    let error_entries = trial
         .check_result
         .errors
         .iter()
@@ -350,8 +355,8 @@ fn excerpt(trial: &Trial, differences: &[Difference]) -> Vec<String> {
             .iter()
             .any(|one| one.is_explained_by(&entry.event))
     });
-    let cited: Vec<u64> = violated
-        .chain(ambiguous)
+    let cited: Vec<u64> = violation_entries
+        .chain(error_entries)
         .copied()
         .chain(causes.map(|entry| entry.seq))
         .collect();

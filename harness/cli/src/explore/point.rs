@@ -1,8 +1,9 @@
 //! Crash points and the test plan. Each call has two crash points: before it and after it.
 //!
 //! A crashed process leaves only durable state behind. Two crash points with no commit between them
-//! are therefore equivalent, and are merged into one test. Examples are the points after one call
-//! and before the next, and the two sides of a read.
+//! are therefore equivalent, and are merged into one test. For example, crashing after one call is
+//! equivalent to crashing before the next. Crashing before a read is equivalent to crashing after
+//! it.
 
 mod calls;
 
@@ -17,13 +18,13 @@ use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::{CallPattern, Protocol};
 use serde::{Deserialize, Serialize};
 
-use self::calls::{calls_of, for_nonfatal_faults, in_flight, merged, unmerged};
+use self::calls::{process_calls, for_nonfatal_faults, in_flight_groups, merged_groups, unmerged_groups};
 use super::call_patterns::QueueCalls;
 use super::fault_kind::FaultKind;
 use super::pairs;
 use super::trial::Trial;
 
-/// One side of a call, identified in a way that is stable across rehearsals.
+/// The moment just before or after a call, identified in a way that is stable across rehearsals.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CrashPoint {
     /// The process that makes the call.
@@ -31,9 +32,9 @@ pub struct CrashPoint {
     pub side: Side,
     /// A pattern that matches the normalized call.
     pub call: String,
-    /// The position among the process's matching calls, starting at 1.
+    /// Which of the process's matching calls is meant, counting from 1.
     pub nth: u32,
-    /// The message that the call belongs to, or `None` if it contains no message ID.
+    /// The message that the call belongs to, or `None` if the call contains no message ID.
     pub message: Option<MessageName>,
 }
 
@@ -44,14 +45,15 @@ pub struct CrashPointGroup {
     pub crash_point: CrashPoint,
     /// The other crash points in the group.
     pub merged: Vec<CrashPoint>,
-    /// Whether the call is a poll, a timer or a startup call, rather than work on a message.
+    /// Whether the call is a poll, a periodic background call or a startup call, rather than work
+    /// on a message.
     #[serde(default)]
     pub is_idle: bool,
 }
 
 /// One test: a fault to inject at a crash point.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Point {
+pub struct TestCase {
     pub group: CrashPointGroup,
     pub fault: FaultKind,
     /// Whether to inject the fault every time the message reaches the crash point.
@@ -59,17 +61,17 @@ pub struct Point {
     pub every: bool,
     /// The second fault of a pair.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub then: Option<Box<Point>>,
+    pub then: Option<Box<TestCase>>,
 }
 
 /// All tests of an exploration, ordered by process and call.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    pub points: Vec<Point>,
+    pub points: Vec<TestCase>,
     /// All crash points, in call order.
     #[serde(default)]
     pub order: Vec<CrashPoint>,
-    /// The number of possible fault pairs. A sample of them is at the end of `points`.
+    /// The number of possible fault pairs. The sampled pairs are at the end of `points`.
     #[serde(default)]
     pub pairs: usize,
 }
@@ -111,7 +113,7 @@ impl fmt::Display for CrashPoint {
     }
 }
 
-impl Point {
+impl TestCase {
     /// Returns the name of the test in results: its fault, process and crash point.
     pub fn key(&self) -> String {
         let every = if self.every { " every time" } else { "" };
@@ -134,8 +136,8 @@ impl Point {
             .collect()
     }
 
-    /// Returns the faults to arm. The second fault of a pair is optional, because it may never be
-    /// reached.
+    /// Returns the faults to inject. The second fault of a pair is optional, because its crash
+    /// point may never be reached.
     pub(super) fn faults(&self) -> Vec<Fault> {
         let mut faults = self.own_faults(false);
         if let Some(then) = &self.then {
@@ -196,7 +198,8 @@ impl Plan {
             if !options.processes.is_empty() && !options.processes.contains(role) {
                 continue;
             }
-            // An API that crashes on every attempt never accepts the message, so it cannot lose it.
+            // Skip a process that only accepts submissions. If it crashes on every attempt, it
+            // never accepts the message and so cannot lose it.
             let only_accepts =
                 manifest.messages.submit.role() == Some(role) && process.consumes.is_empty();
             if options.every
@@ -206,36 +209,36 @@ impl Plan {
             {
                 continue;
             }
-            let calls = calls_of(role, &trial.sites, options.target);
+            let calls = process_calls(role, &trial.calls, options.target);
             let can_redeliver = process.consumes.iter().all(|(dependency, queue)| {
                 manifest.dependencies[dependency]
                     .config
                     .has_visibility(queue)
             });
             plan.order
-                .extend(unmerged(&calls).into_iter().map(|group| group.crash_point));
+                .extend(unmerged_groups(&calls).into_iter().map(|group| group.crash_point));
             for fault in options.fault_kinds {
                 let groups = match (fault.stops_process(), options.unmerged) {
                     _ if fault.redelivers() && !can_redeliver => Vec::new(),
-                    _ if fault.redelivers() => in_flight(&calls, &queue_calls),
-                    (true, false) => merged(&calls),
-                    (true, true) => unmerged(&calls),
+                    _ if fault.redelivers() => in_flight_groups(&calls, &queue_calls),
+                    (true, false) => merged_groups(&calls),
+                    (true, true) => unmerged_groups(&calls),
                     (false, _) => for_nonfatal_faults(&calls),
                 };
                 let suitable = groups.into_iter().filter(|group| {
                     let side = group.crash_point.side;
-                    let wanted = CallPattern::parse(&group.crash_point.call);
+                    let pattern = CallPattern::parse(&group.crash_point.call);
                     if *fault == FaultKind::Duplicated
-                        && wanted.is_ok_and(|it| it.check_duplication().is_err())
+                        && pattern.is_ok_and(|it| it.check_duplication().is_err())
                     {
                         return false;
                     }
-                    // Failing a call every time for any message would prevent all work from
-                    // starting.
+                    // A fault on every attempt must be limited to one message. Otherwise, the
+                    // system could not do any work at all.
                     fault.side().is_none_or(|only| only == side)
                         && (!options.every || group.crash_point.message.is_some())
                 });
-                let points = suitable.map(|group| Point {
+                let points = suitable.map(|group| TestCase {
                     group,
                     fault: *fault,
                     every: options.every,
@@ -255,20 +258,20 @@ impl Plan {
 
     /// Returns the position of a crash point in call order. Repeated polls get the position of the
     /// first poll.
-    pub(super) fn position(&self, wanted: &CrashPoint) -> Option<usize> {
-        let find = |wanted: &CrashPoint| self.order.iter().position(|one| one == wanted);
-        find(wanted).or_else(|| {
+    pub(super) fn position(&self, crash_point: &CrashPoint) -> Option<usize> {
+        let find = |crash_point: &CrashPoint| self.order.iter().position(|one| one == crash_point);
+        find(crash_point).or_else(|| {
             find(&CrashPoint {
                 nth: 1,
-                ..wanted.clone()
+                ..crash_point.clone()
             })
         })
     }
 
-    /// Returns the tests of a shard with their indexes. Tests are assigned by name, because the
-    /// order of timer calls differs between machines.
-    pub fn for_shard(&self, shard: Option<Shard>) -> Vec<(usize, &Point)> {
-        let mut points: Vec<(usize, &Point)> = self.points.iter().enumerate().collect();
+    /// Returns the tests of one shard, each with its index in the plan. Tests are sorted by name
+    /// before they are divided, because the order of background calls differs between machines.
+    pub fn for_shard(&self, shard: Option<Shard>) -> Vec<(usize, &TestCase)> {
+        let mut points: Vec<(usize, &TestCase)> = self.points.iter().enumerate().collect();
         if let Some(shard) = shard {
             points.sort_by_cached_key(|(_, point)| (point.then.is_some(), point.key()));
             let assigned = points.into_iter().skip(shard.number - 1).step_by(shard.of);
@@ -279,7 +282,7 @@ impl Plan {
     }
 
     /// Counts the crash points that the single-fault tests cover, including merged ones.
-    pub fn covered(points: &[&Point]) -> usize {
+    pub fn covered(points: &[&TestCase]) -> usize {
         let single = points.iter().filter(|point| point.then.is_none());
         single.map(|point| 1 + point.group.merged.len()).sum()
     }

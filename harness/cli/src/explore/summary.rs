@@ -1,4 +1,5 @@
-//! Formats the results of an exploration: a table per process, and each failure with its cause.
+//! Formats the results of `rehearse explore`: one table per process, followed by the failures and
+//! their causes.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -15,7 +16,7 @@ use rehearsal_gherkin::{Exit, Shard};
 use super::counterexample::{Rerun, RerunResult};
 use super::fault_kind::FaultKind;
 use super::mark::Mark;
-use super::point::{Plan, Point};
+use super::point::{Plan, TestCase};
 use super::results::Outcome;
 
 /// The maximum width of a crash point in a table, in characters.
@@ -31,8 +32,8 @@ pub struct Summary<'a> {
 }
 
 impl Summary<'_> {
-    /// Returns the exit status of a run that should have covered the whole plan, or one shard of
-    /// it.
+    /// Returns the exit status. A run is at best inconclusive if it did not finish all tests in its
+    /// shard.
     pub fn exit(&self, shard: Option<Shard>) -> Exit {
         let exits = self.outcomes.iter().map(|outcome| outcome.mark.exit());
         let worst = exits.max().unwrap_or(Exit::Passed);
@@ -47,7 +48,7 @@ impl Summary<'_> {
     }
 
     /// Returns the tests that inject a single fault.
-    fn single_fault_points(&self) -> impl Iterator<Item = &Point> {
+    fn single_fault_points(&self) -> impl Iterator<Item = &TestCase> {
         let points = self.plan.points.iter();
         points.filter(|point| point.then.is_none())
     }
@@ -87,7 +88,8 @@ impl Summary<'_> {
         text
     }
 
-    /// Returns the crash points of a process in order, each with its result per fault kind.
+    /// Returns one row per crash point of `role`, in call order. Each row holds the result for each
+    /// kind of fault.
     fn rows(&self, role: &RoleName) -> Vec<(String, BTreeMap<FaultKind, String>)> {
         let mut rows: Vec<(String, BTreeMap<FaultKind, String>)> = Vec::new();
         let found: BTreeMap<String, &Outcome> = self
@@ -98,7 +100,7 @@ impl Summary<'_> {
         let own = self
             .single_fault_points()
             .filter(|point| point.group.crash_point.process == *role);
-        let mut points: Vec<&Point> = own.collect();
+        let mut points: Vec<&TestCase> = own.collect();
         points.sort_by_cached_key(|point| self.plan.position(&point.group.crash_point));
         for point in points {
             let location = point.group.crash_point.location();
@@ -114,7 +116,7 @@ impl Summary<'_> {
         rows
     }
 
-    /// Lists the crash points that were merged into each test, with the reason.
+    /// Lists the crash points that each test also covers, and explains why they were merged.
     pub fn describe_merges(&self) -> String {
         let mut text = String::new();
         for point in self
@@ -158,8 +160,8 @@ impl Summary<'_> {
             for reason in &first.reasons {
                 let _ = writeln!(text, "    {}", reason.replace('\n', "\n    "));
             }
-            if let Some(rule) = first.mark.hint() {
-                let _ = writeln!(text, "    hint: {rule}");
+            if let Some(hint) = first.mark.hint() {
+                let _ = writeln!(text, "    hint: {hint}");
             }
             for hint in explain_hints(first.ids()) {
                 let _ = writeln!(text, "    {hint}");
@@ -196,13 +198,13 @@ impl Summary<'_> {
         sql.format_text(&text)
     }
 
-    /// Groups the outcomes that did not pass. Outcomes with the same process, mark and reasons are
-    /// assumed to have the same cause.
+    /// Groups the outcomes that did not pass. Outcomes with the same process, result and reasons
+    /// are assumed to have the same cause.
     fn groups(&self) -> Vec<Vec<&Outcome>> {
         let mut groups: Vec<Vec<&Outcome>> = Vec::new();
-        let bad = self.outcomes.iter();
+        let outcomes = self.outcomes.iter();
         let passing = [Mark::Survived, Mark::Unreached];
-        for outcome in bad.filter(|outcome| !passing.contains(&outcome.mark)) {
+        for outcome in outcomes.filter(|outcome| !passing.contains(&outcome.mark)) {
             let same = |group: &&mut Vec<&Outcome>| {
                 group.first().is_some_and(|first| {
                     first.mark == outcome.mark
@@ -277,8 +279,8 @@ impl Summary<'_> {
             .filter(|outcome| outcome.point.then.is_none())
             .filter(|outcome| !matches!(outcome.mark, Mark::Inconclusive | Mark::Error))
             .collect();
-        let all: Vec<&Point> = self.single_fault_points().collect();
-        let covered: Vec<&Point> = conclusive.iter().map(|outcome| &outcome.point).collect();
+        let all: Vec<&TestCase> = self.single_fault_points().collect();
+        let covered: Vec<&TestCase> = conclusive.iter().map(|outcome| &outcome.point).collect();
         let per_minute = tests_per_minute(tested, duration);
         let pairs = self.pairs();
         format!(

@@ -1,5 +1,5 @@
-//! Runs one rehearsal of an exploration: submits the messages, injects any faults and reads the
-//! final durable state.
+//! Runs a *trial*: one rehearsal for `explore` or `record`. A trial submits the messages, injects
+//! any faults and reads the final durable state.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -12,40 +12,41 @@ use rehearsal_checker::history::{Conclusion, Entry};
 use rehearsal_core::ids::{MessageName, RoleName};
 use rehearsal_engine::fault::{Fault, Times};
 use rehearsal_engine::rehearsal::{
-    Blame, DurableState, Environment, PendingWork, Plan, RecordedCall, Rehearsal, RehearsalError,
+    Blame, DurableState, Environment, IdleError, Plan, RecordedCall, Rehearsal, RehearsalError,
     RehearsalInfo, RejectionCause, Submission, SurveyedCall,
 };
 use rehearsal_gherkin::{Interrupt, Scheduler, Slot};
 
-/// The maximum number of times that the client submits a message without getting a job ID.
+/// How many times the client tries to submit a message before it gives up.
 const MAX_SUBMIT_ATTEMPTS: u32 = 20;
 const SUBMIT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The configuration of one rehearsal.
 pub(crate) struct TrialConfig {
-    pub(crate) title: RehearsalInfo,
+    pub(crate) info: RehearsalInfo,
     pub(crate) messages: Vec<MessageName>,
     pub(crate) faults: Vec<Fault>,
     /// The starting offset of database sequences.
-    pub(crate) offset: i64,
+    pub(crate) sequence_offset: i64,
     pub(crate) directory: PathBuf,
     /// Instance counts that override the manifest.
     pub(crate) instances: Vec<(RoleName, u32)>,
     /// Whether to keep the full contents of each call.
-    pub(crate) recorded: bool,
-    /// After deleting a message, a worker counts as idle once it has done nothing but poll for this
-    /// long. `None` uses the default.
+    pub(crate) record_calls: bool,
+    /// How long a worker must do nothing but poll after deleting a message before it counts as
+    /// idle. `None` uses the default.
     pub(crate) idle_after: Option<Duration>,
-    /// The kinds of specific messages. Other messages use the first kind in the manifest.
+    /// The entry of `messages.kinds` to use for each message. Messages that are not listed here use
+    /// the first entry.
     pub(crate) kinds: BTreeMap<MessageName, String>,
-    /// Called once the system is idle, to decide whether to keep observing it for `limits.observe`.
+    /// Decides whether to run the observation period. Called when the system first becomes idle.
     pub(crate) should_observe: ObservePredicate,
 }
 
 /// Decides from the durable state and the terminal states whether an observation period is needed.
 pub(crate) type ObservePredicate = Box<dyn Fn(&DurableState, &TerminalStates) -> bool + Send>;
 
-/// The last terminal state of each finished message, once per subscriber.
+/// The last terminal state of each finished message. A message has one entry per subscriber.
 pub(crate) type TerminalStates = Vec<(MessageName, String)>;
 
 /// The state when the system first became idle.
@@ -61,7 +62,7 @@ pub(crate) struct Trial {
     pub(crate) check_result: CheckResult,
     pub(crate) durable: DurableState,
     /// Every call that the processes made, in order.
-    pub(crate) sites: Vec<SurveyedCall>,
+    pub(crate) calls: Vec<SurveyedCall>,
     /// The state before the observation period. Empty if that period was skipped.
     pub(crate) first_idle: FirstIdle,
     pub(crate) terminal_states: TerminalStates,
@@ -70,13 +71,14 @@ pub(crate) struct Trial {
     /// The reason that the system did not become idle.
     pub(crate) not_idle: Option<IdleFailure>,
     pub(crate) history: PathBuf,
-    /// Whether any fault was armed.
+    /// Whether the trial was configured with any fault.
     pub(crate) has_faults: bool,
     /// Whether a fault is injected every time.
     pub(crate) has_permanent_fault: bool,
-    /// Whether an optional fault was never reached.
+    /// Whether the crash point of an optional fault was never reached.
     pub(crate) unreached: bool,
-    /// The recorded calls, if requested, and all known IDs.
+    /// The full contents of each call, and a map from each known ID to its message. Calls are
+    /// recorded only on request.
     pub(crate) recording: (Vec<RecordedCall>, BTreeMap<String, MessageName>),
 }
 
@@ -129,7 +131,7 @@ async fn rehearse_async(
             config.kinds.get(message).map_or(kind, String::as_str),
         );
     }
-    plan.enable_survey(config.offset);
+    plan.enable_survey(config.sequence_offset);
     for (role, instances) in config.instances {
         plan.set_instances(role, instances);
     }
@@ -141,7 +143,7 @@ async fn rehearse_async(
     if let Some(idle_after) = config.idle_after {
         plan.set_idle_after(idle_after);
     }
-    if config.recorded {
+    if config.record_calls {
         plan.enable_recording();
     }
     for fault in config.faults {
@@ -149,7 +151,7 @@ async fn rehearse_async(
             .expect("faults only target declared messages");
     }
     let directory = config.directory;
-    let mut rehearsal = Rehearsal::start(environment, &plan, &config.title, directory).await?;
+    let mut rehearsal = Rehearsal::start(environment, &plan, &config.info, directory).await?;
     let mut done = drive(&mut rehearsal, &config.messages).await;
     let mut first_idle = FirstIdle::default();
     if let Ok((durable, None)) = &mut done
@@ -169,7 +171,7 @@ async fn rehearse_async(
         Err(error) => (Conclusion::Error, vec![error.to_string()]),
     };
     rehearsal.conclude(concluded.0, concluded.1);
-    let sites = rehearsal.survey();
+    let calls = rehearsal.survey();
     rehearsal.end().await;
     let recording = rehearsal.recording();
     let (durable, not_idle) = done?;
@@ -178,7 +180,7 @@ async fn rehearse_async(
         first_idle,
         entries,
         durable,
-        sites,
+        calls,
         terminal_states: terminal_states(&rehearsal),
         not_idle,
         history: rehearsal.history().path().to_owned(),
@@ -250,8 +252,8 @@ async fn submit_and_wait(
     let snapshot = rehearsal.snapshot().await?;
     Ok(snapshot.err().map(|not_idle| IdleFailure {
         blame: match &not_idle {
-            PendingWork::NotIdle(timeout) => timeout.blame(),
-            PendingWork::Stopped(_) => Blame::System,
+            IdleError::NotIdle(timeout) => timeout.blame(),
+            IdleError::Stopped(_) => Blame::System,
         },
         text: not_idle.to_string(),
     }))

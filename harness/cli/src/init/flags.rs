@@ -104,11 +104,11 @@ pub fn from_flags(flags: &Flags) -> Result<Draft, InitError> {
     Ok(draft)
 }
 
-/// Makes the only process the consumer of the Redis and AMQP queues. If there are several
-/// processes, adds a note for the user instead, because `record` cannot reliably detect these
-/// consumers.
+/// Sets the consumer of the Redis and AMQP queues, which `record` cannot detect reliably. If there
+/// is only one process, it must be the consumer. Otherwise, adds a note that asks the user to
+/// choose.
 fn assign_consumers(draft: &mut Draft) {
-    let named = |one: &Dependency| match &one.kind {
+    let queue_names = |one: &Dependency| match &one.kind {
         DependencyKind::Amqp(queues) => queues
             .iter()
             .map(|it| format!("{}/{it}", one.name))
@@ -121,7 +121,7 @@ fn assign_consumers(draft: &mut Draft) {
         }
         _ => Vec::new(),
     };
-    let queues: Vec<String> = draft.dependencies.iter().flat_map(named).collect();
+    let queues: Vec<String> = draft.dependencies.iter().flat_map(queue_names).collect();
     if queues.is_empty() {
         return;
     }
@@ -136,8 +136,9 @@ fn assign_consumers(draft: &mut Draft) {
     ));
 }
 
-/// Removes the port variables from all processes except the one that accepts submissions. Programs
-/// that share a source file appear to read the same variables.
+/// Removes the port variables from all processes except `entry_process`, which accepts submissions.
+/// If several processes share a source file, they all appear to read its port variable, although
+/// usually only one listens.
 fn remove_other_listeners(draft: &mut Draft, entry_process: &str) {
     let Draft {
         processes, notes, ..
@@ -159,8 +160,8 @@ fn remove_other_listeners(draft: &mut Draft, entry_process: &str) {
         environment.retain(|(_, value)| !is_port(value));
         process.listens = false;
         notes.push(format!(
-            "assuming that `{}` does not listen on a port, although its source reads {} like \
-             `{entry_process}`; if it does, add `listens: true` and set that variable",
+            "`{}` appears to read {}, but only `{entry_process}` is assumed to listen on a \
+             port; if both do, add `listens: true` and set that variable",
             process.name,
             ports.join(" and ")
         ));
@@ -173,10 +174,10 @@ fn add_default_database_url(draft: &Draft, environment: &mut Vec<(String, String
         .dependencies
         .iter()
         .any(|one| one.kind == DependencyKind::Postgres);
-    let named = environment
+    let is_set = environment
         .iter()
         .any(|(_, value)| value.contains("${database."));
-    if has_database && !named {
+    if has_database && !is_set {
         environment.push(("DATABASE_URL".to_owned(), "${database.url}".to_owned()));
     }
 }
@@ -296,8 +297,8 @@ fn read_process(
     Ok(process)
 }
 
-/// Guesses the value of a variable from its name. If `may_add` is set and the name suggests an
-/// unknown URL, adds a stub for that service.
+/// Guesses the value of a variable from its name. If the name looks like the URL of an unknown
+/// service and `may_add` is true, also adds a stub for that service.
 fn guess_value(draft: &mut Draft, variable: &str, may_add: bool) -> Option<String> {
     let upper = variable.to_uppercase();
     let words: Vec<&str> = upper.split('_').collect();
@@ -387,7 +388,7 @@ fn guess_queue_value(draft: &mut Draft, upper: &str, words: &[&str]) -> Option<S
     if (mentions_queue && words.contains(&"ENDPOINT")) || upper.starts_with("AWS_ENDPOINT_URL") {
         return Some(format!("${{{name}.url}}"));
     }
-    let named = |queue: &String| queue.to_uppercase().replace('-', "_");
+    let to_variable_name = |queue: &String| queue.to_uppercase().replace('-', "_");
     let filler = ["QUEUE", "SQS", "URL", "NAME", "AWS"];
     let rest: Vec<&str> = words
         .iter()
@@ -395,7 +396,7 @@ fn guess_queue_value(draft: &mut Draft, upper: &str, words: &[&str]) -> Option<S
         .filter(|word| !filler.contains(word))
         .collect();
     let rest = rest.join("_");
-    let known = queues.iter().find(|queue| named(queue) == rest).cloned();
+    let known = queues.iter().find(|queue| to_variable_name(queue) == rest).cloned();
     let queue = match known {
         Some(queue) => queue,
         None if !mentions_queue => return None,

@@ -54,8 +54,8 @@ const SHELL_BUILTINS: &[&str] = &[
     "OPTIND",
 ];
 
-/// Returns the variables that a command reads. Scans the files named in the command, and the files
-/// in the same directory that have the same extension.
+/// Returns the environment variables that a command reads. Scans each file that the command names,
+/// and all files with the same extension in that file's directory.
 pub(super) fn variables(root: &Path, words: &[String]) -> BTreeSet<String> {
     let mut named: Vec<PathBuf> = Vec::new();
     for (index, word) in words.iter().enumerate() {
@@ -73,7 +73,7 @@ pub(super) fn variables(root: &Path, words: &[String]) -> BTreeSet<String> {
         let extension = file.extension().map(ToOwned::to_owned);
         let is_shell = extension
             .as_deref()
-            .is_none_or(|end| end == "sh" || end == "bash");
+            .is_none_or(|suffix| suffix == "sh" || suffix == "bash");
         if let (false, Some(dir)) = (is_shell, file.parent()) {
             let siblings = fs::read_dir(dir).into_iter().flatten().flatten();
             let same_language = siblings
@@ -99,7 +99,7 @@ fn variables_in(file: &Path, text: &str) -> Vec<String> {
     let first = text.lines().next().unwrap_or_default();
     let is_shell = file
         .extension()
-        .is_some_and(|end| end == "sh" || end == "bash")
+        .is_some_and(|suffix| suffix == "sh" || suffix == "bash")
         || (first.starts_with("#!") && first.ends_with("sh"));
     let names = |pattern: &Regex| -> BTreeSet<String> {
         let found = pattern.captures_iter(text);

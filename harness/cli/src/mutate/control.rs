@@ -1,5 +1,5 @@
-//! Controls, which run a scenario without its faults. If the scenario still passes, it is vacuous:
-//! its expectations do not depend on the faults.
+//! Generates controls. A *control* runs a scenario without its faults, and should fail. If the
+//! control passes, the scenario is *vacuous*: its expectations do not depend on the faults.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::mutant::{Mutant, MutantKind};
 const ALWAYS_TAG: &str = "always";
 
 /// Returns the controls for each scenario that has faults. One control removes all fault steps. If
-/// there are several, each step also gets a control that removes only that step.
+/// a scenario has several fault steps, each step also gets a control that removes only that step.
 pub(super) fn controls<W>(
     scenarios: &[Arc<Scenario>],
     library: &CompiledLibrary<W>,
@@ -22,10 +22,10 @@ pub(super) fn controls<W>(
             continue;
         }
         let fault_steps = FaultSteps::new(scenario, library);
-        let Some(all_faults) = fault_steps.without(&fault_steps.faults) else {
+        let Some(all_faults) = fault_steps.steps_to_remove(&fault_steps.faults) else {
             continue;
         };
-        let title = format!("{}: {}", stem(scenario), scenario.name);
+        let title = format!("{}: {}", feature_stem(scenario), scenario.name);
         let mutant = |kind, name: String, description: String, removed_steps| Mutant {
             name,
             description,
@@ -48,7 +48,7 @@ pub(super) fn controls<W>(
             let step = &scenario.steps[*fault];
             let description = format!("{location} without the step on line {}", step.line);
             let name = format!("{title}: {} {}", step.keyword.trim(), step.text);
-            let removed_steps = fault_steps.without(&[*fault]).unwrap_or_default();
+            let removed_steps = fault_steps.steps_to_remove(&[*fault]).unwrap_or_default();
             mutants.push(mutant(MutantKind::Line, name, description, removed_steps));
         }
     }
@@ -75,9 +75,9 @@ impl FaultSteps {
         Self { faults, categories }
     }
 
-    /// Returns the indexes of these fault steps and of their follow-up steps, such as `the worker
-    /// resumes`. Returns `None` if `faults` is empty.
-    fn without(&self, faults: &[usize]) -> Option<Vec<usize>> {
+    /// Returns the indexes of the steps to remove: the steps in `faults` and their follow-up steps,
+    /// such as `the worker resumes`. Returns `None` if `faults` is empty.
+    fn steps_to_remove(&self, faults: &[usize]) -> Option<Vec<usize>> {
         if faults.is_empty() {
             return None;
         }
@@ -104,7 +104,7 @@ impl FaultSteps {
 }
 
 /// Returns the scenario's file name without the `.feature` extension.
-pub(super) fn stem(scenario: &Scenario) -> &str {
+pub(super) fn feature_stem(scenario: &Scenario) -> &str {
     let file = scenario.text.path.rsplit('/').next().unwrap_or_default();
     file.trim_end_matches(".feature")
 }

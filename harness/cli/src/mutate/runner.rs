@@ -1,4 +1,5 @@
-//! Runs batches of scenarios. Each batch gets its own servers, like a normal run of a suite.
+//! Runs groups of scenarios for mutation testing. Each group gets its own servers, as in `rehearse
+//! run`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -13,7 +14,7 @@ use rehearsal_core::private_dir::create_output_dir;
 use rehearsal_gherkin as gherkin;
 use rehearsal_gherkin::{
     CompiledLibrary, Exit, Interrupt, Limits, Plan, Project as _, RunEvent, RunInfo, RunOptions,
-    Scenario, ScenarioOutcome, Selection, Selector, new_run_id,
+    Scenario, ScenarioOutcome, Selection, PathFilter, new_run_id,
 };
 use rehearsal_manifest::{Command, Manifest, Template};
 
@@ -36,7 +37,8 @@ pub(super) struct Runner<'a> {
     pub(super) interrupt: &'a Interrupt,
     pub(super) on_progress: &'a mut (dyn FnMut(Progress<'_>) + 'a),
     pub(super) runs: usize,
-    /// The duration of each scenario that has run without mutations, or `None` if it did not pass.
+    /// The duration of each scenario without mutations, keyed by its index. The value is `None` if
+    /// the scenario did not pass.
     pub(super) baseline: BTreeMap<usize, Option<Duration>>,
 }
 
@@ -52,7 +54,7 @@ impl Runner<'_> {
         let file = directory.join("protocol.feature");
         fs::write(&file, protocol::DISCOVERY_FEATURE).map_err(to_error)?;
         let selection = Selection {
-            selectors: vec![Selector::Path(file)],
+            paths: vec![PathFilter::Path(file)],
             ..Selection::default()
         };
         let picked = selection.select();
@@ -70,13 +72,13 @@ impl Runner<'_> {
         Ok((scenario, mutants))
     }
 
-    /// Returns the scenarios in `wanted` that pass without mutations, fastest first. Each scenario
-    /// runs once, when it is first needed.
+    /// Returns the scenarios in `wanted` that pass without mutations, fastest first. Results are
+    /// cached, so each scenario runs only once.
     pub(super) fn passing(&mut self, wanted: &BTreeSet<usize>) -> Result<Vec<usize>, MutateError> {
         let unknown = wanted.iter().filter(|it| !self.baseline.contains_key(it));
         let unknown: Vec<usize> = unknown.copied().collect();
         if !unknown.is_empty() {
-            self.run_unchanged(&unknown)?;
+            self.run_baseline(&unknown)?;
         }
         let duration = |index: &usize| Some((self.baseline[index]?, *index));
         let mut passing: Vec<(Duration, usize)> = wanted.iter().filter_map(duration).collect();
@@ -84,15 +86,15 @@ impl Runner<'_> {
         Ok(passing.into_iter().map(|(_, index)| index).collect())
     }
 
-    fn run_unchanged(&mut self, indexes: &[usize]) -> Result<(), MutateError> {
+    fn run_baseline(&mut self, indexes: &[usize]) -> Result<(), MutateError> {
         let scenarios = indexes.len();
         (self.on_progress)(Progress::Baseline { scenarios });
-        let plain: Vec<Arc<Scenario>> = indexes
+        let unmutated: Vec<Arc<Scenario>> = indexes
             .iter()
             .map(|index| Arc::clone(&self.scenarios[*index]))
             .collect();
         let name = self.next_name("suite");
-        let outcomes = self.run(&name, &plain, None, None, &mut |_, _, _| {})?;
+        let outcomes = self.run(&name, &unmutated, None, None, &mut |_, _, _| {})?;
         if self.interrupt.is_raised() {
             return Err(MutateError::Interrupted);
         }
@@ -122,8 +124,8 @@ impl Runner<'_> {
         Plan::new(alone, &self.library, self.info.seed).is_ok()
     }
 
-    /// Returns the idle timeout for a mutated scenario: the configured value, doubled until it is
-    /// at least twice the scenario's normal duration.
+    /// Returns the idle timeout for a mutated scenario. Starts with the configured timeout, and
+    /// doubles it until it is at least twice the scenario's normal duration.
     pub(super) fn idle_timeout_for(&self, scenario: usize) -> Duration {
         let duration = self.baseline.get(&scenario).copied().flatten();
         scale_timeout(self.idle_timeout, duration.unwrap_or_default())

@@ -1,14 +1,15 @@
 //! Decides which mutants run with which scenarios in each round.
 //!
 //! Most mutants are caught by the first scenario that they run with, so rounds start small and
-//! grow. After the first round, compatible mutants share one run of a scenario. The batch is split
-//! only if that run does not pass.
+//! grow. After the first round, several compatible mutants share one run of a scenario, called a
+//! *batch*. If that run does not pass, the batch is split in half to find the responsible mutant.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::mutant::{Mutant, MutantKind};
 
-/// The factor by which a mutant's number of scenarios grows in each round.
+/// In each round, a mutant is tested with this many times more scenarios than in the previous
+/// round.
 const GROWTH: usize = 4;
 
 /// One run of a scenario with one or more mutants.
@@ -29,7 +30,7 @@ pub(super) struct Schedule<'a> {
 struct Waiting {
     scenarios: VecDeque<usize>,
     /// The number of scenarios in the mutant's last round. Zero before its first round.
-    last: usize,
+    last_round_size: usize,
 }
 
 impl<'a> Schedule<'a> {
@@ -46,7 +47,8 @@ impl<'a> Schedule<'a> {
         self.waiting[mutant].scenarios.extend(scenarios);
     }
 
-    /// Schedules both halves of a batch for the next round. A batch of one mutant is retried.
+    /// Splits a batch in half and schedules both halves for the next round. A batch with a single
+    /// mutant is scheduled again unchanged.
     pub(super) fn split(&mut self, batch: &Batch) {
         let halves = batch.mutants.chunks(batch.mutants.len().div_ceil(2));
         self.halves.extend(halves.map(|mutants| Batch {
@@ -55,31 +57,30 @@ impl<'a> Schedule<'a> {
         }));
     }
 
-    /// Returns the next round for the mutants that still need runs. It is empty when no work is
-    /// left.
-    pub(super) fn round(&mut self, is_open: impl Fn(usize) -> bool) -> Vec<Batch> {
+    /// Returns the batches for the next round. The list is empty when no mutant needs another run.
+    pub(super) fn next_round(&mut self, needs_runs: impl Fn(usize) -> bool) -> Vec<Batch> {
         let mut round = std::mem::take(&mut self.halves);
         for half in &mut round {
-            half.mutants.retain(|mutant| is_open(*mutant));
+            half.mutants.retain(|mutant| needs_runs(*mutant));
         }
         round.retain(|half| !half.mutants.is_empty());
         let mut shared: BTreeMap<usize, Vec<Vec<usize>>> = BTreeMap::new();
         for (index, waiting) in self.waiting.iter_mut().enumerate() {
             let is_halved = round.iter().any(|half| half.mutants.contains(&index));
-            if is_halved || !is_open(index) || waiting.scenarios.is_empty() {
+            if is_halved || !needs_runs(index) || waiting.scenarios.is_empty() {
                 continue;
             }
             let mutant = &self.mutants[index];
-            let is_first = waiting.last == 0;
-            waiting.last = match (is_first, mutant.kind) {
-                // Run all scenarios listed for a code mutant in the manifest, so that each gets a
-                // result.
+            let is_first = waiting.last_round_size == 0;
+            waiting.last_round_size = match (is_first, mutant.kind) {
+                // The manifest lists the scenarios that should catch a code mutant. Run all of
+                // them, so that the report shows a result for each.
                 (true, MutantKind::Code) => mutant.targeted.len().max(1),
                 (true, _) => 1,
-                (false, _) => waiting.last.saturating_mul(GROWTH),
+                (false, _) => waiting.last_round_size.saturating_mul(GROWTH),
             };
-            let now = waiting.last.min(waiting.scenarios.len());
-            for scenario in waiting.scenarios.drain(..now) {
+            let count = waiting.last_round_size.min(waiting.scenarios.len());
+            for scenario in waiting.scenarios.drain(..count) {
                 if is_first {
                     let mutants = vec![index];
                     round.push(Batch { mutants, scenario });
@@ -132,11 +133,11 @@ mod tests {
     fn rounds_grow_until_settled_or_exhausted() {
         let mutants = [setting("limit")];
         let mut all = schedule(&mutants, 30);
-        let sizes: Vec<usize> = (0..5).map(|_| all.round(|_| true).len()).collect();
+        let sizes: Vec<usize> = (0..5).map(|_| all.next_round(|_| true).len()).collect();
         assert_eq!(sizes, [1, 4, 16, 9, 0]);
         let mut caught = schedule(&mutants, 30);
-        caught.round(|_| true);
-        assert!(caught.round(|_| false).is_empty());
+        caught.next_round(|_| true);
+        assert!(caught.next_round(|_| false).is_empty());
     }
 
     #[test]
@@ -145,28 +146,28 @@ mod tests {
             targeted: vec![0, 1, 2],
             ..Mutant::new(MutantKind::Code)
         }];
-        assert_eq!(schedule(&mutants, 3).round(|_| true).len(), 3);
+        assert_eq!(schedule(&mutants, 3).next_round(|_| true).len(), 3);
     }
 
     #[test]
     fn survivors_share_a_run_unless_they_conflict() {
         let mutants = [setting("limit"), setting("limit"), setting("batch")];
         let mut schedule = schedule(&mutants, 2);
-        assert_eq!(members(&schedule.round(|_| true)), [[0], [1], [2]]);
-        assert_eq!(members(&schedule.round(|_| true)), [&[0, 2][..], &[1]]);
+        assert_eq!(members(&schedule.next_round(|_| true)), [[0], [1], [2]]);
+        assert_eq!(members(&schedule.next_round(|_| true)), [&[0, 2][..], &[1]]);
     }
 
     #[test]
     fn failed_batch_is_split_before_next_round() {
         let mutants = [setting("a"), setting("b"), setting("c")];
         let mut schedule = schedule(&mutants, 9);
-        schedule.round(|_| true);
-        let together = schedule.round(|_| true);
+        schedule.next_round(|_| true);
+        let together = schedule.next_round(|_| true);
         schedule.split(&together[0]);
-        let halves = schedule.round(|_| true);
+        let halves = schedule.next_round(|_| true);
         assert_eq!(members(&halves), [&[0, 1][..], &[2]]);
         assert!(halves.iter().all(|it| it.scenario == together[0].scenario));
         schedule.split(&halves[0]);
-        assert_eq!(members(&schedule.round(|index| index == 1)), [[1]]);
+        assert_eq!(members(&schedule.next_round(|index| index == 1)), [[1]]);
     }
 }

@@ -1,5 +1,5 @@
-//! Setting mutants, which give the system a value that differs by 1 from the one a scenario
-//! expects.
+//! Generates setting mutants. Each one adds or subtracts 1 from a numeric setting, while the
+//! scenario still expects the original value.
 
 use std::sync::Arc;
 
@@ -9,14 +9,15 @@ use rehearsal_manifest::Manifest;
 
 use super::mutant::{Mutant, MutantKind};
 
-/// Returns two mutants for each value of each integer setting: one higher and one lower.
+/// Returns the mutants for all integer settings. Each value that is in use gets two mutants: the
+/// value plus 1, and the value minus 1.
 pub(super) fn setting_mutants(manifest: &Manifest, scenarios: &[Arc<Scenario>]) -> Vec<Mutant> {
     let mut mutants = Vec::new();
     for (setting, definition) in &manifest.settings {
         let Ok(default) = definition.default.parse::<i64>() else {
             continue;
         };
-        let roles = users(manifest, setting);
+        let roles = roles_using(manifest, setting);
         if roles.is_empty() {
             continue;
         }
@@ -67,7 +68,7 @@ pub(super) fn setting_mutants(manifest: &Manifest, scenarios: &[Arc<Scenario>]) 
                     given: given.collect(),
                     changes: vec![setting.clone()],
                     removed_steps: Vec::new(),
-                    others: if value == default {
+                    fallback_scenarios: if value == default {
                         others.clone()
                     } else {
                         Vec::new()
@@ -82,14 +83,14 @@ pub(super) fn setting_mutants(manifest: &Manifest, scenarios: &[Arc<Scenario>]) 
 }
 
 /// Returns the processes whose command or environment uses a setting.
-fn users(manifest: &Manifest, setting: &str) -> Vec<RoleName> {
-    let wanted = format!("setting.{setting}");
+fn roles_using(manifest: &Manifest, setting: &str) -> Vec<RoleName> {
+    let placeholder = format!("setting.{setting}");
     let processes = manifest.processes.iter();
     processes
         .filter(|(_, process)| {
             let words = process.command.words.iter();
             let mut templates = words.chain(process.command.environment.values());
-            templates.any(|template| template.placeholders().any(|name| name == wanted))
+            templates.any(|template| template.placeholders().any(|name| name == placeholder))
         })
         .map(|(role, _)| role.clone())
         .collect()

@@ -25,25 +25,25 @@ pub(super) fn total_mutants(manifest: &Manifest, scenarios: &[Arc<Scenario>]) ->
         .collect()
 }
 
-/// Creates a mutant that targets the shortest scenario that mentions the total. Scenarios that do
-/// not mention it are tried only if a checker rule verifies the total.
+/// Creates the mutant for the total `name`. The shortest scenario that mentions the total is tried
+/// first. Scenarios that do not mention the total are tried only if a checker rule verifies it.
 fn mutant(name: &str, is_checked_by_rule: bool, scenarios: &[Arc<Scenario>]) -> Mutant {
     let mentions_total =
         |index: &usize| scenarios[*index].steps.iter().any(|it| mentions(it, name));
-    let mut others: Vec<usize> = (0..scenarios.len())
+    let mut fallback_scenarios: Vec<usize> = (0..scenarios.len())
         .filter(|index| is_checked_by_rule || mentions_total(index))
         .collect();
-    if others.is_empty() {
-        // No scenario can catch this mutant. Run one anyway, so that it is reported as missed
-        // rather than untested.
-        others.extend((0..scenarios.len()).next());
+    if fallback_scenarios.is_empty() {
+        // No scenario can catch this mutant. Run one scenario anyway, so that the mutant is
+        // reported as missed rather than untested.
+        fallback_scenarios.extend((0..scenarios.len()).next());
     }
-    others.sort_by_key(|index| (!mentions_total(index), scenarios[*index].steps.len()));
+    fallback_scenarios.sort_by_key(|index| (!mentions_total(index), scenarios[*index].steps.len()));
     Mutant {
         name: format!("{name} is 1 too high"),
         description: format!("the system reports a value for `{name}` that is 1 too high"),
-        targeted: others.drain(..others.len().min(1)).collect(),
-        others,
+        targeted: fallback_scenarios.drain(..fallback_scenarios.len().min(1)).collect(),
+        fallback_scenarios,
         build_change: Some(BuildChange::Total(name.to_owned())),
         ..Mutant::new(MutantKind::Total)
     }
@@ -59,7 +59,8 @@ fn is_select(query: &str) -> bool {
     first.eq_ignore_ascii_case("select") || first.eq_ignore_ascii_case("with")
 }
 
-/// Adds 1 to the reported total `name`, for each of its labels.
+/// Adds 1 to the reported total `name`. If the total has labels, adds 1 to the count for each
+/// label.
 pub(super) fn increment(manifest: &mut Manifest, name: &str) {
     let (reported, has_labels) = if let Some(total) = manifest.totals.get_mut(name) {
         (total.reported.as_mut(), !total.labels.is_empty())

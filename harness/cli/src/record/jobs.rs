@@ -15,8 +15,8 @@ struct Leaf {
     value: String,
 }
 
-/// Returns the selector of the job ID: a response field that differs between messages, preferably
-/// one that appears in later calls.
+/// Returns a selector for the job ID. The ID must be a response field that differs between
+/// messages. Fields whose value appears in later calls are preferred.
 pub(super) fn job_id_selector(manifest: &Manifest, runs: &[ObservedRun]) -> Option<String> {
     let Submit::Request(submit) = &manifest.messages.submit else {
         return None;
@@ -54,11 +54,11 @@ pub(super) fn job_id_selector(manifest: &Manifest, runs: &[ObservedRun]) -> Opti
             .filter_map(|response| response.iter().find(|other| other.path == leaf.path))
             .map(|leaf| &leaf.value)
             .collect();
-        let different: BTreeSet<&String> = values.iter().copied().collect();
-        if values.len() < responses.len() || different.len() < 2 {
+        let distinct: BTreeSet<&String> = values.iter().copied().collect();
+        if values.len() < responses.len() || distinct.len() < 2 {
             continue;
         }
-        let reuses = different
+        let reuses = distinct
             .iter()
             .filter(|value| later_texts.iter().any(|text| text.contains(value.as_str())))
             .count();

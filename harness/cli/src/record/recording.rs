@@ -15,7 +15,8 @@ use super::observed::ObservedRun;
 use crate::explore::{Mark, Trial, TrialConfig, rehearse_both};
 
 const MAX_ROUNDS: u32 = 8;
-/// The idle timeout while the manifest is too incomplete to track all messages.
+/// The idle timeout for the early rounds, when the manifest is still too incomplete to track all
+/// messages.
 const INITIAL_IDLE_TIMEOUT: Duration = Duration::from_secs(6);
 /// The starting values of database sequences in the two runs.
 const SEQUENCE_OFFSETS: [i64; 2] = [700_000, 810_000];
@@ -29,7 +30,7 @@ pub struct Recording {
     rounds: u32,
     /// Whether all ID selectors have been added. Stages can only be proposed after that.
     is_correlated: bool,
-    /// The manifest to restore if the proposed terminal state fails its trial run.
+    /// The manifest to restore if the system does not pass with the proposed terminal state.
     without_terminal: Option<Editor>,
 }
 
@@ -55,8 +56,8 @@ impl Recording {
         }
     }
 
-    /// Returns one message for each kind other than the default, skipping kinds that crash a
-    /// process.
+    /// Returns one extra message for each entry of `messages.kinds` after the first. Skips entries
+    /// that crash a process.
     fn extra_messages(manifest: &Manifest) -> BTreeMap<MessageName, String> {
         let others = manifest.messages.kinds.iter().skip(1);
         let others = others.filter(|(_, kind)| kind.kills.is_none());
@@ -71,8 +72,8 @@ impl Recording {
         Self::messages().into_iter().chain(others).collect()
     }
 
-    /// Returns the messages of the default kind. A call that is made for both of them becomes a
-    /// stage.
+    /// Returns the two messages that use the default content. A call becomes a stage if the system
+    /// makes it for both messages.
     fn messages() -> Vec<MessageName> {
         vec!["M1".into(), "M2".into()]
     }
@@ -103,14 +104,14 @@ impl Recording {
     /// Extends the manifest with the observations of one round.
     pub fn learn(&mut self, manifest: &Manifest, runs: &[ObservedRun]) -> Step {
         self.rounds += 1;
-        if let Some(without) = self.without_terminal.take() {
-            return self.confirm_terminal(manifest, runs, without);
+        if let Some(without_terminal) = self.without_terminal.take() {
+            return self.confirm_terminal(manifest, runs, without_terminal);
         }
         let last_round = self.rounds >= MAX_ROUNDS;
         if !last_round {
-            // Check in every round: on a slow machine, the first round may time out before some
-            // calls are made.
-            let added = edits::put_correlation(&mut self.editor, manifest, runs);
+            // Look for missing entries in every round. On a slow machine, the first round may time
+            // out before the system has made all its calls.
+            let added = edits::add_correlation(&mut self.editor, manifest, runs);
             if !added.is_empty() {
                 self.added.extend(added);
                 return Step::Again;
@@ -123,7 +124,7 @@ impl Recording {
         }
         let before = self.editor.clone();
         let (added, added_terminal) =
-            edits::put_stages(&mut self.editor, manifest, runs, &Self::messages());
+            edits::add_stages(&mut self.editor, manifest, runs, &Self::messages());
         if added.is_empty() {
             return Step::Done;
         }
@@ -141,25 +142,26 @@ impl Recording {
             .is_ok_and(|original| original.limits.idle > manifest.limits.idle)
     }
 
-    /// Keeps the proposed terminal state if its trial run passed, or else turns it into a comment.
+    /// Keeps the proposed terminal state if the system passed with it. Otherwise, comments the
+    /// entry out.
     fn confirm_terminal(
         &mut self,
         manifest: &Manifest,
         runs: &[ObservedRun],
-        without: Editor,
+        without_terminal: Editor,
     ) -> Step {
         if runs.iter().all(|run| run.mark == Mark::Survived) {
             return Step::Done;
         }
-        self.editor = without;
+        self.editor = without_terminal;
         self.added
             .retain(|line| !line.starts_with("terminal") && !line.starts_with("totals"));
-        let added = edits::put_candidates(&mut self.editor, manifest, runs, &Self::messages());
+        let added = edits::add_stages_with_suggestion(&mut self.editor, manifest, runs, &Self::messages());
         self.added.extend(added);
         Step::Done
     }
 
-    /// Describes the remaining problems that would prevent an exploration.
+    /// Describes the remaining problems that would prevent `rehearse explore` from running.
     pub fn problems(&self, manifest: &Manifest, runs: &[ObservedRun]) -> Vec<String> {
         let mut problems = edits::problems(&self.editor, manifest, runs, &Self::messages());
         for run in runs {
@@ -185,7 +187,7 @@ pub fn record_round(
     interrupt: &Interrupt,
 ) -> Result<Option<Vec<ObservedRun>>, RehearsalError> {
     let config = |number: usize| TrialConfig {
-        title: RehearsalInfo {
+        info: RehearsalInfo {
             run: run.id.to_string(),
             scenario: "baseline".to_owned(),
             location: format!("recording {}", number + 1),
@@ -196,10 +198,10 @@ pub fn record_round(
         kinds: Recording::extra_messages(environment.manifest()),
         should_observe: Box::new(|_, _| false),
         faults: Vec::new(),
-        offset: SEQUENCE_OFFSETS[number],
+        sequence_offset: SEQUENCE_OFFSETS[number],
         directory: run.directory.join(format!("recording-{}", number + 1)),
         instances: Vec::new(),
-        recorded: true,
+        record_calls: true,
         idle_after: None,
     };
     let trials = rehearse_both(environment, [config(0), config(1)], interrupt)?;

@@ -10,10 +10,10 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::mentions::{assert_mentions, mentions};
-use crate::python::{Programs, copy, output_text};
+use crate::python::{PythonFixture, copy_dir, output_text};
 use crate::summary::{confirmed_counterexamples, has_full_coverage, latest_report, outcomes};
 
-const SYSTEMS: Programs = Programs {
+const SYSTEMS: PythonFixture = PythonFixture {
     directory: "explore",
     imports: "import psycopg",
 };
@@ -29,7 +29,7 @@ impl System {
     fn new(fixture: &str, variant: &str) -> Option<Self> {
         let path = SYSTEMS.path()?;
         let root = TempDir::new().unwrap();
-        copy(&SYSTEMS.source().join(fixture), &root.path().join("system"));
+        copy_dir(&SYSTEMS.source().join(fixture), &root.path().join("system"));
         let kit = SYSTEMS.source().join("kit.py");
         fs::copy(kit, root.path().join("kit.py")).unwrap();
         let manifest = root.path().join("system/rehearsal.yaml");
@@ -62,7 +62,7 @@ impl System {
     }
 }
 
-/// Returns the crash points that have the result `mark`, formatted as `SIDE CALL`.
+/// Returns the crash points whose result is `mark`, each as `before CALL` or `after CALL`.
 fn crash_points_with(outcomes: &[Value], mark: &str) -> Vec<String> {
     let matching = outcomes.iter().filter(|outcome| outcome["mark"] == mark);
     let mut crash_points: Vec<String> = matching
@@ -247,7 +247,7 @@ fn merges_and_resumes_shards() {
         output_text(&resumed)
     );
     assert_eq!(resumed.status.code(), Some(0), "{}", output_text(&resumed));
-    // Match the wording, because no report marks the results that a resumed run reused.
+    // Match the wording, because the JSON reports do not show which results were reused.
     assert!(
         output_text(&resumed).contains("reused from the earlier run"),
         "{}",

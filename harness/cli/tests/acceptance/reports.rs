@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::gherkin_toy::command::Sandbox;
 use crate::mentions::assert_mentions;
-use crate::python::Programs;
+use crate::python::PythonFixture;
 
 const FEATURE: &str = "\
 Feature: Delivery
@@ -166,7 +166,7 @@ fn writes_github_annotations_and_step_summary() {
 fn official_library_parses_cucumber_messages() {
     let sandbox = sandbox();
     sandbox.run(&["DIR/features", "--report", "messages=DIR/messages.ndjson"]);
-    let programs = Programs {
+    let programs = PythonFixture {
         directory: "messages",
         imports: "import cucumber_messages",
     };
@@ -220,7 +220,7 @@ fn regenerates_reports_from_run_directory() {
     assert_eq!(output.exit, Exit::Passed, "{}", output.err);
     assert_eq!(output.out, "DIR/reports/latest/report.html\n");
     for (name, before) in names.iter().zip(before) {
-        // Reports refer to the directory by the path that was passed in, so normalize it.
+        // Reports contain the run directory's path as it was given, so normalize that path.
         let directory = fs::read_link(&latest).unwrap();
         let expected = before.replace(directory.to_str().unwrap(), "RUN");
         let regenerated = read(name)

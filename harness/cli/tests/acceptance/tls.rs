@@ -1,4 +1,5 @@
-//! Tests TLS on both sides of the proxies, with real servers and client libraries (`tests/tls/`).
+//! Tests TLS from client to proxy and from proxy to server, with real servers and client libraries
+//! (`tests/tls/`).
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -11,12 +12,12 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::mentions::assert_mentions;
-use crate::needs::{self, Need};
+use crate::needs::{self, Requirement};
 use crate::postgres_server as server;
-use crate::python::{Programs, copy, output_text};
+use crate::python::{PythonFixture, copy_dir, output_text};
 use crate::summary::counts;
 
-const TLS: Programs = Programs {
+const TLS: PythonFixture = PythonFixture {
     directory: "tls",
     imports: "import asyncpg, boto3, psycopg, redis",
 };
@@ -39,7 +40,7 @@ impl Project {
     fn new() -> Option<Self> {
         let path = TLS.path()?;
         let root = TempDir::new().unwrap();
-        copy(&TLS.source(), root.path());
+        copy_dir(&TLS.source(), root.path());
         Some(Self {
             root,
             path,
@@ -50,7 +51,7 @@ impl Project {
 
     fn with_servers() -> Option<Self> {
         let Some(postgres) = server::find() else {
-            Need::Postgres.report_missing("no server is installed");
+            Requirement::Postgres.report_missing("no server is installed");
             return None;
         };
         let mut project = Self::new()?;
@@ -135,7 +136,7 @@ fn kills_are_exact_over_tls() {
         return;
     };
     assert_passes(&mut project.rehearse("template.yaml", &[], "kills"));
-    // The service writes this file itself, so it is independent of the proxies.
+    // The service writes this file itself, so this check does not rely on the proxies.
     let charges = fs::read_to_string(project.root.path().join("charges")).unwrap();
     assert_eq!(charges.lines().count(), 3);
     assert_no_credentials_in_files(project.root.path());
@@ -172,7 +173,7 @@ fn connection_failures_are_harness_errors() {
         (
             "REDIS_PORT",
             "MUTUAL_PORT",
-            "client certificates are not supported",
+            "the server requires a client certificate",
         ),
         ("pg%40secret", "incorrect", "password authentication failed"),
         ("eu-north-1", "eu-west-1", "token ***"),

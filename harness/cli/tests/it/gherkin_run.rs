@@ -1,4 +1,5 @@
-//! Runs toy scenarios to every possible outcome and checks that the world is closed each time.
+//! Runs toy scenarios with every possible outcome. Checks that the per-scenario state (the `World`)
+//! is always closed.
 
 use std::fmt::Write as _;
 use std::num::NonZeroUsize;
@@ -19,7 +20,7 @@ fn plan(project: &ToyProject, feature: &str) -> Plan<crate::gherkin_toy::Toy> {
     let file = directory.path().join("toy.feature");
     std::fs::write(&file, feature).unwrap();
     let selection = Selection {
-        selectors: vec![file.to_str().unwrap().parse().unwrap()],
+        paths: vec![file.to_str().unwrap().parse().unwrap()],
         ..Selection::default()
     };
     let scenarios = selection.select().unwrap();

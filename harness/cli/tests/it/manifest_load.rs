@@ -8,7 +8,7 @@ use rehearsal_core::ids::{DependencyName, RoleName, StageName};
 use rehearsal_manifest::protocol::http::{HttpConfig, ReplyBody, Route};
 use rehearsal_manifest::protocol::sqs::SqsConfig;
 use rehearsal_manifest::{
-    Binding, CaptureSource, CorrelationRule, Manifest, ManifestErrorKind, Observation, Pattern,
+    StageTrigger, CaptureSource, CorrelationRule, Manifest, ManifestErrorKind, Observation, Pattern,
     Pipeline, Ready, Restart, Selector, Submit, Template, render_json,
 };
 use serde_json::json;
@@ -101,7 +101,7 @@ background:
 limits: { step: 5s }
 "#;
 
-/// Loads `text` as if it were in the fixture directory, which has a content file.
+/// Loads `text` as a manifest in the fixture directory, so that relative file paths resolve.
 fn load(text: &str) -> Manifest {
     let path = Path::new("../fixtures/manifests/rehearsal.yaml");
     Manifest::parse(path, text).unwrap_or_else(|error| panic!("{}", error.to_plain_text()))
@@ -113,7 +113,7 @@ fn repository_manifest_loads() {
     let original = concat!(env!("CARGO_MANIFEST_DIR"), "/../../rehearsal.yaml");
     let path = directory.path().join("rehearsal.yaml");
     std::fs::copy(original, &path).unwrap();
-    // Create the missing content files, so that only the manifest itself is checked.
+    // Create any message content files that are missing, so that only the manifest is checked.
     if let Err(error) = Manifest::load(&path) {
         for problem in error.problems() {
             let ManifestErrorKind::FileNotFound { path } = &problem.kind else {
@@ -304,7 +304,7 @@ fn parses_messages_and_stages() {
     );
 
     let packed = &manifest.stages[&StageName::new("packed")];
-    let Binding::Call { side, pattern, .. } = &packed.binding else {
+    let StageTrigger::Call { side, pattern, .. } = &packed.trigger else {
         panic!("{packed:?}")
     };
     assert_eq!(*side, Side::After);

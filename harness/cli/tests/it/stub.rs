@@ -50,8 +50,8 @@ async fn stub() -> (Stub, Log) {
     stub_with_key_header("Idempotency-Key").await
 }
 
-/// Starts a stub whose payment route reads idempotency keys from `header`. An empty name disables
-/// the keys.
+/// Starts a stub whose payment route reads idempotency keys from `header`. If `header` is empty,
+/// the route does not use idempotency keys.
 async fn stub_with_key_header(header: &str) -> (Stub, Log) {
     let path = vec![PathStep::Member("job_id".to_owned())];
     let job = Selector::Body(Pipeline(vec![PipelineStep::Select(path)]));
@@ -294,8 +294,8 @@ async fn records_port_of_every_client() {
     let port = stream.local_addr().unwrap().port();
     let reply = reqwest::get(format!("http://{}/files/M3", stub.address())).await;
     assert_eq!(reply.unwrap().status(), 200);
-    let callers = stub.client_ports();
-    assert!(callers.contains(&port) && callers.len() == 2, "{callers:?}");
+    let ports = stub.client_ports();
+    assert!(ports.contains(&port) && ports.len() == 2, "{ports:?}");
 }
 
 async fn start_stub(routes: Vec<Route>) -> (Stub, Log) {

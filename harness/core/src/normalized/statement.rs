@@ -92,11 +92,11 @@ fn mask_generated_names(tokens: &mut [String]) {
     {
         return;
     }
-    let known = ["savepoint", "to", "all", "work", "transaction", "prepare"];
+    let keywords = ["savepoint", "to", "all", "work", "transaction", "prepare"];
     let name = tokens
         .iter()
         .skip(1)
-        .position(|token| !known.contains(&token.as_str()));
+        .position(|token| !keywords.contains(&token.as_str()));
     if let Some(name) = name {
         VALUE.clone_into(&mut tokens[name + 1]);
     }
@@ -224,8 +224,8 @@ fn sort_insert(tokens: Vec<String>) -> Vec<String> {
     result
 }
 
-/// Sorts each list that follows `word`. A list ends at one of `ends`, a closing parenthesis or the
-/// end of the statement.
+/// Sorts each list that follows `word`. A list ends at a keyword in `ends`, at a closing
+/// parenthesis, or at the end of the statement.
 fn sort_between(tokens: &[String], word: &str, ends: &[&str]) -> Vec<String> {
     let mut sorted = Vec::with_capacity(tokens.len());
     let mut at = 0;

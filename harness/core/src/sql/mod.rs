@@ -27,8 +27,8 @@ use rows::Rows;
 pub use split::prepared_text;
 pub use split::split;
 
-/// The text of a statement or a pattern. All executions of a statement share one value, so it is
-/// parsed only once.
+/// The text of a statement or a pattern. Repeated executions share one `Sql` value, so each
+/// statement is parsed only once.
 #[derive(Clone, Debug)]
 pub struct Sql(Arc<Texts>);
 
@@ -77,17 +77,17 @@ impl Sql {
         Self::new(self.original().to_owned(), scope)
     }
 
-    /// Searches the statement for a pattern. Names are resolved as in PostgreSQL, and SQL that is
-    /// only quoted, defined or explained does not match.
+    /// Searches the statement for a pattern. Names are resolved as in PostgreSQL. SQL that is not
+    /// executed, such as a string literal or a function body, does not match.
     pub fn find(&self, pattern: &Self) -> Option<Found> {
-        let wanted = &pattern.0.canonical;
+        let canonical_pattern = &pattern.0.canonical;
         let Some(qualified) = &self.0.qualified else {
-            return self.0.canonical.find(wanted);
+            return self.0.canonical.find(canonical_pattern);
         };
-        qualified.find(wanted).or_else(|| {
-            let found = self.0.canonical.find(wanted)?;
+        qualified.find(canonical_pattern).or_else(|| {
+            let found = self.0.canonical.find(canonical_pattern)?;
             Some(match found {
-                Found::Main if wanted.is_unqualified() => Found::Unqualified,
+                Found::Main if canonical_pattern.is_unqualified() => Found::Unqualified,
                 found => found,
             })
         })

@@ -83,10 +83,10 @@ impl Dependencies {
         self.provided[name].server.address()
     }
 
-    /// Returns a dependency's placeholder values for a client that connects to `at`.
-    pub(super) fn values(&self, name: &DependencyName, at: SocketAddr) -> Vec<(String, String)> {
-        let values = self.provided[name].values(name, at);
-        self.encryption.values(name, values)
+    /// Returns a dependency's placeholder values for a client that connects to the given address.
+    pub(super) fn values(&self, name: &DependencyName, address: SocketAddr) -> Vec<(String, String)> {
+        let values = self.provided[name].values(name, address);
+        self.encryption.adjust_placeholders(name, values)
     }
 
     pub(super) fn settings(&self) -> &BTreeMap<String, String> {
@@ -112,7 +112,7 @@ impl Dependencies {
     }
 
     /// See [`Queues::observed_waiting`].
-    pub(super) fn seen_waiting(&self, dependency: &DependencyName, queue: &str) -> i64 {
+    pub(super) fn observed_waiting(&self, dependency: &DependencyName, queue: &str) -> i64 {
         self.queues(dependency).observed_waiting(queue)
     }
 
@@ -121,11 +121,12 @@ impl Dependencies {
         self.queues(dependency).server_name(queue)
     }
 
-    /// Returns the server-side name of every queue, by dependency and name in the manifest.
+    /// Returns the name that each queue has on its server. The key is the dependency and the
+    /// queue's name in the manifest.
     pub(super) fn queue_names(&self) -> BTreeMap<(DependencyName, String), String> {
         let named = self.manifest.queues().map(|(dependency, queue)| {
-            let at_server = self.queue_name(dependency, queue);
-            ((dependency.clone(), queue.to_owned()), at_server)
+            let server_name = self.queue_name(dependency, queue);
+            ((dependency.clone(), queue.to_owned()), server_name)
         });
         named.collect()
     }
@@ -180,7 +181,7 @@ impl Dependencies {
     ) -> Result<bool, DependencyError> {
         for (dependency, provided) in &self.provided {
             if let Some(queues) = provided.lease.queues() {
-                let ended = queues.end_timer(queue, message_id, timer).await;
+                let ended = queues.expire_timer(queue, message_id, timer).await;
                 if ended.map_err(|failure| queue_error(dependency, queue, failure))? {
                     return Ok(true);
                 }
@@ -202,7 +203,8 @@ impl Dependencies {
         released.map_err(|failure| queue_error(dependency, &queues.server_name(queue), failure))
     }
 
-    /// Returns the server-side queue name and ID of every queue message that one put created.
+    /// Returns the queue messages that one `put` created. Each pair is a server-side queue name and
+    /// a queue message ID.
     pub(super) fn created_queue_messages(
         &self,
         dependency: &DependencyName,
@@ -226,8 +228,8 @@ impl Dependencies {
         counted.map_err(|failure| queue_error(dependency, queue, failure))
     }
 
-    /// Returns how many seconds a message may stay invisible after its consumer exits: the queue's
-    /// visibility timeout or `limits.visibility`, whichever is longer.
+    /// Returns how many seconds a message may stay invisible after its consumer exits. This is the
+    /// queue's visibility timeout or `limits.visibility`, whichever is longer.
     pub(super) fn max_visibility_timeout(
         &self,
         manifest: &Manifest,
@@ -317,10 +319,10 @@ impl Dependencies {
         Ok(tables)
     }
 
-    /// Advances every sequence of every database by at least `by`.
-    pub(super) async fn advance_sequences(&self, by: i64) -> Result<(), DependencyError> {
+    /// Advances all sequences in all databases by at least `offset`.
+    pub(super) async fn advance_sequences(&self, offset: i64) -> Result<(), DependencyError> {
         for dependency in self.databases() {
-            let advanced = self.database(dependency).advance_sequences(by).await;
+            let advanced = self.database(dependency).advance_sequences(offset).await;
             advanced.map_err(|failure| query_error(dependency, failure))?;
         }
         Ok(())

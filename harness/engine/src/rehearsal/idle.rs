@@ -2,12 +2,16 @@
 //!
 //! The system is idle when all of these hold:
 //!
-//! - No fault is in progress, no call is held, and no live process holds a delivery.
-//! - Each consumer has begun a receive since its last effect, and its queues are empty.
-//! - Each background timer has ticked since the last effect.
+//! - No fault is in progress, no call is held, and no live process has a message in flight.
+//! - Each consumer has started to poll again since its last effect, and its queues are empty.
+//! - Each timer has ticked since the last effect.
 //!
-//! An *effect* is a queue operation, a stage hit or a write for a message. If an accepted message
-//! is unfinished and in no queue, the wait continues until the time limit.
+//! An *effect* is anything that changes the state of a message: a queue operation, a write or
+//! reaching a stage. A *timer* is a periodic task under `background` in the manifest. A *tick* is
+//! one run of that task, and its *backlog* is the number of items that it has yet to process.
+//!
+//! If an accepted message is unfinished and is not in any queue, the wait continues until the time
+//! limit.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +30,7 @@ use super::coordinator::{CONSUMER_IDLE_AFTER, Coordinator, TIMER_IDLE_AFTER};
 use super::dependencies::Dependencies;
 use super::error::RehearsalError;
 use super::idle_report::IdleReport;
-use super::not_idle::{NotIdle, PendingWork, ProgressStatus, Reason};
+use super::not_idle::{NotIdle, IdleError, ProgressStatus, Reason};
 use super::observer::Observer;
 use super::plan::Plan;
 use super::process_error::ProcessError;
@@ -57,8 +61,8 @@ pub(super) struct IdleWaiter {
     backlog: Arc<BacklogProbe>,
     consumption: Arc<ConsumptionMode>,
     report: Arc<IdleReport>,
-    /// How long a process must do nothing but poll to count as idle after it deleted a message
-    /// early.
+    /// A process may delete a message and then keep working on it. Such a process counts as idle
+    /// only after it has done nothing but poll for this long.
     idle_after: Duration,
 }
 
@@ -86,7 +90,7 @@ impl IdleWaiter {
         }
     }
 
-    pub(super) async fn wait(&self) -> Result<Result<(), PendingWork>, RehearsalError> {
+    pub(super) async fn wait(&self) -> Result<Result<(), IdleError>, RehearsalError> {
         let timeout = self.manifest.limits.idle;
         let started = Instant::now();
         // Extend the deadline while the system makes progress, up to the step timeout.
@@ -111,7 +115,7 @@ impl IdleWaiter {
                 return Err(ProcessError::Failed(error).into());
             }
             if let Some(stop) = self.observer.unexpected_stop() {
-                return Ok(Err(PendingWork::Stopped(stop)));
+                return Ok(Err(IdleError::Stopped(stop)));
             }
             let before = self.coordinator.history().last();
             let mut reasons = match self.reasons(&mut progress).await {
@@ -135,8 +139,8 @@ impl IdleWaiter {
             }
             let ahead = reasons.is_empty() && self.is_table_ahead_of_history().await;
             let timed_out = Instant::now() >= deadline;
-            // A consumer that polls in a tight loop keeps appending entries, so ignore plain calls
-            // once the deadline has passed.
+            // A consumer that polls in a tight loop keeps adding history entries. Once the deadline
+            // has passed, ignore the calls that had no effect.
             let is_unchanged = self.coordinator.history().last() == before
                 || (timed_out
                     && self.coordinator.pending_work().last_effect() == latest_effect
@@ -178,7 +182,7 @@ impl IdleWaiter {
         }
     }
 
-    /// Ends each long poll once, if those polls are the only pending work.
+    /// Ends open long polls early if they are the only pending work. Each poll is ended only once.
     async fn release_stale_polls(
         &self,
         reasons: &[Reason],
@@ -230,8 +234,8 @@ impl IdleWaiter {
         Ok(reasons)
     }
 
-    /// Returns whether an unfinished message has not been enqueued yet, or was deleted by a process
-    /// that may still be working on it.
+    /// Returns whether an unfinished message is outside the queues but may still finish. Either it
+    /// has not been enqueued yet, or the process that deleted it is still working.
     fn has_message_in_transit(&self) -> bool {
         let is_working = |process: &Incarnation| {
             self.coordinator.processes().is_registered(process)
@@ -248,7 +252,7 @@ impl IdleWaiter {
                     let process = account
                         .deletions
                         .iter()
-                        .filter_map(|deletion| deletion.by.as_ref());
+                        .filter_map(|deletion| deletion.deleter.as_ref());
                     account.undeleted().is_empty() && process.into_iter().any(is_working)
                 };
                 subscriber.is_unsettled() && (!account.is_sent() || deleted())
@@ -256,8 +260,8 @@ impl IdleWaiter {
         })
     }
 
-    /// Returns whether the table queues hold fewer rows than the history predicts. This happens
-    /// briefly because a commit is visible in the table before the proxy sees its reply.
+    /// Returns whether the tables that serve as queues hold fewer rows than the history predicts.
+    /// This can happen briefly, because a commit becomes visible before the proxy sees its reply.
     async fn is_table_ahead_of_history(&self) -> bool {
         let has_tables = self.manifest.dependencies.values().any(|dependency| {
             dependency.protocol.receive_mode() == Some(ReceiveMode::Claimed)
@@ -267,11 +271,12 @@ impl IdleWaiter {
             return false;
         }
         let (observed, _) = self.observer.ledger(Ledger::remaining_queue_messages);
-        let fewer = |(left, dead): (i64, i64)| left + dead < observed;
-        observed > 0 && self.queues.count_messages().await.is_ok_and(fewer)
+        let has_fewer = |(left, dead): (i64, i64)| left + dead < observed;
+        observed > 0 && self.queues.count_messages().await.is_ok_and(has_fewer)
     }
 
-    /// Returns the backlogs of live timers, except those that an indefinite outage blocks.
+    /// Returns a reason for each running timer that has a backlog. Skips timers that are blocked
+    /// until a step ends an outage.
     async fn backlogs(&self, progress: &mut Progress) -> Result<Vec<Reason>, RehearsalError> {
         let mut reasons = Vec::new();
         for background in &self.manifest.background {
@@ -302,8 +307,8 @@ impl IdleWaiter {
     /// Returns two lists: the reasons that can be ignored because their timer is idle, and the
     /// backlogs of timers that still have work waiting.
     ///
-    /// A timer is idle if its backlog is empty, it has no open work, and it has either ticked since
-    /// the last effect or made no call for a while.
+    /// A timer is idle if its backlog is empty and it has no unfinished call or transaction. In
+    /// addition, it must have ticked since the last effect or made no call for a while.
     async fn idle_timers(
         &self,
         reasons: &[Reason],
@@ -317,7 +322,8 @@ impl IdleWaiter {
                 continue;
             };
             let backlog = self.manifest.background[*timer].backlog.as_ref();
-            // A query is cheap. Measure other backlogs only if the timer has gone silent.
+            // A SQL query is cheap. Run a command or HTTP request only if the timer has stopped
+            // making calls.
             let should_measure = |backlog: &Backlog| {
                 matches!(backlog, Backlog::Query(_))
                     && self
@@ -356,8 +362,8 @@ impl IdleWaiter {
         Ok(())
     }
 
-    /// Records the number of orphaned attempts. Only a consumer in normal mode is expected to
-    /// reclaim them.
+    /// Records the number of attempts that were started and then abandoned. Does nothing unless the
+    /// consumers are running normally, because only then must they reclaim those attempts.
     async fn record_orphaned_attempts(&self, mode: &str) -> Result<(), RehearsalError> {
         let consumption = self.manifest.consumption.as_ref();
         let normal = consumption.filter(|consumption| consumption.normal == mode);
@@ -378,10 +384,11 @@ impl IdleWaiter {
         Ok(())
     }
 
-    /// Returns the non-empty queues that have a live consumer or lack a required one.
+    /// Returns a reason for each non-empty queue that has a live consumer. Also includes non-empty
+    /// queues that need a consumer and have none.
     async fn unsettled_queues(&self) -> Result<Vec<Reason>, RehearsalError> {
         let mut reasons = Vec::new();
-        for (dependency, queue) in self.coordinator.pending_work().without_consumer() {
+        for (dependency, queue) in self.coordinator.pending_work().queues_without_consumer() {
             let count = self.dependencies.counts(&dependency, &queue).await?.total();
             if count > 0 {
                 reasons.push(Reason::Unconsumed {
@@ -397,7 +404,7 @@ impl IdleWaiter {
                     continue;
                 }
                 let mut counts = self.dependencies.counts(name, queue).await?;
-                let waiting = self.dependencies.seen_waiting(name, queue);
+                let waiting = self.dependencies.observed_waiting(name, queue);
                 counts.visible = counts.visible.max(waiting);
                 if counts.total() > 0 {
                     reasons.push(Reason::Queue {
@@ -414,8 +421,8 @@ impl IdleWaiter {
     }
 }
 
-/// Logs the kind of each reason. The details can contain the text of calls, so they are
-/// left to the report.
+/// Logs the variant name of each reason. The details are left out because they can contain the text
+/// of calls.
 fn log_timeout(reasons: &[Reason]) {
     for reason in reasons {
         let described = format!("{reason:?}");

@@ -1,7 +1,7 @@
-//! An index of the deliveries in a history and of their consumers.
+//! An index for looking up deliveries, polls and failed calls in a history.
 //!
-//! It is built in advance because thousands of messages may be in flight when the idle wait times
-//! out.
+//! The index is built once for the whole report, because thousands of messages may be in flight
+//! when the system fails to become idle.
 
 use rehearsal_checker::history::{Entry, Event};
 use rehearsal_core::ids::{CallId, Incarnation, RoleName};
@@ -17,10 +17,10 @@ pub(super) struct HistoryIndex<'e> {
     /// The position of each process's latest poll.
     last_polls: FxHashMap<&'e Incarnation, usize>,
     /// The position at which each message last finished, per role if there are subscribers.
-    finishes: FxHashMap<(&'e str, Option<&'e RoleName>), usize>,
-    /// The failed calls of each process, with the latest request first. A failure is dropped when a
-    /// later request fails after it. The list is therefore sorted, and a binary search finds the
-    /// last failure since any position.
+    finish_positions: FxHashMap<(&'e str, Option<&'e RoleName>), usize>,
+    /// The failed calls of each process, with the newest request first. Each new failure removes
+    /// the entries for older requests. The list therefore stays sorted, and a binary search finds
+    /// the last failure since any position.
     failed_calls: FxHashMap<&'e Incarnation, Vec<FailedCall<'e>>>,
 }
 
@@ -93,7 +93,7 @@ impl<'e> HistoryIndex<'e> {
                     ..
                 } if manifest.is_terminal(stage) => {
                     let role = (!manifest.subscribers.is_empty()).then_some(&incarnation.role);
-                    index.finishes.insert((message.as_str(), role), position);
+                    index.finish_positions.insert((message.as_str(), role), position);
                 }
                 _ => {}
             }
@@ -106,18 +106,19 @@ impl<'e> HistoryIndex<'e> {
     }
 
     pub(super) fn finish_position(&self, message: &str, owner: &Incarnation) -> Option<usize> {
-        let lookup = |role| self.finishes.get(&(message, role)).copied();
+        let lookup = |role| self.finish_positions.get(&(message, role)).copied();
         lookup(None).or_else(|| lookup(Some(&owner.role)))
     }
 
-    /// Returns whether a process has polled since a position.
+    /// Returns whether `owner` has polled at or after the position `since`.
     pub(super) fn has_polled_since(&self, owner: &Incarnation, since: usize) -> bool {
         self.last_polls
             .get(owner)
             .is_some_and(|last| *last >= since)
     }
 
-    /// Returns the most recent failure among the calls that a process made since a position.
+    /// Returns the last call that failed, among those that `owner` made at or after the position
+    /// `since`.
     pub(super) fn last_failed_call(
         &self,
         owner: &Incarnation,

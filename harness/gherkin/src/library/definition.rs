@@ -60,8 +60,8 @@ impl From<StepIssue> for StepError {
     }
 }
 
-/// The kind of block that a step accepts below its text. An unexpected table or doc string is an
-/// error, because it would otherwise be silently ignored.
+/// The type of block that a step accepts below its text. Any other block is an error, because it
+/// would otherwise be silently ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Attachment {
     None,
@@ -72,24 +72,24 @@ pub enum Attachment {
 
 impl Attachment {
     /// Returns an error if the step has a table or a doc string that it does not accept.
-    pub(crate) fn validate(self, table: bool, text: bool) -> Option<StepIssue> {
+    pub(crate) fn validate(self, has_table: bool, has_doc_string: bool) -> Option<StepIssue> {
         let (unexpected, accepted) = match self {
-            Self::Table if text => ("a doc string", "a table"),
-            Self::DocString if table => ("a table", "a doc string"),
-            Self::None if table => ("a table", "no table or doc string"),
-            Self::None if text => ("a doc string", "no table or doc string"),
+            Self::Table if has_doc_string => ("a doc string", "a table"),
+            Self::DocString if has_table => ("a table", "a doc string"),
+            Self::None if has_table => ("a table", "no table or doc string"),
+            Self::None if has_doc_string => ("a doc string", "no table or doc string"),
             _ => return None,
         };
         Some(StepIssue {
             row: None,
             message: format!("this step takes {accepted}, but {unexpected} follows it"),
-            help: Some("remove it, or use a different step".to_owned()),
+            help: Some("remove the table or doc string, or use a different step".to_owned()),
         })
     }
 }
 
-/// The purpose of a step. Mutation testing uses it to remove a scenario's faults and check that the
-/// scenario then stops passing.
+/// The purpose of a step. Mutation testing uses the category to remove a scenario's faults, and
+/// then checks that the scenario no longer passes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StepCategory {
     /// Any other step, such as setup, a wait or an assertion.
@@ -246,7 +246,7 @@ impl StepDefinition {
         self,
         context: &Arc<C>,
         read: impl Reader<C, A, Output = Result<T, E>> + Clone,
-        act: impl AsyncFn(&mut W, T) -> Result<(), StepError> + Clone + Send + Sync + 'static,
+        handler: impl AsyncFn(&mut W, T) -> Result<(), StepError> + Clone + Send + Sync + 'static,
     ) -> Step<W>
     where
         W: AsRef<C>,
@@ -261,10 +261,10 @@ impl StepDefinition {
             check: None,
             regex: None,
             run: Arc::new(move |world: &mut W, inputs| {
-                let (value, act) = (read.read((*world).as_ref(), inputs), act.clone());
+                let (value, handler) = (read.read((*world).as_ref(), inputs), handler.clone());
                 Box::pin(async move {
                     let value = value.map_err(|error| error.into().swap_remove(0))?;
-                    act(world, value).await
+                    handler(world, value).await
                 })
             }),
         };
@@ -330,8 +330,9 @@ impl<W> Step<W> {
         }
     }
 
-    /// Adds a check that runs immediately before the handler. It receives the world and the step's
-    /// expression, arguments and table. If it fails, the handler does not run.
+    /// Adds a check that runs immediately before the handler. `check` receives the scenario's
+    /// `World` and the step's expression, arguments and table. If `check` fails, the handler does
+    /// not run.
     #[must_use]
     pub fn with_precondition(
         mut self,
@@ -407,24 +408,24 @@ fn approximate_expression(regex: &str) -> String {
     let mut groups: Vec<bool> = Vec::new();
     let mut chars = regex.chars();
     while let Some(c) = chars.next() {
-        let hidden = groups.last() == Some(&true);
+        let in_capture = groups.last() == Some(&true);
         match c {
-            '\\' => expression.extend(chars.next().filter(|_| !hidden)),
+            '\\' => expression.extend(chars.next().filter(|_| !in_capture)),
             '(' => {
                 let captures = !chars.as_str().starts_with("?:");
                 if !captures {
                     chars.nth(1);
                 }
-                if !hidden {
+                if !in_capture {
                     expression.push_str(if captures { "{}" } else { "(" });
                 }
-                groups.push(hidden || captures);
+                groups.push(in_capture || captures);
             }
             ')' => {
                 groups.pop();
-                expression.extend((!hidden).then_some(')'));
+                expression.extend((!in_capture).then_some(')'));
             }
-            _ => expression.extend((!hidden).then_some(c)),
+            _ => expression.extend((!in_capture).then_some(c)),
         }
     }
     expression

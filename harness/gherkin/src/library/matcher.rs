@@ -12,8 +12,8 @@ use super::definition::Step;
 use super::lookup::Lookup;
 use super::parameter::{Parameter, Parameters, Value};
 
-/// The size limit for compiled patterns, which contain hundreds of expressions and the manifest's
-/// names.
+/// The size limit for compiled patterns. It is high because a pattern set contains hundreds of
+/// expressions, which include the names from the manifest.
 pub(super) const SIZE_LIMIT: usize = 1 << 30;
 
 /// A regular expression that is compiled on first use.
@@ -32,7 +32,7 @@ impl LazyPattern {
     pub(super) fn regex(&self) -> &Regex {
         let compile = || {
             self.compile()
-                .expect("the pattern already compiled as part of the set")
+                .expect("the pattern should be valid because it compiled as part of the `RegexSet`")
         };
         self.compiled.get_or_init(compile)
     }
@@ -57,15 +57,15 @@ impl Matcher {
         step: usize,
         expression: &str,
         definition: &Step<W>,
-        names: &Parameters,
+        parameter_types: &Parameters,
     ) -> Result<Self, String> {
         let parsed = Expression::parse(expression).map_err(|error| error.to_string())?;
-        let written = parse_parameters(expression, names)?;
-        let fixed: usize = written.iter().map(|it| it.kind().len() + 2).sum();
-        let main = parse_parameters(&definition.expression, names).unwrap_or_default();
-        let (groups, parameters) = match align(&main, &written) {
+        let declared = parse_parameters(expression, parameter_types)?;
+        let placeholder_len: usize = declared.iter().map(|it| it.kind().len() + 2).sum();
+        let main = parse_parameters(&definition.expression, parameter_types).unwrap_or_default();
+        let (groups, parameters) = match align(&main, &declared) {
             Some(groups) => (groups, main),
-            None => ((1..=written.len()).map(Some).collect(), written),
+            None => ((1..=declared.len()).map(Some).collect(), declared),
         };
         let signatures = &definition.signatures;
         if let Some(mismatch) = signatures.iter().find_map(|it| it.mismatch(&parameters)) {
@@ -91,7 +91,7 @@ impl Matcher {
             expression: expression.to_owned(),
             strict,
             lenient,
-            literal_len: expression.len().saturating_sub(fixed),
+            literal_len: expression.len().saturating_sub(placeholder_len),
             parameters,
             groups,
             custom: false,
@@ -146,13 +146,13 @@ impl Matcher {
     }
 }
 
-fn parse_parameters(expression: &str, names: &Parameters) -> Result<Vec<Parameter>, String> {
+fn parse_parameters(expression: &str, parameter_types: &Parameters) -> Result<Vec<Parameter>, String> {
     let parsed = Expression::parse(expression).map_err(|error| error.to_string())?;
     let mut parameters = Vec::new();
     for part in parsed.iter() {
         if let SingleExpression::Parameter(parameter) = part {
             let kind = *parameter.input.fragment();
-            let parameter = Parameter::resolve(kind, names)
+            let parameter = Parameter::resolve(kind, parameter_types)
                 .ok_or_else(|| format!("unknown parameter type `{{{kind}}}`"))?;
             parameters.push(parameter);
         }
@@ -162,9 +162,10 @@ fn parse_parameters(expression: &str, names: &Parameters) -> Result<Vec<Paramete
 
 /// Maps each parameter of the main expression to its capture group in an alias.
 ///
-/// An alias may reorder the parameters, and may omit any for which the empty string is a valid
-/// value. Returns `None` if the alias has different parameters. The caller then passes them to the
-/// handler in the order they appear.
+/// An alias may reorder the parameters. It may also omit a parameter that accepts the empty string.
+///
+/// Returns `None` if the alias has different parameters. In that case, the handler receives the
+/// alias's parameters in the order they appear.
 fn align(main: &[Parameter], alias: &[Parameter]) -> Option<Vec<Option<usize>>> {
     let mut unused: Vec<(&Parameter, usize)> = alias.iter().zip(1..).collect();
     let mut groups = Vec::new();

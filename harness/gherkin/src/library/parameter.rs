@@ -1,8 +1,11 @@
-//! The parameter types of step expressions, such as `{int}`, `{duration}` and `{messages}`, and
-//! names from the manifest, such as `{stage}`.
+//! The parameter types of step expressions.
 //!
-//! Each parameter has a strict pattern for matching. Its lenient pattern is only used to
-//! distinguish an invalid value from an undefined step.
+//! A parameter's *kind* is the word between its braces. Some kinds are values, such as `{int}` and
+//! `{duration}`. Others are names from the manifest, such as `{stage}`.
+//!
+//! Each parameter has two patterns. The *strict* pattern matches valid values. The *lenient*
+//! pattern matches almost anything, and is only used to tell an invalid value from an undefined
+//! step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,11 +13,11 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use rehearsal_core::ids::{MessageName, RoleName};
 
-/// The parameter types that expressions can use: built-in types, additional [`ParameterType`]s, and
-/// kinds of names. A kind of name, such as `stage`, accepts only the values that the manifest
-/// declares.
+/// The parameter types that expressions can use.
 ///
-/// `process` is the only kind of name that also accepts an instance number, as in `worker-2`.
+/// These are the built-in types, any added [`ParameterType`]s, and types such as `{stage}` that
+/// accept only names from the manifest. `{process}` also accepts an instance number after the name,
+/// as in `worker-2`.
 #[derive(Clone, Debug, Default)]
 pub struct Parameters {
     types: Vec<ParameterType>,
@@ -29,7 +32,7 @@ impl Parameters {
         Self::default()
     }
 
-    /// Adds a kind of name and its valid values. Expressions refer to it as `{kind}`.
+    /// Adds the parameter type `{kind}`, which accepts only the given `names`.
     #[must_use]
     pub fn with<N: ToString>(
         mut self,
@@ -48,7 +51,7 @@ impl Parameters {
         self
     }
 
-    /// Adds a description of a name.
+    /// Adds a description for `name`, which is one of the values of `{kind}`.
     #[must_use]
     pub fn with_description(mut self, kind: &str, name: &str, doc: &str) -> Self {
         let key = (kind.to_owned(), name.to_owned());
@@ -68,7 +71,7 @@ impl Parameters {
             .map(|(kind, names)| (kind.as_str(), names.as_slice()))
     }
 
-    /// Returns the names of one kind.
+    /// Returns the names that `{kind}` accepts.
     pub fn names(&self, kind: &str) -> Option<&[String]> {
         self.kinds.get(kind).map(Vec::as_slice)
     }
@@ -99,7 +102,7 @@ pub enum Value {
     Messages(Vec<MessageName>),
     /// `{process}`
     Process(ProcessRef),
-    /// A name of any other kind.
+    /// Any other name from the manifest, such as a `{stage}`.
     Name(String),
 }
 
@@ -115,8 +118,8 @@ pub(crate) enum ValueError {
     Format(&'static str),
 }
 
-const ANYTHING: &str = ".+?";
-const NOTHING: &str = r"[^\s\S]";
+const MATCH_ANYTHING: &str = ".+?";
+const MATCH_NOTHING: &str = r"[^\s\S]";
 const MESSAGE: &str = r"M\d+";
 /// The pattern of `{messages}`.
 pub const MESSAGES: &str = r"M\d+(?: to M\d+)?(?:, M\d+(?: to M\d+)?)*(?: and M\d+(?: to M\d+)?)?";
@@ -131,13 +134,13 @@ pub struct ParameterType {
     pub display_name: &'static str,
     /// The pattern of valid values. It must not have capturing groups.
     pub pattern: String,
-    /// A description of the format that completes the hint "expected …".
+    /// A description of the valid format. Error hints show it after the word "expected".
     pub expected: &'static str,
     /// Parses a value. It may also be called with text that does not match the pattern.
     pub parse: fn(&str) -> Option<Value>,
 }
 
-/// Kinds whose strict pattern is also used as the lenient one.
+/// Parameter types that use their strict pattern for lenient matching too.
 const ALWAYS_STRICT: [&str; 4] = ["int", "float", "word", "string"];
 
 fn built_in() -> [ParameterType; 7] {
@@ -262,7 +265,8 @@ impl Parameter {
         }
     }
 
-    /// Returns the strict pattern, with names from the manifest matching in any letter case.
+    /// Returns the strict pattern, changed so that names from the manifest match
+    /// case-insensitively.
     pub(super) fn strict_ignoring_case(&self) -> String {
         match self {
             Self::Name { .. } => format!("(?i:{})", self.strict()),
@@ -275,7 +279,7 @@ impl Parameter {
         if ALWAYS_STRICT.contains(&self.kind()) {
             return self.strict();
         }
-        ANYTHING.to_owned()
+        MATCH_ANYTHING.to_owned()
     }
 
     pub(super) fn parse(&self, text: &str) -> Result<Value, ValueError> {
@@ -308,7 +312,7 @@ fn unquoted(text: &str) -> &str {
 fn alternatives<'a>(names: impl Iterator<Item = &'a str>) -> String {
     let names: Vec<String> = names.map(regex::escape).collect();
     if names.is_empty() {
-        NOTHING.to_owned()
+        MATCH_NOTHING.to_owned()
     } else {
         format!("(?:{})", names.join("|"))
     }
@@ -333,11 +337,11 @@ pub(crate) fn nearest<'a, S: AsRef<str>>(text: &str, candidates: &'a [S]) -> Opt
             )
         })
         .filter(|(similarity, _)| *similarity >= 0.7)
-        .max_by(|(one, _), (other, _)| one.total_cmp(other))
+        .max_by(|(left, _), (right, _)| left.total_cmp(right))
         .map(|(_, name)| name)
 }
 
-/// Looks up a name, ignoring case unless there is an exact match.
+/// Looks up a name. Prefers an exact match, and otherwise ignores case.
 fn find_name<'a>(text: &str, known: &'a [String]) -> Option<&'a String> {
     let exact = known.iter().find(|name| *name == text);
     let lowercase = text.to_lowercase();
@@ -364,7 +368,7 @@ const MAX_RANGE_LEN: u32 = 10_000;
 
 /// Parses a list such as `M1`, `M1 to M5` or `M1, M2 and M4`. Duplicates are invalid.
 pub fn parse_messages(text: &str) -> Option<Vec<MessageName>> {
-    let (mut messages, mut known) = (Vec::new(), BTreeSet::new());
+    let (mut messages, mut seen) = (Vec::new(), BTreeSet::new());
     for item in text.split(", ").flat_map(|part| part.split(" and ")) {
         let (first, last) = match item.split_once(" to ") {
             Some((first, last)) => (number(first)?, number(last)?),
@@ -375,7 +379,7 @@ pub fn parse_messages(text: &str) -> Option<Vec<MessageName>> {
         }
         for number in first..=last {
             let message = MessageName::new(format!("M{number}"));
-            if !known.insert(number) {
+            if !seen.insert(number) {
                 return None;
             }
             messages.push(message);

@@ -1,7 +1,8 @@
 //! Suggests step definitions that are similar to an undefined step.
 //!
 //! Similarity is the weighted overlap of words, where rare words count more. A name from the
-//! manifest matches a parameter of its kind. A definition can also list synonyms (see
+//! manifest matches the corresponding parameter, so the name of a stage matches `{stage}`. A
+//! definition can also list synonyms (see
 //! [`StepDefinition::with_synonyms`](crate::StepDefinition::with_synonyms)).
 
 use std::collections::BTreeMap;
@@ -13,12 +14,13 @@ use crate::scenario::StepKind;
 /// Definitions with a lower similarity are not suggested.
 const MIN_SIMILARITY: f64 = 0.3;
 
-/// The factor applied to definitions of another kind (`Given`, `When` or `Then`).
+/// The factor that lowers a definition's score if it needs a different keyword (`Given`, `When` or
+/// `Then`).
 const WRONG_KIND_FACTOR: f64 = 0.8;
 
 const MAX_SUGGESTIONS: usize = 3;
 
-/// The weight of a name from the manifest, similar to that of an uncommon word.
+/// The weight of a name from the manifest. It is about the weight of an uncommon word.
 const NAME_WEIGHT: f64 = 1.5;
 
 /// The weight of a number, a duration or a message list.
@@ -28,7 +30,7 @@ const VALUE_WEIGHT: f64 = 0.7;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Token {
     Word(String),
-    /// A value of one of these kinds.
+    /// A value, with the parameter types that it could belong to.
     Value(Vec<String>),
 }
 
@@ -36,14 +38,14 @@ enum Token {
 pub(crate) fn nearest<'v, W>(
     steps: &'v [Step<W>],
     names: &Parameters,
-    (kind, sentence): (StepKind, &str),
+    (kind, text): (StepKind, &str),
 ) -> Vec<(f64, &'v str)> {
     let weights = Weights::new(steps);
-    let actual = tokens(names, sentence);
+    let actual = tokens(names, text);
     let mut scored: Vec<(f64, &str)> = steps
         .iter()
         .map(|step| {
-            let score = |pattern| weights.similarity(&expected(pattern), &step.synonyms, &actual);
+            let score = |pattern| weights.similarity(&tokenize_expression(pattern), &step.synonyms, &actual);
             let expressions = std::iter::once(&step.expression).chain(&step.aliases);
             let best = expressions
                 .map(|pattern| score(pattern))
@@ -57,7 +59,7 @@ pub(crate) fn nearest<'v, W>(
         })
         .filter(|(similarity, _)| *similarity >= MIN_SIMILARITY)
         .collect();
-    scored.sort_by(|(one, _), (other, _)| other.total_cmp(one));
+    scored.sort_by(|(left, _), (right, _)| right.total_cmp(left));
     let best = scored.first().map_or(0.0, |(similarity, _)| *similarity);
     scored
         .into_iter()
@@ -68,7 +70,7 @@ pub(crate) fn nearest<'v, W>(
 
 /// Returns whether an expression consists only of parameters and stop words.
 pub(crate) fn is_catch_all(expression: &str) -> bool {
-    expected(expression).iter().all(|tokens| {
+    tokenize_expression(expression).iter().all(|tokens| {
         tokens.iter().all(|token| match token {
             Token::Word(word) => is_stop_word(word),
             Token::Value(_) => true,
@@ -86,7 +88,7 @@ impl Weights {
     fn new<W>(steps: &[Step<W>]) -> Self {
         let mut frequency: BTreeMap<String, f64> = BTreeMap::new();
         for step in steps {
-            let mut words: Vec<String> = expected(&step.expression)
+            let mut words: Vec<String> = tokenize_expression(&step.expression)
                 .into_iter()
                 .flatten()
                 .filter_map(|token| match token {
@@ -116,7 +118,8 @@ impl Weights {
             Token::Word(word) if is_stop_word(word) => 0.1,
             Token::Word(word) => {
                 let frequency = self.frequency.get(word).copied().unwrap_or(1.0);
-                // Ranges from 1 for a word in every definition to 2 for a word in only one.
+                // The weight is 1 for a word that appears in every definition, and 2 for a word
+                // that appears in only one.
                 1.0 + (self.step_count / frequency).ln() / self.step_count.ln()
             }
             Token::Value(kinds) if kinds.iter().any(|kind| is_literal_kind(kind)) => VALUE_WEIGHT,
@@ -152,29 +155,29 @@ impl Weights {
         };
         let synonym_weight = weight(synonym_tokens);
         shared += synonym_weight;
-        // A synonym makes up for a missing word. Missing words count half, because users often omit
-        // details.
+        // A synonym makes up for a missing word. Missing words count only half as much as extra
+        // words, because users often omit details.
         let missing = (missing - synonym_weight).max(0.0) / 2.0;
-        let all = 2.0 * shared + missing + weight(extra);
-        if all > 0.0 { 2.0 * shared / all } else { 0.0 }
+        let total = 2.0 * shared + missing + weight(extra);
+        if total > 0.0 { 2.0 * shared / total } else { 0.0 }
     }
 }
 
-fn tokens_match(expected: &Token, actual: &Token) -> bool {
-    match (expected, actual) {
-        (Token::Word(expected), Token::Word(actual)) => {
-            expected == actual
-                || expected.len() > 3 && strsim::jaro_winkler(expected, actual) > 0.92
+fn tokens_match(pattern: &Token, actual: &Token) -> bool {
+    match (pattern, actual) {
+        (Token::Word(pattern), Token::Word(actual)) => {
+            pattern == actual
+                || pattern.len() > 3 && strsim::jaro_winkler(pattern, actual) > 0.92
         }
-        (Token::Value(expected), Token::Value(actual)) => {
-            expected.iter().any(|kind| actual.contains(kind))
+        (Token::Value(pattern), Token::Value(actual)) => {
+            pattern.iter().any(|kind| actual.contains(kind))
         }
         _ => false,
     }
 }
 
 /// Tokenizes an expression. Each element lists the alternatives for one position.
-fn expected(expression: &str) -> Vec<Vec<Token>> {
+fn tokenize_expression(expression: &str) -> Vec<Vec<Token>> {
     expression
         .split_whitespace()
         .map(|word| {
@@ -191,8 +194,8 @@ fn expected(expression: &str) -> Vec<Vec<Token>> {
 }
 
 /// Tokenizes the text of a step.
-fn tokens(names: &Parameters, sentence: &str) -> Vec<Token> {
-    let words: Vec<&str> = sentence.split_whitespace().collect();
+fn tokens(names: &Parameters, text: &str) -> Vec<Token> {
+    let words: Vec<&str> = text.split_whitespace().collect();
     let mut tokens = Vec::new();
     let mut rest = words.as_slice();
     while let [first, ..] = rest {
@@ -207,7 +210,8 @@ fn tokens(names: &Parameters, sentence: &str) -> Vec<Token> {
     tokens
 }
 
-/// Finds the longest known name at the start of `words`, and returns its word count and kinds.
+/// Finds the longest known name at the start of `words`. Returns its length in words and the
+/// parameter types that accept it.
 fn name_at(names: &Parameters, words: &[&str]) -> Option<(usize, Vec<String>)> {
     let longest = words.len().min(6);
     (1..=longest).rev().find_map(|length| {

@@ -31,14 +31,14 @@ pub enum LoadRunError {
         path: PathBuf,
         source: serde_json::Error,
     },
-    #[error("{path} has format version {found}, but this rehearse supports only version {known}", path = .path.display(), known = super::summary::VERSION)]
+    #[error("{path} uses unsupported format version {found} (expected {known})", path = .path.display(), known = super::summary::VERSION)]
     #[diagnostic(help("use the version of rehearse that wrote this file"))]
     Version { path: PathBuf, found: u32 },
 }
 
 /// A run loaded from its directory.
 #[derive(Clone, Debug)]
-pub struct Recorded {
+pub struct RecordedResults {
     pub run: Arc<RunInfo>,
     /// The result. If the run did not finish, its remaining scenarios are marked as not run.
     pub result: Arc<RunResult>,
@@ -76,29 +76,29 @@ struct RecordedScenario {
     outcome: Option<ScenarioOutcome>,
 }
 
-impl Recorded {
+impl RecordedResults {
     /// Reads `summary.json` from a run directory.
     ///
     /// # Errors
-    /// Fails if the file is missing, invalid or has another format version.
+    /// Fails if the file is missing or invalid, or uses an unsupported format version.
     pub fn read(directory: &Path) -> Result<Self, LoadRunError> {
         let path = directory.join("summary.json");
         let text = fs::read_to_string(&path).map_err(|source| LoadRunError::File {
             path: path.clone(),
             source,
         })?;
-        let content = |source| LoadRunError::Content {
+        let to_load_error = |source| LoadRunError::Content {
             path: path.clone(),
             source,
         };
-        let Version { version } = serde_json::from_str(&text).map_err(content)?;
+        let Version { version } = serde_json::from_str(&text).map_err(to_load_error)?;
         if version != super::summary::VERSION {
             return Err(LoadRunError::Version {
                 path,
                 found: version,
             });
         }
-        let summary: RecordedRun = serde_json::from_str(&text).map_err(content)?;
+        let summary: RecordedRun = serde_json::from_str(&text).map_err(to_load_error)?;
         Ok(Self::from_summary(directory, summary))
     }
 
@@ -155,8 +155,8 @@ impl Recorded {
         });
     }
 
-    /// Returns the directory of a scenario that has a history. This works even if the run directory
-    /// has been moved.
+    /// Returns a scenario's directory, or `None` if the scenario has no history. This works even if
+    /// the run directory has been moved.
     pub fn scenario_directory(&self, outcome: &ScenarioOutcome) -> Option<PathBuf> {
         let name = outcome.history.as_ref()?.parent()?.file_name()?;
         Some(self.run.directory.join(name))

@@ -69,8 +69,10 @@ impl Summary {
         }
     }
 
-    /// Writes an intermediate summary, throttled so that writing takes at most about 5% of the run
-    /// time. Writing after every scenario would slow down a large run.
+    /// Writes an intermediate summary unless one was written recently.
+    ///
+    /// Writing after every scenario would slow down a large run, so writes are limited to about 5%
+    /// of the run time.
     fn write_if_due(&mut self) -> Result<(), ReportError> {
         let started = Instant::now();
         if started < self.next_write {
@@ -91,7 +93,7 @@ impl Summary {
             *counts.entry(status_label(outcome)).or_default() += 1;
         }
         let entry = |(number, info)| SummaryEntry {
-            location: ScenarioInfo::selector(info),
+            location: ScenarioInfo::location(info),
             rerun: self.rerun.for_scenario(info),
             info,
             outcome: self.outcomes.get(&number).map(|outcome| &**outcome),
@@ -116,11 +118,11 @@ impl Summary {
                 .map(entry)
                 .collect(),
         };
-        let content = |error: serde_json::Error| ReportError::Content {
+        let to_report_error = |error: serde_json::Error| ReportError::Content {
             path: self.destination.name(),
             reason: error.to_string(),
         };
-        let mut text = serde_json::to_string_pretty(&summary).map_err(content)?;
+        let mut text = serde_json::to_string_pretty(&summary).map_err(to_report_error)?;
         text.push('\n');
         self.destination.write(&text)
     }

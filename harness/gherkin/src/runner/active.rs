@@ -51,8 +51,8 @@ impl ActiveScenarios {
         self.running.insert(scenario.info.id, running);
     }
 
-    /// Records an event and returns whether to forward it. Events of abandoned scenarios are
-    /// dropped.
+    /// Records an event and returns whether to pass it on to the reports. Events from abandoned
+    /// scenarios are dropped.
     pub(super) fn record_event(&mut self, event: &RunEvent) -> bool {
         match event {
             RunEvent::StepStarted { scenario, step, .. } => self
@@ -79,7 +79,7 @@ impl ActiveScenarios {
         }
     }
 
-    pub(super) fn phase(&mut self, scenario: ScenarioId, phase: String, timeout: Duration) {
+    pub(super) fn set_phase(&mut self, scenario: ScenarioId, phase: String, timeout: Duration) {
         if let Some(running) = self.running.get_mut(&scenario) {
             running.phase = phase;
             running.deadline = Instant::now() + timeout + self.limits.grace;

@@ -1,5 +1,5 @@
-//! Runs the scenarios of a plan in parallel, each on its own thread, and puts their events in
-//! order.
+//! Runs the scenarios of a plan in parallel, each on its own thread, and merges their events into
+//! one ordered stream.
 //!
 //! ```text
 //! scenario threads ──┐
@@ -44,7 +44,8 @@ pub trait Listener {
     /// Handles an event.
     fn event(&mut self, event: &RunEvent);
 
-    /// Handles a timer tick. Called about ten times per second while no events arrive.
+    /// Called about ten times per second while no events arrive, for example to redraw a progress
+    /// bar.
     fn tick(&mut self) {}
 }
 
@@ -61,14 +62,14 @@ pub struct RunOptions {
     pub jobs: NonZeroUsize,
     /// The number of additional scenarios that may run while a core is idle.
     pub spare: usize,
-    /// Stop starting scenarios after this many have not passed.
+    /// The number of unsuccessful scenarios after which no more are started.
     pub fail_fast: Option<NonZeroUsize>,
     pub limits: Limits,
 }
 
 impl RunOptions {
-    /// Creates options without fail-fast. If `jobs` is `None`, uses [the
-    /// default](Self::default_jobs) and up to four spare jobs.
+    /// Creates options without fail-fast. If `jobs` is `None`, uses [`Self::default_jobs`] and
+    /// allows up to four more scenarios while a core is idle.
     pub fn new(jobs: Option<NonZeroUsize>, limits: Limits) -> Self {
         Self {
             jobs: jobs.unwrap_or_else(Self::default_jobs),
@@ -78,7 +79,7 @@ impl RunOptions {
         }
     }
 
-    /// Returns two jobs per core, because scenarios mostly wait for I/O and timers.
+    /// Returns twice the number of cores, because scenarios spend most of their time waiting.
     pub fn default_jobs() -> NonZeroUsize {
         std::thread::available_parallelism()
             .unwrap_or(NonZeroUsize::MIN)
@@ -95,8 +96,8 @@ pub fn rehearse<P: Project>(
     interrupt: &Interrupt,
     listener: &mut dyn Listener,
 ) -> RunResult {
-    // Ignore errors here. Writing the first report then fails too, with an error that includes the
-    // path.
+    // Ignore the error. If the directory is missing, writing the first report fails with a better
+    // error that includes the path.
     let _ = create_output_dir(&run.directory);
     let mut dispatcher = Dispatcher::new(options, interrupt, listener);
     dispatcher.outcomes = vec![None; plan.scenarios.len()];
@@ -260,7 +261,7 @@ impl<'a> Dispatcher<'a> {
         }
     }
 
-    /// Runs a future on another thread while this one keeps dispatching events.
+    /// Runs a future on another thread while the current thread keeps dispatching events.
     ///
     /// Returns `None` after a panic, a timeout or a second interrupt. Panics and timeouts are
     /// recorded as harness errors.
@@ -314,7 +315,7 @@ impl<'a> Dispatcher<'a> {
         match result {
             Ok(value) => Some(value),
             Err(panic) => {
-                let message = guard::describe(&*panic, &panics, phase);
+                let message = guard::describe_panic(&*panic, &panics, phase);
                 self.evidence
                     .push(Evidence::new(Exit::HarnessError, message));
                 None
@@ -363,7 +364,7 @@ impl<'a> Dispatcher<'a> {
                 let info = &scenario.info;
                 let spawned = self
                     .scheduler
-                    .spawn(info.id.0, info.selector(), move |slot| {
+                    .spawn(info.id.0, info.location(), move |slot| {
                         thread::run(&planned, &context, limits, slot)
                     });
                 match spawned {
@@ -387,7 +388,7 @@ impl<'a> Dispatcher<'a> {
                     scenario,
                     name: phase,
                     timeout,
-                }) => active.phase(scenario, phase, timeout),
+                }) => active.set_phase(scenario, phase, timeout),
                 Some(Message::Exited(id)) => {
                     active.remove(ScenarioId(id));
                     if let Some(outcome) = self.scheduler.join(id) {

@@ -12,7 +12,7 @@ use crate::reader::table::Table;
 use crate::sections::dependencies::Dependency;
 use crate::sections::pattern::Pattern;
 use crate::sections::processes::Process;
-use crate::sections::stages::Binding;
+use crate::sections::stages::StageTrigger;
 use crate::sections::subscribers::Subscriber;
 use crate::yaml::source::{SourceLocation, Span};
 
@@ -75,10 +75,11 @@ pub(crate) fn warnings<'n>(
     (warnings, unused_settings)
 }
 
-/// Returns an error for each total that counts a terminal SQL write without querying the database.
+/// Returns an error for each total that counts a terminal SQL write but is never compared with the
+/// database.
 ///
-/// Traffic alone cannot show that the row exists or which job it belongs to, so the total would be
-/// unreliable.
+/// Network traffic does not prove that the row was stored, or show which job the row belongs to.
+/// Such a total would be unreliable.
 pub(crate) fn unverified_totals<'n>(
     cx: &Context<'n>,
     table: &Table<'n>,
@@ -86,8 +87,8 @@ pub(crate) fn unverified_totals<'n>(
 ) -> Vec<String> {
     let is_written = |stage: &StageName| {
         matches!(
-            manifest.stages.get(stage).map(|stage| &stage.binding),
-            Some(Binding::Call {
+            manifest.stages.get(stage).map(|stage| &stage.trigger),
+            Some(StageTrigger::Call {
                 pattern: Pattern::Statement(_) | Pattern::Transaction(_),
                 ..
             })
@@ -109,8 +110,8 @@ pub(crate) fn unverified_totals<'n>(
     unverified.collect()
 }
 
-/// Returns a warning for each terminal state whose processes only consume another subscriber's
-/// queue.
+/// Returns a warning for each terminal state that seems to name the wrong subscriber. This is the
+/// case if the processes that reach the state consume only another subscriber's queue.
 pub(crate) fn subscriber_mismatches<'n>(
     cx: &Context<'n>,
     table: &Table<'n>,

@@ -1,4 +1,5 @@
-//! The protocols that a manifest can name: their configuration, their call names and the faults they support.
+//! The protocols that a manifest can use, with their configuration, call names and supported
+//! faults.
 //!
 //! This module only describes protocols. Their proxies and servers are in the protocol crates.
 
@@ -17,10 +18,10 @@ pub mod sqs;
 mod wording;
 
 pub use self::call_pattern::{CallPattern, CallPatternError};
-pub use self::config::{Config, DeadLetter, Grammar};
+pub use self::config::{Config, DeadLetter, ManifestSyntax};
 pub use self::registry::queue_operation;
 pub use self::registry::{DuplicateProtocol, all, find, register};
 pub use self::spec::{
     Capability, Protocol, ProtocolMutation, QueueOperation, ReceiveMode, Unsupported,
 };
-pub use self::wording::Wording;
+pub use self::wording::ProtocolTerms;

@@ -2,7 +2,7 @@
 
 /// The terms and example values for one protocol.
 #[derive(Clone, Copy, Debug)]
-pub struct Wording {
+pub struct ProtocolTerms {
     /// The display name, such as `PostgreSQL`.
     pub title: &'static str,
     /// The term for one call, with its article, such as `a statement`.
@@ -11,8 +11,8 @@ pub struct Wording {
     pub aliases: &'static [&'static str],
     /// The transient error that `explore` injects to reject one call.
     pub transient_error: &'static str,
-    /// The error that suggested steps use for an outage.
+    /// The error to use when a hint suggests an outage step.
     pub outage_error: &'static str,
-    /// The call that suggested steps use for acknowledging a message.
-    pub deletion: Option<&'static str>,
+    /// The call that acknowledges a message, for use in suggested steps.
+    pub acknowledgment: Option<&'static str>,
 }

@@ -34,7 +34,8 @@ pub struct QueryError {
     pub help: Option<String>,
     /// The one-based character position of the error in the query.
     pub position: Option<usize>,
-    /// Whether the query refers to a missing object, which a process may still create at startup.
+    /// Whether the query refers to a table or other object that does not exist. A process may still
+    /// create that object at startup.
     pub is_missing_object: bool,
 }
 
@@ -70,8 +71,9 @@ impl Query {
         }
     }
 
-    /// Returns the source span of the word at byte `at` of the query. Offsets cannot be mapped
-    /// directly, because YAML may have folded the lines, so this searches for the word.
+    /// Returns the source span of the word at byte offset `at` in the query. The query may be
+    /// folded over several lines in YAML, which changes the offsets. This method therefore searches
+    /// the source for the word.
     pub(crate) fn span_at(&self, source: &Source<'_>, at: usize) -> Span {
         let Some(rest) = self.sql.get(at..) else {
             return self.span;
@@ -130,8 +132,8 @@ fn find_error(sql: &str, parameter_count: usize) -> Option<(QuerySyntaxError, Op
     };
     let mut tokens = Lexer::new(sql);
     let (first, at) = tokens.find(|(token, _)| !token.is_symbol("("))?;
-    let reads = ["select", "with", "values", "table", "show"];
-    if !reads.iter().any(|word| first.is(word)) {
+    let read_only_keywords = ["select", "with", "values", "table", "show"];
+    if !read_only_keywords.iter().any(|word| first.is(word)) {
         return Some((QuerySyntaxError::NotReadOnly, Some(at.start)));
     }
     let mut open = Vec::new();
@@ -176,11 +178,11 @@ fn is_closed(sql: &str, start: usize, end: usize) -> bool {
         return true;
     };
     let rest = &written[begin..];
-    let mark = match rest.strip_prefix('$') {
+    let delimiter = match rest.strip_prefix('$') {
         Some(tag) => &rest[..tag.find('$').map_or(1, |at| at + 2)],
         None => &rest[..1],
     };
-    rest.len() >= 2 * mark.len() && rest.ends_with(mark)
+    rest.len() >= 2 * delimiter.len() && rest.ends_with(delimiter)
 }
 
 #[cfg(test)]

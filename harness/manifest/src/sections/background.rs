@@ -17,21 +17,21 @@ use crate::values::json_path::PathStep;
 use crate::values::route::RouteError;
 use crate::yaml::node::{Node, Value};
 
-/// A background task, such as a timer or an outbox publisher.
+/// A background task, such as a periodic cleanup or an outbox publisher.
 #[derive(Clone, Debug)]
 pub struct Background {
     /// The process that runs the task.
     pub role: RoleName,
-    /// The way to count the task's pending items. The count must be 0 before the system counts as
-    /// idle.
+    /// How to count the task's pending items, called its backlog. The system is not idle until the
+    /// count is 0.
     pub backlog: Option<Backlog>,
     /// The call that shows that the task has run. If unset, only the backlog is checked.
-    pub tick: Option<Tick>,
+    pub call: Option<BackgroundCall>,
 }
 
 /// The call that a background task makes each time it runs.
 #[derive(Clone, Debug)]
-pub struct Tick {
+pub struct BackgroundCall {
     pub dependency: DependencyName,
     pub pattern: Pattern,
 }
@@ -64,7 +64,7 @@ const CALL_KEYS: &[&str] = &[
 /// The `background` section.
 #[derive(Default)]
 pub(crate) struct BackgroundSection {
-    pub(crate) timers: Vec<Background>,
+    pub(crate) tasks: Vec<Background>,
     pub(crate) settle: Option<Duration>,
 }
 
@@ -106,13 +106,13 @@ keys! {
         default: Described("none"),
         example: r#"{ dependency: database, query: "select count(*) from outbox where sent_at is null" }"#,
     }
-    /// The time without any side effect after which the system counts as idle. Use this for work
-    /// that no proxy can see, such as an unsupported broker. Every scenario takes at least this
-    /// long.
+    /// How long the system must go without a side effect before it counts as idle. Use this if some
+    /// work is invisible to the proxies, for example because it goes through an unsupported broker.
+    /// Every scenario takes at least this long.
     SETTLE("settle") { shape: Duration, default: Described("none"), example: "3s" }
 }
 
-/// Reads a list of entries or a single one. Each entry is a task or a `settle` time.
+/// Reads a list of entries, or a single entry. Each entry is a task or a `settle` time.
 pub(crate) fn read_background<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
@@ -144,15 +144,15 @@ pub(crate) fn read_background<'n>(
             is_valid &= section.settle.is_some();
             continue;
         }
-        match read_timer(cx, &table) {
-            Some(timer) => section.timers.push(timer),
+        match read_task(cx, &table) {
+            Some(task) => section.tasks.push(task),
             None => is_valid = false,
         }
     }
     is_valid.then_some(section)
 }
 
-fn read_timer<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Background> {
+fn read_task<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Background> {
     let role = table
         .require_text(cx, BackgroundKeys::PROCESS)
         .and_then(|(name, span)| {
@@ -164,10 +164,11 @@ fn read_timer<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Background>
         None => Some(None),
         Some(node) => read_backlog(cx, node, table.key_path(BackgroundKeys::BACKLOG)).map(Some),
     };
-    // Without a backlog, a call is the only evidence that the task has run.
-    let tick = if calls || matches!(backlog, Some(None)) {
+    // A task without a `backlog` must name a call. Otherwise, there is no way to tell that the task
+    // has run.
+    let call = if calls || matches!(backlog, Some(None)) {
         read_calls(cx, table).map(|calls| {
-            Some(Tick {
+            Some(BackgroundCall {
                 dependency: calls.dependency,
                 pattern: calls.pattern,
             })
@@ -177,7 +178,7 @@ fn read_timer<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Background>
     };
     Some(Background {
         role: role?,
-        tick: tick?,
+        call: call?,
         backlog: backlog?,
     })
 }

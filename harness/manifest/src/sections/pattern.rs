@@ -18,13 +18,13 @@ use crate::yaml::node::Node;
 /// A pattern that selects calls to one dependency.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Pattern {
-    /// PostgreSQL: a round trip that runs a statement containing this text. Identifiers are
-    /// compared as the server resolves them, and string literals are not searched.
+    /// PostgreSQL: a request that runs a statement containing this text. Identifiers are compared
+    /// by PostgreSQL's rules for case and quoting. String literals are not searched.
     Statement(Sql),
     /// PostgreSQL: a transaction with a statement containing this text.
     ///
-    /// The `before` side is just before the COMMIT, or before the statement in autocommit mode. The
-    /// `after` side is once the transaction is durable.
+    /// A `before` stage is reached just before the COMMIT, or before the statement in autocommit
+    /// mode. An `after` stage is reached once the transaction is durable.
     Transaction(Sql),
     /// SQS or AMQP: an action, optionally limited to one queue.
     Action {
@@ -100,7 +100,7 @@ const PATTERNS: &[&str] = &[
 ];
 
 /// A pattern together with the dependency that it applies to.
-pub(crate) struct Calls {
+pub(crate) struct DependencyCalls {
     pub(crate) dependency: DependencyName,
     pub(crate) protocol: &'static dyn Protocol,
     pub(crate) pattern: Pattern,
@@ -126,7 +126,7 @@ keys! {
         example: "status = succeeded",
     }
     /// SQS: matches an action, including its batch form. AMQP: matches a method such as
-    /// `basic.publish`, `basic.deliver` or `basic.ack`, also inside a transaction.
+    /// `basic.publish`, `basic.deliver` or `basic.ack`, even inside a transaction.
     ACTION("action") { shape: Text, default: Unset, example: "DeleteMessage" }
     /// With `action` or `row`: matches only this queue.
     QUEUE("queue") {
@@ -136,16 +136,17 @@ keys! {
     }
     /// HTTP: matches a method and a path.
     REQUEST("request") { shape: Text, default: Unset, example: "POST /parcels" }
-    /// Redis: matches a command, also inside a transaction. With `after`, the command must have had
-    /// an effect, so `SETNX` returning 0 or `LPOP` on an empty list does not match.
+    /// Redis: matches a command, even inside a transaction. With `after`, the command must have had
+    /// an effect. For example, `LPOP` on an empty list does not match.
     COMMAND("command") { shape: AnyOf(&[Text, List(&Scalar)]), default: Unset, example: "LPUSH" }
     /// With `command`: matches only this Redis key. `*` matches any text, and `{job}` or
     /// `{message}` matches the ID.
     KEY("key") { shape: Text, default: Described("any key"), example: "result:{job}" }
 }
 
-/// Reads `dependency` and exactly one of the pattern keys, with its modifiers.
-pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Calls> {
+/// Reads `dependency`, exactly one pattern key such as `action`, and any keys that refine the
+/// pattern.
+pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<DependencyCalls> {
     let dependency = table
         .require_text(cx, CallKeys::DEPENDENCY)
         .and_then(|(name, span)| {
@@ -153,7 +154,7 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
             Some((name, names))
         });
     let protocol = dependency.as_ref().and_then(|(_, names)| names.protocol);
-    let allowed = protocol.map_or(PATTERNS, |protocol| protocol.grammar().patterns);
+    let allowed = protocol.map_or(PATTERNS, |protocol| protocol.syntax().patterns);
     let has_pattern = PATTERNS.iter().any(|&key| table.get(key).is_some());
     if let ([only], false) = (allowed, has_pattern) {
         table.require(cx, only)?;
@@ -161,7 +162,7 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
     let (key, node) = table.exactly_one(cx, if has_pattern { PATTERNS } else { allowed })?;
     let (name, names) = dependency?;
     let protocol = protocol?;
-    if !protocol.grammar().patterns.contains(&key) {
+    if !protocol.syntax().patterns.contains(&key) {
         let dependency = name.to_owned();
         cx.report(
             node.anchor(),
@@ -193,7 +194,7 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
             let action = text(cx, node, &key_path).and_then(|action| {
                 cx.check_name(
                     node.span,
-                    protocol.grammar().action,
+                    protocol.syntax().action,
                     action,
                     &protocol.actions(),
                 )?;
@@ -218,14 +219,14 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
             Pattern::Request { method, path }
         }
     };
-    Some(Calls {
+    Some(DependencyCalls {
         dependency: name.into(),
         protocol,
         pattern,
     })
 }
 
-/// Reports the modifier keys that do not apply to this kind of pattern.
+/// Reports `queue`, `becomes` or `key` if it cannot be combined with the pattern key.
 fn reject_unrelated_keys<'n>(cx: &mut Context<'n>, table: &Table<'n>, key: &str) {
     if !matches!(key, CallKeys::ACTION | CallKeys::ROW) {
         table.reject(cx, &[CallKeys::QUEUE], "an `action` or a `row`");
@@ -315,14 +316,14 @@ impl Pattern {
 
     /// Formats the pattern in step syntax, such as `insert into jobs` or `SendMessage jobs`.
     pub fn to_step_syntax(&self) -> String {
-        let with = |first: &str, rest: Option<String>| match rest {
+        let join = |first: &str, rest: Option<String>| match rest {
             Some(rest) => format!("{first} {rest}"),
             None => first.to_owned(),
         };
         match self {
             Self::Statement(text) | Self::Transaction(text) => text.to_lowercase(),
-            Self::Action { action, queue } => with(action, queue.clone()),
-            Self::Command { command, key } => with(command, key.as_ref().map(ToString::to_string)),
+            Self::Action { action, queue } => join(action, queue.clone()),
+            Self::Command { command, key } => join(command, key.as_ref().map(ToString::to_string)),
             Self::Row { change, queue, .. } => format!("{} {queue}", change.key()),
             Self::Request { method, path } if method == "*" => format!("GET {path}"),
             Self::Request { method, path } => format!("{method} {path}"),

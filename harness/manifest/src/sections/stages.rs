@@ -23,19 +23,19 @@ use crate::yaml::node::{Node, Value};
 /// The maximum number of similar calls to suggest.
 const MAX_SUGGESTIONS: usize = 3;
 
-/// Describes the observed calls that are most similar to a stage's pattern, as a hint for a stage
-/// that was never reached.
+/// Returns a hint for a stage that was never reached. The hint lists the observed calls that are
+/// most similar to the stage's pattern.
 ///
 /// Returns `None` if the stage is a checkpoint or its dependency was never called.
 pub fn similar_calls_hint<'s>(
     stage: &Stage,
     calls: impl Iterator<Item = &'s NormalizedCall>,
 ) -> Option<String> {
-    let Binding::Call {
+    let StageTrigger::Call {
         dependency,
         pattern,
         ..
-    } = &stage.binding
+    } = &stage.trigger
     else {
         return None;
     };
@@ -59,14 +59,15 @@ pub fn similar_calls_hint<'s>(
 pub struct Stage {
     /// The processes that can reach the stage.
     pub roles: Vec<RoleName>,
-    pub binding: Binding,
+    pub trigger: StageTrigger,
     /// Whether the stage belongs to no message. Its calls are not searched for IDs.
     pub global: bool,
     /// The values to capture from the call, by name.
     pub capture: BTreeMap<String, CaptureSource>,
-    /// The values that the captures must have for the stage to be reached.
+    /// The values that must be captured for the stage to count as reached.
     pub when: BTreeMap<String, String>,
-    /// The capture that holds the ID of a new job that the system creates at this stage.
+    /// The name of the captured value that holds the ID of a child job. The system creates that job
+    /// at this stage.
     pub creates: Option<String>,
     /// The description that `rehearse steps` shows.
     pub doc: Option<String>,
@@ -74,8 +75,8 @@ pub struct Stage {
 
 /// The event that triggers a stage.
 #[derive(Clone, Debug)]
-pub enum Binding {
-    /// One side of a matching call.
+pub enum StageTrigger {
+    /// The moment before or after a matching call.
     Call {
         side: Side,
         dependency: DependencyName,
@@ -124,20 +125,20 @@ keys! {
         default: Described("none"),
         example: "{ label: { statement: insert into refused, bind: 2 } }",
     }
-    /// The values that the captures must have for the stage to be reached. Each row or batch entry
-    /// is tested separately.
+    /// Conditions on captured values. The stage is reached only if all of them hold. Each row or
+    /// batch entry is tested separately.
     WHEN("when") {
         shape: Map(&Scalar),
         default: Described("always"),
         example: "{ status: failed }",
     }
-    /// For a fan-out: the capture that holds the ID of a child job that your system creates at this
-    /// stage. Child jobs are checked like submitted ones. The children of `M1` are named `M1.1`,
-    /// `M1.2` and so on.
+    /// For a fan-out, in which your system creates a child job at this stage: the name of the
+    /// captured value that holds the child's ID. Child jobs are checked like submitted jobs. The
+    /// children of `M1` are named `M1.1`, `M1.2` and so on.
     CREATES("creates") { shape: Any, default: Described("none"), example: "part" }
     /// Set this if the stage does not belong to a single message, such as a pause of all consumers.
-    /// Its calls are not searched for IDs, and a receive counts as one hit regardless of the
-    /// messages it returns. A stage before a receive is always global.
+    /// Its calls are not searched for IDs. A receive reaches the stage once, however many messages
+    /// it returns. A stage before a receive is always global.
     GLOBAL("global") { shape: Flag, default: Literal("false"), example: "true" }
     /// A description to show in `rehearse steps`.
     DOC("doc") { shape: Text, default: Described("none"), example: "The parcel's row is durable." }
@@ -153,7 +154,7 @@ fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<St
             cx,
             &[StageKeys::BEFORE, StageKeys::AFTER, StageKeys::CHECKPOINT],
         )
-        .map(|(key, node)| (key, read_binding(cx, &table, key, node)));
+        .map(|(key, node)| (key, read_trigger(cx, &table, key, node)));
     let capture = match (&bound, table.get(StageKeys::CAPTURE)) {
         (Some((StageKeys::CHECKPOINT, _)), Some(_)) => {
             table.reject(
@@ -163,14 +164,14 @@ fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<St
             );
             None
         }
-        (Some((_, Some((binding, target)))), Some(node)) => read_captures(
+        (Some((_, Some((trigger, target)))), Some(node)) => read_captures(
             cx,
             node,
             &table.key_path(StageKeys::CAPTURE),
             *target,
-            has_rows(binding),
+            has_rows(trigger),
         ),
-        // The binding is invalid, so the captures cannot be checked.
+        // The stage's trigger is invalid, so the captures cannot be checked.
         (_, Some(_)) => None,
         (_, None) => Some(BTreeMap::new()),
     };
@@ -193,11 +194,11 @@ fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<St
     };
     let global = table.flag(cx, StageKeys::GLOBAL);
     let doc = table.text(cx, StageKeys::DOC);
-    let (binding, _) = bound?.1?;
+    let (trigger, _) = bound?.1?;
     let doc = doc?.map(|(doc, _)| doc.to_owned());
     Some(Stage {
         roles: roles?,
-        binding,
+        trigger,
         global: global?,
         capture: capture?,
         when: when?,
@@ -206,15 +207,15 @@ fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<St
     })
 }
 
-/// Returns whether a stage with this binding has rows to capture columns from.
-fn has_rows(binding: &Binding) -> bool {
-    match binding {
-        Binding::Call {
+/// Returns whether this trigger provides rows from which columns can be captured.
+fn has_rows(trigger: &StageTrigger) -> bool {
+    match trigger {
+        StageTrigger::Call {
             side: Side::After,
             pattern: Pattern::Transaction(_),
             ..
         } => true,
-        Binding::Call {
+        StageTrigger::Call {
             pattern: Pattern::Row { change, .. },
             ..
         } => *change != RowChange::Released,
@@ -259,12 +260,12 @@ impl Stage {
 
     /// Returns whether the stage's calls receive messages from a queue.
     pub fn is_bound_to_receive(&self) -> bool {
-        matches!(&self.binding, Binding::Call { pattern, .. } if pattern.is_receive())
+        matches!(&self.trigger, StageTrigger::Call { pattern, .. } if pattern.is_receive())
     }
 
-    /// Returns whether the stage is on the given side of a receive call.
+    /// Returns whether the stage is before or after a receive call, as specified by `expected`.
     pub fn is_at_receive(&self, expected: Side) -> bool {
-        matches!(&self.binding, Binding::Call { side, pattern, .. }
+        matches!(&self.trigger, StageTrigger::Call { side, pattern, .. }
             if *side == expected && pattern.is_receive())
     }
 }
@@ -288,32 +289,32 @@ fn read_roles<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Optio
     roles.into_iter().collect()
 }
 
-/// Reads a binding. Also returns the kind of content that its calls carry, which is `None` for SQL
-/// and checkpoints.
-fn read_binding<'n>(
+/// Reads `before`, `after` or `checkpoint`. Also returns the kind of content that the matching
+/// calls carry, or `None` for SQL calls and checkpoints.
+fn read_trigger<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
     key: &'static str,
     node: &'n Node,
-) -> Option<(Binding, Option<SelectorTarget>)> {
+) -> Option<(StageTrigger, Option<SelectorTarget>)> {
     let side = match key {
         StageKeys::BEFORE => Side::Before,
         StageKeys::AFTER => Side::After,
         _ => {
             let name = text(cx, node, &table.key_path(key))?;
-            return Some((Binding::Checkpoint(name.to_owned()), None));
+            return Some((StageTrigger::Checkpoint(name.to_owned()), None));
         }
     };
     let calls = Table::read(cx, node, CallKeys::ALL, table.key_path(key))?;
     let calls = read_calls(cx, &calls)?;
-    let target = calls.protocol.grammar().selector_target;
+    let target = calls.protocol.syntax().selector_target;
     let (dependency, pattern) = (calls.dependency, calls.pattern);
     if side == Side::Before && matches!(pattern, Pattern::Row { .. }) {
         cx.report(node.anchor(), ManifestErrorKind::RowBefore);
         return None;
     }
     Some((
-        Binding::Call {
+        StageTrigger::Call {
             side,
             dependency,
             pattern,

@@ -12,8 +12,8 @@ use super::error::DatabaseError;
 use super::fetch;
 use super::installation::{Installation, Origin};
 
-/// Directories in which distributions keep one folder per version, each with the prefix of the
-/// folder names.
+/// Directories in which distributions keep one folder per version. Each entry holds the directory
+/// and the prefix of the folder names.
 const PACKAGE_DIRS: [(&str, &str); 5] = [
     ("/usr/lib/postgresql", ""),
     ("/usr", "pgsql-"),
@@ -105,7 +105,8 @@ impl Search {
         if let Some(installation) = found {
             return Ok(installation);
         }
-        // The harness runs the programs in the cache, so other users must not have write access.
+        // The harness executes programs from the cache, so other users must not be able to write to
+        // it.
         let cache = if self.fetch.is_none() {
             PrivateDir::open(&self.cache)?
         } else if account.is_some() {
@@ -128,7 +129,7 @@ impl Search {
             None => searched.push("download: disabled".to_owned()),
             Some(variables) => match fetch::fetch(&self.cache, variables, progress) {
                 Err(reason) => searched.push(format!("download: {reason}")),
-                Ok(()) => match Installation::probe(&fetched, Origin::Fetched, account) {
+                Ok(()) => match Installation::probe(&fetched, Origin::Downloaded, account) {
                     Ok(installation) => return Ok(installation),
                     Err(reason) => {
                         searched.push(format!("download, {}: {reason}", fetched.display()));
@@ -264,7 +265,7 @@ to fix this, do one of the following:
         search.fetch = Some(std::env::vars_os().collect());
         let lines = std::cell::RefCell::new(Vec::new());
         let progress = |line: &str| lines.borrow_mut().push(line.to_owned());
-        assert_eq!(search.find(&progress).unwrap().origin, Origin::Fetched);
+        assert_eq!(search.find(&progress).unwrap().origin, Origin::Downloaded);
         assert_eq!(search.find(&progress).unwrap().origin, Origin::Cache);
         let [line] = &lines.borrow()[..] else {
             panic!("{lines:?}")

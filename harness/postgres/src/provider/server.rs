@@ -42,7 +42,8 @@ pub struct ServerOptions {
     /// A persistent data directory, which is created if it is missing. If `None`, the data is
     /// temporary.
     pub data: Option<PathBuf>,
-    /// The parent directory for temporary data. By default it is in memory if possible.
+    /// The parent directory for temporary data. The default is an in-memory file system, if one is
+    /// available.
     pub base: PathBuf,
     /// The log file. Each start appends to it.
     pub log: PathBuf,
@@ -130,7 +131,7 @@ impl PostgresServer {
             && let Err(error) = launcher.replace_password(port).await
         {
             child.kill().await;
-            launcher.end_sessions().await;
+            launcher.kill_sessions().await;
             return Err(error);
         }
         Ok(Self {
@@ -191,7 +192,7 @@ impl PostgresServer {
     /// Kills the server abruptly. Committed data is preserved.
     pub async fn kill(&self) -> ExitOutcome {
         let outcome = self.child().kill().await;
-        self.launcher.end_sessions().await;
+        self.launcher.kill_sessions().await;
         outcome
     }
 
@@ -206,8 +207,8 @@ impl PostgresServer {
         Ok(())
     }
 
-    /// Stops the server. With persistent data, this is a clean shutdown. Otherwise it stops
-    /// immediately and the data is removed.
+    /// Stops the server. A server with persistent data shuts down cleanly. A server with temporary
+    /// data stops immediately, and its data is removed.
     ///
     /// # Errors
     /// Fails if the data cannot be removed.
@@ -244,7 +245,7 @@ impl fmt::Debug for PostgresServer {
 }
 
 impl Launcher {
-    /// Starts the server on this port, or on a free one.
+    /// Starts the server on `port`, or on a free port if `port` is `None`.
     async fn start(&self, port: Option<u16>) -> Result<(u16, Child), DatabaseError> {
         let started_at = Instant::now();
         loop {
@@ -274,7 +275,7 @@ impl Launcher {
     }
 
     async fn launch(&self, port: u16) -> Result<Child, DatabaseError> {
-        let start = ProcessSpec {
+        let spec = ProcessSpec {
             name: NAME.to_owned(),
             program: self.installation.postgres(),
             arguments: vec![
@@ -290,15 +291,15 @@ impl Launcher {
             memory: None,
             namespace: true,
         };
-        let child = match Child::start(start.clone(), &self.registry).await {
+        let child = match Child::start(spec.clone(), &self.registry).await {
             Ok(child) => child,
-            // PID namespaces may not be allowed on this machine, so retry without one. Any other
-            // error recurs on the retry.
+            // PID namespaces may not be allowed on this machine, so retry without a namespace. If
+            // the start failed for another reason, the retry reports that error.
             Err(_) => {
                 Child::start(
                     ProcessSpec {
                         namespace: false,
-                        ..start
+                        ..spec
                     },
                     &self.registry,
                 )
@@ -322,7 +323,7 @@ impl Launcher {
             wait_until_ready(&child, START_TIMEOUT, max_timeout(START_TIMEOUT), condition).await;
         if started.is_err() {
             child.kill().await;
-            self.end_sessions().await;
+            self.kill_sessions().await;
         }
         started?;
         Ok(child)
@@ -339,7 +340,8 @@ impl Launcher {
             .ssl_mode(PgSslMode::Disable)
     }
 
-    /// Gives a fresh copy of the template its own password.
+    /// Replaces the password that this server inherited from the template with a new random
+    /// password.
     async fn replace_password(&mut self, port: u16) -> Result<(), DatabaseError> {
         let password = uuid::Uuid::new_v4().simple().to_string();
         redactor().add_password(&password);
@@ -352,8 +354,8 @@ impl Launcher {
         };
         altered.await.map_err(DatabaseError::Password)?;
         let path = self.data_dir.path.join(PASSWORD_FILE);
-        // The server's account owns the directory and could have planted a symlink, so replace the
-        // file instead of writing to it.
+        // The server's account owns the directory and could have swapped this file for a symlink.
+        // Create a new file, so that no symlink is followed.
         fs::remove_file(&path)
             .and_then(|()| fs::File::create_new(&path)?.write_all(password.as_bytes()))
             .map_err(DatabaseError::file("write", &path))?;
@@ -362,9 +364,9 @@ impl Launcher {
         Ok(())
     }
 
-    /// Kills the session processes. They leave the server's process group, so they outlive the
-    /// server unless it runs in a PID namespace.
-    async fn end_sessions(&self) {
+    /// Kills the server's session processes. They leave the server's process group, so killing that
+    /// group does not stop them. Only a PID namespace ends them automatically.
+    async fn kill_sessions(&self) {
         let (program, data) = (self.installation.postgres(), self.data_dir.path.clone());
         blocking(move || kill_server(&program, &data)).await;
     }

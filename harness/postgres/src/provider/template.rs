@@ -27,8 +27,8 @@ const UNFINISHED_EXTENSION: &str = "unfinished";
 
 /// The superuser's name.
 pub(super) const USER: &str = "rehearsal";
-/// The file with the superuser's password. It is in the data directory, which only the server's
-/// account can enter.
+/// The file that holds the superuser's password. It is stored in the data directory, so only the
+/// server's account can read it.
 pub(super) const PASSWORD_FILE: &str = "rehearsal.password";
 
 /// A template that is locked against removal.
@@ -65,7 +65,8 @@ pub(super) async fn open_or_create(
         if unfinished.exists() {
             fs::remove_dir_all(&unfinished).map_err(DatabaseError::file("remove", &unfinished))?;
         }
-        // `initdb` runs as the server's account, which cannot enter the cache.
+        // `initdb` runs as the server's account, which cannot enter the templates directory. Run it
+        // in a staging directory and copy the result.
         let staging = create_server_directory(base, account, registry)?;
         let (data, target) = (staging.join("data"), unfinished.clone());
         let mut created = initialize(installation, &data, account, registry).await;
@@ -107,8 +108,8 @@ async fn acquire_lock(
 /// Returns whether `path` still refers to this open file.
 fn is_same_file(file: &File, path: &Path) -> bool {
     let inode = |metadata: io::Result<fs::Metadata>| metadata.map(|it| it.ino()).ok();
-    let own = inode(file.metadata());
-    own.is_some() && own == inode(fs::symlink_metadata(path))
+    let open_inode = inode(file.metadata());
+    open_inode.is_some() && open_inode == inode(fs::symlink_metadata(path))
 }
 
 /// Removes this user's templates under `base`, except those being created or copied. Returns the
@@ -121,11 +122,11 @@ pub fn remove_templates(base: &Path) -> Result<Vec<PathBuf>, DatabaseError> {
     if PrivateDir::open(&root)?.is_none() {
         return Ok(Vec::new());
     }
-    let all: Vec<PathBuf> = fs::read_dir(&root)
+    let paths: Vec<PathBuf> = fs::read_dir(&root)
         .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect())
         .map_err(DatabaseError::file("read", &root))?;
     let mut removed = Vec::new();
-    for lock in &all {
+    for lock in &paths {
         if lock
             .extension()
             .is_none_or(|extension| extension != LOCK_EXTENSION)
@@ -138,9 +139,9 @@ pub fn remove_templates(base: &Path) -> Result<Vec<PathBuf>, DatabaseError> {
         if file.try_lock().is_err() || !is_same_file(&file, lock) {
             continue;
         }
-        // An incomplete template from a killed process has the same stem. Remove the lock file
-        // last.
-        let template_paths = all
+        // Remove every path with the lock file's stem, which includes any incomplete template left
+        // by a killed process. Remove the lock file last.
+        let template_paths = paths
             .iter()
             .filter(|path| path.file_stem() == lock.file_stem());
         for path in template_paths.filter(|path| *path != lock) {
@@ -165,7 +166,8 @@ fn root_path(base: &Path) -> PathBuf {
 
 fn name(installation: &Installation, account: Option<Account>) -> String {
     let mut hasher = DefaultHasher::new();
-    // Two builds of the same version may have incompatible data formats.
+    // Include the installation's path, because two builds of the same version may have incompatible
+    // data formats.
     (
         FORMAT_VERSION,
         &installation.bin,
@@ -191,7 +193,8 @@ async fn initialize(
         fs::write(path, content).map_err(DatabaseError::file("write", path))?;
         set_owner(path, account)
     };
-    // The data directory must be empty, so put the password in a private directory next to it.
+    // `initdb` needs an empty data directory, so write the password file to a separate private
+    // directory.
     let password_dir = data.with_extension("password");
     create_private_dir(data, account)?;
     create_private_dir(&password_dir, account)?;
@@ -253,7 +256,7 @@ async fn initdb(
         format!("--pwfile={}", password_file.display()),
         format!("--pgdata={}", data.display()),
     ];
-    let start = ProcessSpec {
+    let spec = ProcessSpec {
         name: "initdb".to_owned(),
         program: installation.bin.join("initdb"),
         arguments: arguments.into_iter().map(Into::into).collect(),
@@ -264,7 +267,7 @@ async fn initdb(
         memory: None,
         namespace: false,
     };
-    let child = Child::start(start, registry).await?;
+    let child = Child::start(spec, registry).await?;
     let outcome = child.exited().await;
     if outcome.is_success() {
         return Ok(());

@@ -23,8 +23,8 @@ pub struct PgRequest {
     pub statements: Vec<Statement>,
     /// The statements that the open transaction executed earlier.
     pub transaction: Statements,
-    /// Whether this round trip commits if it succeeds. That is, it contains a `COMMIT` or runs
-    /// outside a transaction block.
+    /// Whether this round trip commits on success. A round trip commits if it contains a `COMMIT`
+    /// or runs outside a transaction block.
     pub commits: bool,
     /// The session's database, if it differs from the one in the manifest. Calls to other databases
     /// never reach a stage.
@@ -41,11 +41,11 @@ pub struct Statement {
     pub sql: Sql,
     /// The bind values in positional order.
     pub binds: Vec<Bind>,
-    /// The number of rows written, excluding those that the same transaction removed again. `None`
-    /// until the statement completes, or if it reports no count.
+    /// The number of rows written. Rows that the same transaction later removed do not count.
+    /// `None` if the statement has not completed or the server reported no count.
     pub row_count: Option<u64>,
     /// The rows of a completed `COPY FROM STDIN`.
-    pub copied: Option<Arc<CopiedRows>>,
+    pub copied_rows: Option<Arc<CopiedRows>>,
     /// The rows that the completed statement returned. They are only kept if a stage captures a
     /// column.
     pub returned: Option<Arc<[ReturnedRow]>>,
@@ -66,8 +66,8 @@ impl Statement {
             .to_owned()
     }
 
-    /// Returns whether the statement calls a function or procedure, whose writes no command tag
-    /// reports.
+    /// Returns whether the statement calls a function or procedure. The server does not report the
+    /// rows that a function writes.
     pub(crate) fn calls_function(&self) -> bool {
         normalized::calls_function(self.sql.original())
     }
@@ -78,7 +78,7 @@ impl Statement {
             sql: sql.into(),
             binds,
             row_count: None,
-            copied: None,
+            copied_rows: None,
             returned: None,
         }
     }
@@ -89,7 +89,7 @@ impl Statement {
 pub struct CopiedRows {
     /// The rows that were parsed, up to a limit.
     pub rows: Vec<Vec<Bind>>,
-    /// Whether rows were dropped because of the limit or because they could not be parsed.
+    /// Whether `rows` is incomplete, because the limit was reached or a row could not be parsed.
     pub is_truncated: bool,
 }
 
@@ -118,7 +118,7 @@ pub struct PgReply {
     /// The statements of the transaction that this round trip committed. Empty if the transaction
     /// is still open or was rolled back.
     pub durable: Vec<Statement>,
-    /// The effects on queue tables.
+    /// The changes that this round trip made to queue tables.
     pub effects: Vec<QueueEffect>,
 }
 
@@ -169,7 +169,7 @@ impl ProtocolRequest for PgRequest {
     }
 
     fn payload(&self) -> Payload {
-        let statements: Vec<&str> = self.statements.iter().map(|one| &*one.sql).collect();
+        let statements: Vec<&str> = self.statements.iter().map(|statement| &*statement.sql).collect();
         let bound = |statement: &Statement| {
             let binds = statement.binds.iter().map(|bind| match bind {
                 Bind::Null => "null".to_owned(),
@@ -190,10 +190,10 @@ impl ProtocolRequest for PgRequest {
         }
     }
 
-    fn matches_filter(&self, only: &str) -> bool {
-        let wanted = Sql::from(only);
+    fn matches_filter(&self, filter: &str) -> bool {
+        let pattern = Sql::from(filter);
         let mut statements = self.statements.iter();
-        statements.any(|statement| statement.sql.find(&wanted).is_some())
+        statements.any(|statement| statement.sql.find(&pattern).is_some())
     }
 
     fn needs_write_access(&self) -> bool {
@@ -215,7 +215,7 @@ impl ProtocolRequest for PgRequest {
     }
 
     fn searchable_texts(&self) -> Vec<Bytes> {
-        let binds = self.statements.iter().flat_map(|one| &one.binds);
+        let binds = self.statements.iter().flat_map(|statement| &statement.binds);
         let binds = binds.filter_map(|bind| match bind {
             Bind::Text(text) => Some(text.clone()),
             _ => None,
@@ -223,7 +223,7 @@ impl ProtocolRequest for PgRequest {
         let texts = self
             .statements
             .iter()
-            .map(|one| one.sql.original().to_owned());
+            .map(|statement| statement.sql.original().to_owned());
         binds.chain(texts).map(Bytes::from).collect()
     }
 
@@ -295,7 +295,7 @@ fn changes_rows(sql: &Sql) -> bool {
     false
 }
 
-/// Returns whether the top-level statement modifies rows, ignoring any nested ones.
+/// Returns whether the top-level statement modifies rows. Nested statements are ignored.
 fn is_top_level_write(sql: &Sql) -> bool {
     let first = Lexer::new(sql.original()).next();
     first.is_some_and(|(token, _)| {
@@ -321,7 +321,8 @@ impl ProtocolResponse for PgReply {
     }
 
     fn wrote(&self, _request: &Request) -> bool {
-        // A partly fetched portal has no command tag, but it returned at least one row.
+        // If the client fetched only part of the result, the server sent no row count. However, at
+        // least one row was returned, so a top-level write must have changed something.
         let mut durable = self.durable.iter();
         durable.any(|statement| {
             let uncounted = || is_top_level_write(&statement.sql);
@@ -353,8 +354,8 @@ impl ProtocolResponse for PgReply {
     /// Returns whether a committed statement may have modified rows without reporting a count, for
     /// example in a `WITH` clause.
     fn may_have_written(&self) -> bool {
-        let uncounted = self.durable.iter().filter(|one| one.row_count.is_none());
-        uncounted.into_iter().any(|one| changes_rows(&one.sql))
+        let uncounted = self.durable.iter().filter(|statement| statement.row_count.is_none());
+        uncounted.into_iter().any(|statement| changes_rows(&statement.sql))
     }
 
     fn durable_statement(&self, index: usize) -> Option<&dyn DurableStatement> {

@@ -1,4 +1,6 @@
 //! Handles the start of a connection: encryption requests, cancel requests and the startup packet.
+//!
+//! If the client's process is being killed, its *gate* is closed and nothing is forwarded.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -10,7 +12,7 @@ use rehearsal_proxy::intercept::socket::{BufferedSocket, close_reason};
 use rehearsal_proxy::intercept::{ConnectionContext, ProxyContext};
 use rehearsal_proxy::tls::Stream;
 
-use super::connection::{PgConnection, PgEnd, reject};
+use super::connection::{PgConnection, CloseReason, reject};
 use super::frame::{Body, MalformedPg, lossy};
 use super::round_trip::RowHandling;
 use super::shared::DatabaseState;
@@ -68,11 +70,12 @@ impl Drop for CancelKeyGuard {
 enum StartupRequest {
     /// A session, with the complete startup packet.
     Session(Bytes),
-    /// A request to cancel the current statement of the connection with this key.
+    /// A request to cancel a running statement. `key` identifies the connection that runs it.
     Cancel { packet: Bytes, key: Bytes },
 }
 
-/// Serves a client connection until both sides have closed. Returns the reason that it ended.
+/// Serves a connection until both the client and the server have closed it. Returns the reason that
+/// it ended.
 pub(super) async fn serve(
     client: Stream,
     context: ConnectionContext,
@@ -89,8 +92,8 @@ pub(super) async fn serve(
         Ok(StartupRequest::Cancel { packet, key }) => {
             return cancel(&context, &keys, &packet, &key).await;
         }
-        Err(PgEnd::Client(reason)) => return format!("the client {reason}"),
-        Err(PgEnd::Malformed(malformed)) => {
+        Err(CloseReason::Client(reason)) => return format!("the client {reason}"),
+        Err(CloseReason::Malformed(malformed)) => {
             reject(&mut client, &malformed).await;
             drain(&mut client, &context).await;
             return format!("the proxy rejected the client: {malformed}");
@@ -109,7 +112,8 @@ pub(super) async fn serve(
     let upstream = match upstream {
         Ok(upstream) => upstream,
         Err(error) => {
-            // A reset is the closest equivalent to a refused connection.
+            // The proxy has already accepted the client, so it cannot refuse the connection. Reset
+            // it instead.
             let _ = client.stream.reset_on_close();
             return format!("cannot connect to the dependency: {error}");
         }
@@ -156,20 +160,20 @@ async fn drain(client: &mut BufferedSocket, context: &ConnectionContext) {
 async fn read_startup(
     client: &mut BufferedSocket,
     proxy: &ProxyContext,
-) -> Result<StartupRequest, PgEnd> {
+) -> Result<StartupRequest, CloseReason> {
     loop {
         let packet = loop {
             if let Some(packet) = startup_packet(&client.buffer)? {
                 break client.buffer.split_to(packet).freeze();
             }
             if let Some(reason) = close_reason(client.fill().await) {
-                return Err(PgEnd::Client(reason));
+                return Err(CloseReason::Client(reason));
             }
         };
         match (&packet[4..]).get_u32() {
             request @ (SSL_REQUEST | GSS_REQUEST) => negotiate(request, client, proxy)
                 .await
-                .map_err(|error| PgEnd::Client(format!("lost its connection: {error}")))?,
+                .map_err(|error| CloseReason::Client(format!("lost its connection: {error}")))?,
             CANCEL_REQUEST => {
                 return Ok(StartupRequest::Cancel {
                     key: packet.slice(8..),
@@ -231,7 +235,8 @@ fn check(version: u32, parameters: &[u8]) -> Result<(), MalformedPg> {
     Ok(())
 }
 
-/// Returns the database in a startup packet, which defaults to the user name.
+/// Returns the database name in a startup packet. If the packet has none, returns the user name, as
+/// the server does.
 fn database(parameters: &[u8]) -> Option<String> {
     let mut parameters = Body::new(b'0', parameters);
     let mut user = None;
@@ -248,7 +253,7 @@ fn database(parameters: &[u8]) -> Option<String> {
     user
 }
 
-/// Returns the first schema of the search path in a startup packet.
+/// Reads the search path from a startup packet and returns its first schema.
 fn schema(parameters: &[u8]) -> Option<String> {
     let mut parameters = Body::new(b'0', parameters);
     let mut path = None;

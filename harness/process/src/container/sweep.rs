@@ -1,7 +1,8 @@
 //! Removes a run's containers, networks and volumes. The public functions are blocking.
 //!
 //! A label alone does not prove ownership, because containers inherit the labels of their image. A
-//! resource is only removed if it has the labels and the name prefix of a run that has a record.
+//! resource is therefore only removed if its name also starts with the run's prefix. The run must
+//! also have a *record*: an on-disk list of resources to clean up.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
@@ -16,7 +17,7 @@ use testcontainers::bollard::{Docker, errors::Error as ApiError};
 
 use super::engine::blocking;
 use super::error::{has_status, is_missing};
-use super::label::{Filter, RECORDS, RUN, filter, has_run_prefix};
+use super::label::{Filter, STATE_ROOT, RUN, filter, has_run_prefix};
 
 /// The time to wait for the next resource to be removed.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -39,37 +40,38 @@ impl Removed {
 }
 
 /// Removes all resources of a run.
-pub(crate) fn remove_all(host: &str, run: &str, records: &str) -> Removed {
+pub(crate) fn remove_all(host: &str, run: &str, state_root: &str) -> Removed {
     let result = blocking(host, async |docker| {
         let is_owned =
-            |resource: &Resource| resource.run() == Some(run) && resource.has_state_root(records);
+            |resource: &Resource| resource.run() == Some(run) && resource.has_state_root(state_root);
         remove(docker, run, &is_owned).await
     });
     result.unwrap_or_else(|reason| Removed::failed(&reason))
 }
 
-/// Lists resources of runs that have no record, each with the command that removes it.
+/// Lists the resources whose run has no record. Each entry includes the command that removes the
+/// resource.
 ///
-/// These resources are not removed automatically, because their owner is unknown. A run always
-/// creates its record before any resource.
-pub(crate) fn unrecorded(host: &str, records: &Path) -> Vec<String> {
+/// A run always creates its record before any resource, so the owner of these resources is unknown.
+/// They are not removed automatically.
+pub(crate) fn unrecorded(host: &str, state_root: &Path) -> Vec<String> {
     let result = blocking(host, async |docker| {
-        find(docker, &filter(RECORDS, Some(&records.to_string_lossy()))).await
+        find(docker, &filter(STATE_ROOT, Some(&state_root.to_string_lossy()))).await
     });
     let found = result.ok().and_then(Result::ok).unwrap_or_default();
     let unknown = |resource: &Resource| {
         let run = resource.run();
-        resource.has_state_root(&records.to_string_lossy())
-            && run.is_some_and(|run| !records.join(run).exists())
+        resource.has_state_root(&state_root.to_string_lossy())
+            && run.is_some_and(|run| !state_root.join(run).exists())
     };
     let unknown = found.into_iter().filter(unknown);
     unknown.map(|resource| resource.skipped_message()).collect()
 }
 
-/// Removes containers first, because they keep networks and volumes in use.
+/// Removes the run's resources. Containers go first, because they keep networks and volumes in use.
 ///
-/// Repeats until nothing is left, because a resource that was being created when the run was killed
-/// can still appear.
+/// Repeats until nothing is left. If the run was killed while creating a resource, that resource
+/// can still appear later.
 async fn remove(docker: &Docker, run: &str, should_remove: &dyn Fn(&Resource) -> bool) -> Removed {
     let mut resources = BTreeSet::new();
     let mut problems = Vec::new();
@@ -98,7 +100,8 @@ enum Round {
     Progress,
 }
 
-/// Retries until a resource is removed or none is left. `problems` holds the latest errors.
+/// Retries until a resource is removed or none is left. Stores the errors of the last attempt in
+/// `problems`.
 async fn remove_round(
     docker: &Docker,
     run: &str,
@@ -156,14 +159,14 @@ struct Resource {
 }
 
 impl Resource {
-    /// Returns the ID of the run that created it, if its label and name agree.
+    /// Returns the ID of the run that created the resource, if the label and the name agree on it.
     fn run(&self) -> Option<&str> {
         let run = self.labels.get(RUN)?;
         has_run_prefix(&self.name, run).then_some(run)
     }
 
-    fn has_state_root(&self, records: &str) -> bool {
-        self.labels.get(RECORDS).map(String::as_str) == Some(records)
+    fn has_state_root(&self, state_root: &str) -> bool {
+        self.labels.get(STATE_ROOT).map(String::as_str) == Some(state_root)
     }
 
     fn skipped_message(&self) -> String {
@@ -174,8 +177,7 @@ impl Resource {
         };
         let name = &self.name;
         format!(
-            "skipped {self} because its run has no record on this machine; remove it with \
-             `{command} {name}`"
+            "skipped {self} because it belongs to an unknown run; remove it with `{command} {name}`"
         )
     }
 }

@@ -1,5 +1,7 @@
-//! Extends the readiness timeout while a process is using the CPU, waiting for it or writing
-//! output. A slow start on an overloaded machine is not a bug in the process.
+//! Extends the readiness timeout while a process is busy, because a slow start on an overloaded
+//! machine is not a bug in the process.
+//!
+//! A process is *busy* if it is running, waiting for a CPU or writing output.
 
 use std::fs;
 use std::path::Path;
@@ -18,23 +20,27 @@ pub fn max_timeout(timeout: Duration) -> Duration {
     timeout.saturating_mul(MAX_EXTENSION_FACTOR)
 }
 
-/// A process that is runnable for less than this fraction of the time is only polling, not busy.
+/// The fraction of time that a process must be runnable to count as busy. A process below this
+/// threshold is probably just polling.
 const MIN_BUSY_FRACTION: f64 = 0.1;
 
-/// Waits until the timeout has expired and the process has been idle for a quarter of the timeout,
-/// or until `max_timeout`. Returns the time waited.
+/// Waits until `timeout` has expired and the process is no longer busy. Returns the time waited,
+/// which is limited by `max_timeout`.
+///
+/// Activity is measured in periods of a quarter of `timeout`.
 pub(super) async fn expired(child: &Child, timeout: Duration, max_timeout: Duration) -> Duration {
     let quarter = timeout / 4;
     let start = Instant::now();
-    // Sampling scans all of `/proc`, and most processes are ready long before it is needed.
+    // Delay the first sample. Sampling scans all of `/proc`, and most processes are ready long
+    // before the timeout.
     tokio::time::sleep(3 * quarter).await;
-    let mut before = Activity::sample(child);
+    let mut previous = Activity::sample(child);
     loop {
         let began = Instant::now();
         tokio::time::sleep(quarter).await;
         let now = Activity::sample(child);
-        let busy = now.is_busier_than(&before, began.elapsed());
-        before = now;
+        let busy = now.is_busier_than(&previous, began.elapsed());
+        previous = now;
         let waited = start.elapsed();
         if waited >= timeout && (!busy || waited + quarter > max_timeout) {
             // Do not report timer jitter as an extension.
@@ -65,9 +71,9 @@ impl Activity {
         }
     }
 
-    fn is_busier_than(&self, before: &Self, interval: Duration) -> bool {
-        let cpu_used = self.cpu_time.saturating_sub(before.cpu_time);
-        self.bytes_written != before.bytes_written
+    fn is_busier_than(&self, previous: &Self, interval: Duration) -> bool {
+        let cpu_used = self.cpu_time.saturating_sub(previous.cpu_time);
+        self.bytes_written != previous.bytes_written
             || cpu_used.as_secs_f64() > interval.as_secs_f64() * MIN_BUSY_FRACTION
     }
 }
@@ -110,9 +116,9 @@ mod tests {
     #[test]
     fn measures_own_cpu_time() {
         let own = Pid::this();
-        let before = cpu_time(own);
+        let previous = cpu_time(own);
         let start = Instant::now();
-        while cpu_time(own) < before + Duration::from_millis(20) {
+        while cpu_time(own) < previous + Duration::from_millis(20) {
             assert!(
                 start.elapsed() < Duration::from_mins(1),
                 "the CPU time did not increase"

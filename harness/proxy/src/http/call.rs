@@ -9,11 +9,11 @@ use rehearsal_core::redact::Redactor;
 use rehearsal_core::url::match_path;
 
 use super::HeaderList;
-use crate::call::{Announcement, ProtocolRequest, ProtocolResponse, Repeater};
+use crate::call::{Announcement, ProtocolRequest, ProtocolResponse, Replayer};
 use crate::intercept::{Reply, Request};
 use crate::protocol::INJECTED_ERROR_TEXT;
 
-/// An HTTP request. A streamed body is truncated to its buffered prefix.
+/// An HTTP request. If its body is streamed, only the start of the body is stored.
 #[derive(Clone, Debug)]
 pub struct HttpRequest {
     pub method: String,
@@ -28,7 +28,7 @@ pub struct HttpRequest {
     pub is_truncated: bool,
 }
 
-/// An HTTP response. A streamed body is truncated to its buffered prefix.
+/// An HTTP response. If its body is streamed, only the start of the body is stored.
 #[derive(Clone, Debug)]
 pub struct HttpReply {
     pub status: u16,
@@ -59,8 +59,8 @@ impl ProtocolRequest for HttpRequest {
         }
     }
 
-    fn matches_filter(&self, only: &str) -> bool {
-        let (method, path) = only.split_once(' ').unwrap_or(("*", only));
+    fn matches_filter(&self, filter: &str) -> bool {
+        let (method, path) = filter.split_once(' ').unwrap_or(("*", filter));
         (method == "*" || method == self.method) && match_path(path, &self.path).is_some()
     }
 
@@ -105,8 +105,8 @@ impl ProtocolRequest for HttpRequest {
         }))
     }
 
-    fn repeater(&self) -> Option<Repeater> {
-        Some(Repeater::Engine)
+    fn replayer(&self) -> Option<Replayer> {
+        Some(Replayer::Engine)
     }
 
     fn resend(&self, address: SocketAddr) -> BoxFuture<'_, ()> {
@@ -126,7 +126,7 @@ impl ProtocolRequest for HttpRequest {
                     request = request.header(name, value);
                 }
             }
-            // The service may have stopped by now.
+            // Ignore errors, because the service may have stopped by now.
             let _ = request.body(self.body.clone()).send().await;
         })
     }

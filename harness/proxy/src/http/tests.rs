@@ -25,8 +25,8 @@ async fn expect_bytes(stream: &mut TcpStream, expected: &[u8]) {
 
 const LENGTHS: [usize; 9] = [0, 9, 10, 100, 5_000, 1, 20_000, 0, 999];
 
-/// Makes one call of each length. Returns the proxy, the client's socket and the dependency's
-/// socket.
+/// Makes one call for each body length in `LENGTHS`. Returns the proxy, the client's socket and the
+/// dependency's socket.
 async fn run_calls(interceptor: Arc<dyn Interceptor>) -> (Proxy, TcpStream, TcpStream) {
     let dependency = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let context = ProxyContext {
@@ -47,7 +47,7 @@ async fn run_calls(interceptor: Arc<dyn Interceptor>) -> (Proxy, TcpStream, TcpS
             expect_bytes(&mut client, &message("HTTP/1.1 200 OK", length)).await;
         }
     };
-    let answering = async {
+    let responding = async {
         let (mut peer, _) = dependency.accept().await.unwrap();
         for length in LENGTHS {
             expect_bytes(&mut peer, &message("PUT /a HTTP/1.1", length)).await;
@@ -56,13 +56,13 @@ async fn run_calls(interceptor: Arc<dyn Interceptor>) -> (Proxy, TcpStream, TcpS
         }
         peer
     };
-    let ((), peer) = tokio::join!(calling, answering);
+    let ((), peer) = tokio::join!(calling, responding);
     (proxy, client, peer)
 }
 
 async fn close(proxy: Proxy, mut peer: TcpStream) {
-    let ending = async move { assert_eq!(peer.read(&mut [0]).await.unwrap(), 0) };
-    tokio::join!(proxy.close(), ending);
+    let closed = async move { assert_eq!(peer.read(&mut [0]).await.unwrap(), 0) };
+    tokio::join!(proxy.close(), closed);
 }
 
 #[tokio::test]

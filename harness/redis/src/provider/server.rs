@@ -62,7 +62,8 @@ pub(super) struct RedisServer {
     program: PathBuf,
     /// The directory for the log.
     directory: PathBuf,
-    /// The directory for the configuration and the data, which must stay out of the reports.
+    /// The directory for the configuration and the data. It is separate from the log directory, so
+    /// that neither ends up in a report.
     data: PathBuf,
     password: String,
     registry: Registry,
@@ -193,7 +194,7 @@ async fn launch(
     registry: &Registry,
     port: u16,
 ) -> Result<Child, ServerError> {
-    let start = ProcessSpec {
+    let spec = ProcessSpec {
         name: "Redis".to_owned(),
         program: program.to_owned(),
         arguments: arguments(port),
@@ -204,7 +205,7 @@ async fn launch(
         memory: None,
         namespace: false,
     };
-    let child = Child::start(start, registry).await?;
+    let child = Child::start(spec, registry).await?;
     let is_ready = readiness::output(&child, READY_MESSAGE);
     readiness::wait_until_ready(
         &child,
@@ -243,8 +244,8 @@ fn arguments(port: u16) -> Vec<OsString> {
         .collect()
 }
 
-/// Returns the configuration file. The password goes there because other users can read
-/// command-line arguments.
+/// Returns the content of the configuration file. The password is passed in a file, because other
+/// users can read command-line arguments.
 pub(super) fn config(password: &str) -> String {
     format!("requirepass {password}\n")
 }

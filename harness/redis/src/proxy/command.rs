@@ -30,7 +30,8 @@ pub(super) struct CommandParser {
     scanner: Scanner,
 }
 
-/// The raw bytes of a request and its command, which is `None` for an empty request.
+/// The raw bytes of a request and the parsed command. The command is `None` if the request is
+/// empty.
 pub(super) type ParsedCommand = (Bytes, Option<Command>);
 
 impl CommandParser {
@@ -46,11 +47,11 @@ impl CommandParser {
                     return Ok(None);
                 };
                 let bytes = buffer.split_to(length).freeze();
-                let words: Option<Vec<Bytes>> = match RespValue::parse(&bytes)? {
+                let args: Option<Vec<Bytes>> = match RespValue::parse(&bytes)? {
                     RespValue::List(items) => items.into_iter().map(RespValue::into_text).collect(),
                     _ => Some(Vec::new()),
                 };
-                let command = Command::from_args(words.ok_or(MalformedResp::Command)?);
+                let command = Command::from_args(args.ok_or(MalformedResp::Command)?);
                 Ok(Some((bytes, command)))
             }
             Some(0x16) => Err(MalformedResp::Tls),
@@ -97,17 +98,18 @@ fn words(line: &[u8]) -> Result<Vec<Bytes>, MalformedResp> {
     Ok(words)
 }
 
-/// Commands that run a script. A script may take elements from any queue whose key it is given.
+/// Commands that run a script. If a script gets a queue's key as an argument, it may take elements
+/// from that queue.
 const SCRIPT_COMMANDS: [&str; 3] = ["EVAL", "EVALSHA", "FCALL"];
 
 /// The assumed number of elements for a command that sets no limit.
 const UNLIMITED_COUNT: u32 = 1_000;
 
 impl Command {
-    /// Returns the maximum number of elements that the command requests from `queue`, if it
-    /// requests any.
+    /// Returns the maximum number of elements that the command requests from `queue`. Returns
+    /// `None` if the command does not receive from `queue`.
     pub fn requested_count(&self, queue: &RedisQueue) -> Option<u32> {
-        let named = self.touches_key(queue.key());
+        let has_queue_key = self.touches_key(queue.key());
         let is_request = match &queue.kind {
             KeyKind::List { .. } => self.is_receive() || self.is_script(),
             KeyKind::Stream { group, .. } => {
@@ -117,7 +119,7 @@ impl Command {
                 self.is_receive() || self.name.starts_with("ZRANGE") || self.is_script()
             }
         };
-        (named && is_request).then(|| self.max_count())
+        (has_queue_key && is_request).then(|| self.max_count())
     }
 
     /// Returns `true` if the command runs a script that may write.
@@ -125,14 +127,14 @@ impl Command {
         SCRIPT_COMMANDS.contains(&self.name.as_str())
     }
 
-    /// Returns `true` if `key` is one of the command's keys. For a script, a namespace prefix of
-    /// `key` also counts, because scripts can build keys from it.
+    /// Returns `true` if `key` is one of the command's keys. A script can build keys from a prefix,
+    /// so a script with the key `jobs` also touches `jobs:waiting`.
     pub(super) fn touches_key(&self, key: &str) -> bool {
-        self.keys().into_iter().any(|named| {
+        self.keys().into_iter().any(|command_key| {
             key.as_bytes()
-                .strip_prefix(named.as_ref())
+                .strip_prefix(command_key.as_ref())
                 .is_some_and(|rest| {
-                    let is_in_namespace = rest.starts_with(b":") || named.ends_with(b":");
+                    let is_in_namespace = rest.starts_with(b":") || command_key.ends_with(b":");
                     rest.is_empty() || (is_in_namespace && self.is_script())
                 })
         })
@@ -140,11 +142,11 @@ impl Command {
 
     /// Returns the maximum number of elements that the command requests.
     fn max_count(&self) -> u32 {
-        let after = |option: &str| self.option(option).map(|at| at + 1);
+        let position_after = |option: &str| self.option(option).map(|at| at + 1);
         let count = match self.name.as_str() {
-            "XREADGROUP" | "XAUTOCLAIM" | "LMPOP" | "BLMPOP" | "ZMPOP" | "BZMPOP" => after("COUNT"),
+            "XREADGROUP" | "XAUTOCLAIM" | "LMPOP" | "BLMPOP" | "ZMPOP" | "BZMPOP" => position_after("COUNT"),
             "LPOP" | "RPOP" | "SPOP" | "ZPOPMIN" | "ZPOPMAX" => Some(1),
-            _ if self.name.starts_with("ZRANGE") => after("LIMIT").map(|at| at + 1),
+            _ if self.name.starts_with("ZRANGE") => position_after("LIMIT").map(|at| at + 1),
             _ => None,
         };
         let count = count.and_then(|at| number(self.arguments.get(at)?));
@@ -155,19 +157,19 @@ impl Command {
         })
     }
 
-    fn from_args(words: Vec<Bytes>) -> Option<Self> {
-        let mut words = words.into_iter();
-        let name = words.next()?;
+    fn from_args(args: Vec<Bytes>) -> Option<Self> {
+        let mut args = args.into_iter();
+        let name = args.next()?;
         Some(Self {
             name: String::from_utf8_lossy(&name).to_ascii_uppercase(),
-            arguments: words.collect(),
+            arguments: args.collect(),
         })
     }
 
     /// Creates a command from its name and arguments.
-    pub fn new(words: &[&[u8]]) -> Self {
-        let words = words.iter().map(|word| Bytes::copy_from_slice(word));
-        Self::from_args(words.collect()).expect("a command should have a name")
+    pub fn new(args: &[&[u8]]) -> Self {
+        let args = args.iter().map(|word| Bytes::copy_from_slice(word));
+        Self::from_args(args.collect()).expect("a command should have a name")
     }
 
     /// Returns an argument in upper case, for matching options and subcommands.
@@ -242,7 +244,8 @@ impl Command {
         READS.contains(&self.name.as_str())
     }
 
-    /// Returns `true` if the command takes elements from a key. Only its reply shows which ones.
+    /// Returns `true` if the command takes elements from a key. Only the reply shows which elements
+    /// it took.
     pub fn is_receive(&self) -> bool {
         is_receive(&self.name)
     }
@@ -257,7 +260,8 @@ impl Command {
         }
     }
 
-    /// Returns a fingerprint of the write if it is idempotent, with timestamps masked.
+    /// Returns a fingerprint of the command if it is an idempotent write. Timestamps in the
+    /// arguments are masked.
     pub(crate) fn idempotent_fingerprint(&self) -> Option<String> {
         let increments = self
             .arguments
@@ -268,10 +272,10 @@ impl Command {
         is_idempotent.then(|| {
             let texts = self.arguments.iter();
             let texts = texts.map(|text| String::from_utf8_lossy(text));
-            let words: Vec<String> = texts
+            let args: Vec<String> = texts
                 .map(|text| mask_timestamps(&text).into_owned())
                 .collect();
-            format!("{} {words:?}", self.name)
+            format!("{} {args:?}", self.name)
         })
     }
 
@@ -397,7 +401,7 @@ impl Command {
     }
 
     /// Returns the elements in the reply to a receive command.
-    pub(crate) fn received(&self, reply: &RespValue) -> Vec<Element> {
+    pub(crate) fn received_elements(&self, reply: &RespValue) -> Vec<Element> {
         let key = self
             .keys()
             .first()
@@ -465,8 +469,8 @@ pub(super) fn number(text: &[u8]) -> Option<usize> {
     std::str::from_utf8(text).ok()?.parse().ok()
 }
 
-/// Returns the members of a reply that lists them with scores, either as nested pairs or as a flat
-/// list.
+/// Returns the members in a reply that lists members with their scores. The reply can be a list of
+/// pairs or a flat list.
 fn members(reply: &RespValue) -> Vec<RespValue> {
     match reply.items().first() {
         Some(RespValue::List(_)) => {

@@ -1,5 +1,7 @@
-//! One proxied Redis connection. Commands are forwarded one at a time, each after the previous
-//! reply.
+//! One proxied Redis connection. The proxy forwards one command at a time and waits for its reply.
+//!
+//! All writes to the server go through a *gate*. The harness closes the gate just before it kills
+//! the client, so that nothing more from that client reaches the server.
 
 use std::sync::Arc;
 
@@ -36,15 +38,16 @@ pub(super) enum CloseReason {
     Upstream(String),
     /// The `Interceptor` decided to drop the connection.
     Discarded(CloseMode),
-    /// The gate is closed. The client must not notice.
+    /// The gate is closed because the client is about to be killed. The client must not see a
+    /// disconnect.
     GateClosed,
     /// The client sent invalid RESP.
     Malformed(MalformedResp),
 }
 
 impl From<Interrupted> for CloseReason {
-    fn from(stopped: Interrupted) -> Self {
-        match stopped {
+    fn from(interrupted: Interrupted) -> Self {
+        match interrupted {
             Interrupted::GateClosed => Self::GateClosed,
             Interrupted::Client(reason) => Self::Client(reason),
             Interrupted::Closing => Self::Closing,
@@ -61,7 +64,8 @@ pub(super) struct RedisConnection {
     pub(super) scanner: Scanner,
     /// The forwarded call that is waiting for its reply.
     pub(super) outstanding: Option<Arc<Call>>,
-    /// Set if the outstanding call is a script that is wrapped in two snapshots.
+    /// Set if the outstanding call is a script. The proxy takes a snapshot of the queues before and
+    /// after the script.
     pub(super) script: Option<Script>,
     pub(super) view: Arc<QueueView>,
     commands: CommandParser,
@@ -69,7 +73,8 @@ pub(super) struct RedisConnection {
     password: Option<Arc<str>>,
 }
 
-/// Serves a connection until both sides are closed, and returns the reason.
+/// Serves a connection until both the client and the server have closed it. Returns the reason that
+/// it ended.
 pub(super) async fn serve(
     client: Stream,
     context: ConnectionContext,
@@ -99,7 +104,8 @@ pub(super) async fn serve(
     let upstream = match upstream {
         Ok(upstream) => upstream,
         Err(error) => {
-            // A reset is the closest thing to "connection refused" once a connection is accepted.
+            // The proxy has already accepted the client, so it cannot refuse the connection. Reset
+            // it instead.
             let _ = client.stream.reset_on_close();
             return format!("the dependency could not be reached: {error}");
         }
@@ -118,7 +124,7 @@ pub(super) async fn serve(
     };
     match connection.run().await {
         Ok(never) => match never {},
-        Err(ending) => connection.close(ending).await,
+        Err(cause) => connection.close(cause).await,
     }
 }
 
@@ -132,7 +138,7 @@ impl RedisConnection {
         loop {
             loop {
                 let next = self.commands.next(&mut self.client.buffer);
-                let Some((sent, command)) = next.map_err(CloseReason::Malformed)? else {
+                let Some((request_bytes, command)) = next.map_err(CloseReason::Malformed)? else {
                     break;
                 };
                 // Commands that a killed process left in its socket do not count as calls.
@@ -143,7 +149,7 @@ impl RedisConnection {
                     Some(Handling::Call(request)) => {
                         let transaction = request.transaction;
                         self.session.is_watching |= request.commands[0].name == "WATCH";
-                        let result = self.call(&sent, request).await;
+                        let result = self.call(&request_bytes, request).await;
                         if transaction {
                             self.session.close_transaction();
                         }
@@ -151,9 +157,9 @@ impl RedisConnection {
                     }
                     Some(Handling::PassThrough(command)) => {
                         let replaced = self.with_password(&command);
-                        self.forward(replaced.as_deref().unwrap_or(&sent)).await?;
+                        self.forward(replaced.as_deref().unwrap_or(&request_bytes)).await?;
                         let (frame, value) = self.read_reply().await?;
-                        self.session.on_reply(&command, &sent, &value);
+                        self.session.on_reply(&command, &request_bytes, &value);
                         if command.name == "RESET" {
                             self.log_in().await?;
                         }
@@ -161,13 +167,13 @@ impl RedisConnection {
                     }
                     Some(Handling::Subscription(command)) => {
                         self.session.on_subscription(&command);
-                        self.forward(&sent).await?;
+                        self.forward(&request_bytes).await?;
                     }
                     Some(Handling::Rejected(reason)) => {
                         self.send_reply(&RedisReply::failed(format!("ERR {reason}")))
                             .await?;
                     }
-                    None => self.forward(&sent).await?,
+                    None => self.forward(&request_bytes).await?,
                 }
             }
             // Forward pushed frames, such as pub/sub messages.
@@ -197,8 +203,8 @@ impl RedisConnection {
         Ok(())
     }
 
-    /// Substitutes the real password when a client logs in as the default user. The server then
-    /// appears to accept any password, as if it had none.
+    /// Substitutes the real password when a client logs in as the default user. From the client's
+    /// point of view, the server accepts any password.
     fn with_password(&self, command: &Command) -> Option<Vec<u8>> {
         let password = self.password.as_ref()?;
         let mut args = vec![command.name.as_bytes()];
@@ -217,7 +223,7 @@ impl RedisConnection {
         Some(encode_command(&args))
     }
 
-    async fn call(&mut self, sent: &Bytes, request: RedisRequest) -> Result<(), CloseReason> {
+    async fn call(&mut self, request_bytes: &Bytes, request: RedisRequest) -> Result<(), CloseReason> {
         let transaction = request.transaction;
         let call = Arc::new(Call {
             id: self.interceptor().next_call_id(),
@@ -234,24 +240,24 @@ impl RedisConnection {
             | RequestAction::RollBack
             | RequestAction::AcknowledgeEarly(_)
             | RequestAction::Corrupt => {
-                let reason = "this protocol mutation is not supported for Redis";
+                let reason = "this fault is not supported for Redis";
                 self.interceptor().on_mutation_result(&call, Err(reason));
             }
             RequestAction::ForwardTwice => {
-                self.send_first_of_duplicate(&call, sent, transaction)
+                self.send_first_of_duplicate(&call, request_bytes, transaction)
                     .await?
             }
-            RequestAction::Disconnect(how) => return Err(CloseReason::Discarded(how)),
+            RequestAction::Disconnect(mode) => return Err(CloseReason::Discarded(mode)),
             RequestAction::Respond(ref reply) if let Some(reply) = reply.get::<RedisReply>() => {
                 if transaction {
                     self.discard_transaction().await?;
                 }
                 return self.send_reply(reply).await;
             }
-            // The client could not understand a reply in another protocol.
+            // The injected reply belongs to another protocol, so it cannot be sent to this client.
             RequestAction::Respond(_) => return Err(CloseReason::Discarded(CloseMode::Close)),
         }
-        self.send(&call, sent).await?;
+        self.send(&call, request_bytes).await?;
         if let Some(reason) = self.client.close_reason.take() {
             return Err(CloseReason::Client(reason));
         }
@@ -259,7 +265,7 @@ impl RedisConnection {
         let reply = build_reply(&call, value, &self.view, self.script.as_ref()).await;
         match self.hold_after(&call, reply).await? {
             ReplyAction::Deliver => self.deliver(&frame).await,
-            ReplyAction::Disconnect(how) => Err(CloseReason::Discarded(how)),
+            ReplyAction::Disconnect(mode) => Err(CloseReason::Discarded(mode)),
             ReplyAction::Replace(ref reply) if let Some(reply) = reply.get::<RedisReply>() => {
                 self.send_reply(reply).await
             }
@@ -267,14 +273,15 @@ impl RedisConnection {
         }
     }
 
-    /// Forwards a duplicated request for the first time. The client never sees this reply.
+    /// Forwards the first copy of a duplicated request. The client never sees the reply to this
+    /// copy.
     async fn send_first_of_duplicate(
         &mut self,
         call: &Arc<Call>,
-        sent: &Bytes,
+        request_bytes: &Bytes,
         transaction: bool,
     ) -> Result<(), CloseReason> {
-        self.send(call, sent).await?;
+        self.send(call, request_bytes).await?;
         let (_, value) = self.await_outstanding().await?;
         let reply = build_reply(call, value, &self.view, self.script.as_ref()).await;
         let decision = self
@@ -306,49 +313,50 @@ impl RedisConnection {
         let interceptor = &self.context.proxy.interceptor;
         let decision = interceptor.after(Arc::clone(call), Arc::new(reply), true);
         self.script = None;
-        let ending = tokio::select! {
+        let cause = tokio::select! {
             biased;
             decision = decision => return Ok(decision),
             reason = self.client.wait_closed(MAX_BUFFERED_BYTES) => CloseReason::Client(reason),
             () = self.context.closing.cancelled() => CloseReason::Closing,
         };
         interceptor.on_abandoned(call, Side::After);
-        Err(ending)
+        Err(cause)
     }
 
     /// Forwards a call and marks it as outstanding.
-    async fn send(&mut self, call: &Arc<Call>, sent: &[u8]) -> Result<(), CloseReason> {
-        let wrapped = self.wrap(call, sent).await;
-        let sent = wrapped.as_deref().unwrap_or(sent);
+    async fn send(&mut self, call: &Arc<Call>, request_bytes: &[u8]) -> Result<(), CloseReason> {
+        let wrapped = self.wrap(call, request_bytes).await;
+        let request_bytes = wrapped.as_deref().unwrap_or(request_bytes);
         self.outstanding = Some(Arc::clone(call));
         if let Some(request) = call.request.get::<RedisRequest>() {
             self.view.on_send(&call.caller, call.id, request);
         }
-        let (extent, stopped) = self.write_upstream(sent).await;
+        let (extent, interrupted) = self.write_upstream(request_bytes).await;
         self.interceptor().on_forwarded(call, extent);
         if extent == Extent::Nothing {
             self.view.on_unsent(call.id);
             self.outstanding = None;
             self.script = None;
         }
-        stopped.map_or(Ok(()), |stopped| Err(stopped.into()))
+        interrupted.map_or(Ok(()), |interrupted| Err(interrupted.into()))
     }
 
-    /// Wraps a script in two snapshots of the queues, if that is necessary and possible.
-    async fn wrap(&mut self, call: &Call, sent: &[u8]) -> Option<Vec<u8>> {
+    /// Returns a transaction that snapshots the queues before and after a script. Returns `None` if
+    /// the call is not a script or cannot be wrapped in a transaction.
+    async fn wrap(&mut self, call: &Call, request_bytes: &[u8]) -> Option<Vec<u8>> {
         let request = call.request.get::<RedisRequest>()?;
         if request.transaction || self.session.is_watching || !request.commands[0].is_script() {
             return None;
         }
         let globs = Some(self.view.globs()).filter(|globs| !globs.is_empty())?;
-        let (bytes, script) = Script::wrap(sent, &globs, self.view.lock_scripts().await);
+        let (bytes, script) = Script::wrap(request_bytes, &globs, self.view.lock_scripts().await);
         self.script = Some(script);
         Some(bytes)
     }
 
     async fn forward(&mut self, bytes: &[u8]) -> Result<(), CloseReason> {
-        let (_, stopped) = self.write_upstream(bytes).await;
-        stopped.map_or(Ok(()), |stopped| Err(stopped.into()))
+        let (_, interrupted) = self.write_upstream(bytes).await;
+        interrupted.map_or(Ok(()), |interrupted| Err(interrupted.into()))
     }
 
     /// Writes to the dependency through the gate.
@@ -374,7 +382,7 @@ impl RedisConnection {
                 Ok(response)
             }
             Err(CloseReason::Upstream(reason)) => Err(self.on_upstream_closed(reason).await),
-            Err(ending) => Err(ending),
+            Err(cause) => Err(cause),
         }
     }
 
@@ -409,15 +417,15 @@ impl RedisConnection {
         };
         match self.hold_after(&call, broken).await {
             Ok(ReplyAction::Deliver) => {}
-            Ok(ReplyAction::Disconnect(how)) => return CloseReason::Discarded(how),
+            Ok(ReplyAction::Disconnect(mode)) => return CloseReason::Discarded(mode),
             Ok(ReplyAction::Replace(reply)) => {
                 if let Some(reply) = reply.get::<RedisReply>()
-                    && let Err(ending) = self.send_reply(reply).await
+                    && let Err(cause) = self.send_reply(reply).await
                 {
-                    return ending;
+                    return cause;
                 }
             }
-            Err(ending) => return ending,
+            Err(cause) => return cause,
         }
         CloseReason::Upstream(reason)
     }
@@ -444,9 +452,9 @@ impl RedisConnection {
         }
     }
 
-    /// Closes both sides and returns the reason.
-    async fn close(mut self, ending: CloseReason) -> String {
-        match &ending {
+    /// Closes the client and server connections. Returns the reason that they ended.
+    async fn close(mut self, cause: CloseReason) -> String {
+        match &cause {
             CloseReason::Malformed(malformed) => {
                 let response = format!("-ERR Protocol error: {malformed}\r\n");
                 // Ignore errors, because the connection closes either way.
@@ -469,7 +477,7 @@ impl RedisConnection {
             CloseReason::Client(_) => {}
         }
         let needs_drain = matches!(
-            ending,
+            cause,
             CloseReason::Malformed(_)
                 | CloseReason::Upstream(_)
                 | CloseReason::Discarded(CloseMode::Close)
@@ -485,7 +493,8 @@ impl RedisConnection {
             view,
             ..
         } = self;
-        // Drop the client socket now, unless it must be drained for a graceful close.
+        // Drop the client socket now, unless a graceful close requires reading its remaining data
+        // first.
         let mut client = needs_drain.then_some(client);
         let interceptor = &context.proxy.interceptor;
         if let Some(call) = &late {
@@ -517,13 +526,13 @@ impl RedisConnection {
             }
             tokio::select! {
                 biased;
-                // This reply is never delivered, so the decision on it is ignored.
+                // The client has disconnected, so ignore the interceptor's decision on this reply.
                 _ = &mut decision, if is_deciding => is_deciding = false,
                 read = upstream.fill() => if matches!(read, Ok(0) | Err(_)) { break },
-                () = drained(&mut client) => client = None,
+                () = drain_client(&mut client) => client = None,
             }
         }
-        reason(&ending)
+        reason(&cause)
     }
 }
 
@@ -544,7 +553,8 @@ fn next_frame(
     Ok(Some((frame, value)))
 }
 
-/// Returns the reply for the client, if this frame completes one.
+/// Returns the reply to send to the client. Returns `None` if a wrapped script is still waiting for
+/// more replies.
 fn client_reply(
     script: Option<&mut Script>,
     response: (Bytes, RespValue),
@@ -579,21 +589,22 @@ async fn build_reply(
     Reply::new(reply)
 }
 
-/// Waits for the client to close its side, so that unread bytes do not turn the close into a reset.
-async fn drained(client: &mut Option<BufferedSocket>) {
+/// Discards the client's data until it disconnects. Closing a socket with unread data would send a
+/// reset.
+async fn drain_client(client: &mut Option<BufferedSocket>) {
     match client {
         Some(client) => client.drain().await,
         None => std::future::pending().await,
     }
 }
 
-fn reason(ending: &CloseReason) -> String {
-    match ending {
+fn reason(cause: &CloseReason) -> String {
+    match cause {
         CloseReason::Client(reason) => format!("the client {reason}"),
         CloseReason::Closing => "the proxy was closed".to_owned(),
         CloseReason::Upstream(reason) => format!("the dependency {reason}"),
-        CloseReason::Discarded(CloseMode::Close) => "closed by a fault".to_owned(),
-        CloseReason::Discarded(CloseMode::Reset) => "reset by a fault".to_owned(),
+        CloseReason::Discarded(CloseMode::Close) => "a fault closed the connection".to_owned(),
+        CloseReason::Discarded(CloseMode::Reset) => "a fault reset the connection".to_owned(),
         CloseReason::GateClosed => "the gate was closed".to_owned(),
         CloseReason::Malformed(malformed) => format!("the client sent invalid data: {malformed}"),
     }

@@ -10,7 +10,7 @@ use rehearsal_gherkin::{StepError, StepKind, StepText};
 use super::handle::{Rehearsal, serve};
 use crate::steps::{ScenarioWorld, Step};
 
-/// Returns all steps that are registered for the world `W`.
+/// Returns all steps that are registered for the Cucumber `World` type `W`.
 pub(super) fn collect<W: WorldInventory + AsMut<Rehearsal>>() -> Vec<Step> {
     let mut steps: Vec<Step> = steps_of_kind::<W, W::Given>(StepKind::Given)
         .chain(steps_of_kind::<W, W::When>(StepKind::When))
@@ -43,12 +43,12 @@ async fn run<W>(
 where
     W: cucumber::World + AsMut<Rehearsal>,
 {
-    let kept = world.custom_state().take();
-    let mut state: Box<W> = match kept.and_then(|state| state.downcast().ok()) {
+    let saved_state = world.custom_state().take();
+    let mut state: Box<W> = match saved_state.and_then(|state| state.downcast().ok()) {
         Some(state) => state,
         None => W::new().await.map(Box::new).map_err(|error| {
             StepError::harness_error(format!(
-                "cannot create the world of the custom steps: {error}"
+                "cannot initialize the `World` for custom steps: {error}"
             ))
         })?,
     };

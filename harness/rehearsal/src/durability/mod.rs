@@ -1,4 +1,4 @@
-//! Compares the expected contents of a table, service or queue with the durable state.
+//! Compares the expected and actual contents of a *store*, which is a table, a service or a queue.
 
 mod mask;
 
@@ -200,8 +200,8 @@ fn join_sorted(mut lines: Vec<String>) -> String {
 
 /// Returns the rows of a table that contain a message ID, or all of its rows if `whole` is set.
 pub fn rows<'d>(durable: &'d DurableState, table: &str, whole: bool) -> Vec<&'d Row> {
-    let unnamed = if whole { &durable.other_rows[..] } else { &[] };
-    let rows = durable.rows.iter().chain(unnamed);
+    let uncorrelated = if whole { &durable.other_rows[..] } else { &[] };
+    let rows = durable.rows.iter().chain(uncorrelated);
     rows.filter(|row| row.table == table).collect()
 }
 
@@ -218,7 +218,8 @@ pub fn values(rows: &[&Row]) -> Vec<Value> {
         .collect()
 }
 
-/// Returns one line for each write to a service, except for the writes of the `skipped` messages.
+/// Returns one line for each write to `service`. Omits the writes that belong to the messages in
+/// `skipped`.
 pub fn writes(durable: &DurableState, service: &str, skipped: &[MessageName]) -> Vec<String> {
     let writes = durable.writes.iter();
     let service_writes = writes.filter(|write| write.service.as_str() == service);

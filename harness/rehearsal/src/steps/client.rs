@@ -23,7 +23,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 pub(super) fn faults(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         definition("loses its request")
-            .doc("Drops the submission before it reaches the system and closes the connection.")
+            .doc("Drops the submission before it reaches the system, then closes the connection.")
             .example("Given the client loses its request when it submits M1 once")
             .read_and_run(manifest, at_submission(|()| Effect::LoseRequest), arm),
         definition("loses the reply")
@@ -150,8 +150,7 @@ pub(super) fn responses() -> Vec<Step> {
                 ensure(jobs.len() == 1, || format!("the responses contained different job IDs: {jobs:?}"))
             }),
         StepDefinition::then("the response has the job ID of {message}")
-            .doc("Checks that the client's last response contains the job ID that this message \
-             already had.")
+            .doc("Checks that the client's last response contains the existing job ID of this message.")
             .example("Then the response has the job ID of M1")
             .run(async |world: &mut ScenarioWorld, message: MessageName| {
                 let returned = world.client_responses()?.last().and_then(|response| response.job.clone());
@@ -168,9 +167,9 @@ pub(super) fn responses() -> Vec<Step> {
                 })
             }),
         StepDefinition::then("no response was a server error")
-            .doc("Checks that no client request in the scenario so far got a status of 500 or above, \
-             and that every submission in the last client step got a response. If the client \
-             sent no requests, the scenario is inconclusive.")
+            .doc("Checks that the client has never received a status of 500 or above. Also checks \
+             that every submission in the last client step got a response. If the client sent \
+             no requests, the scenario is inconclusive.")
             .example("Then no response was a server error")
             .run(async |world: &mut ScenarioWorld| {
                 for response in world.client_responses().unwrap_or_default() {
@@ -239,11 +238,11 @@ async fn submit(
     Ok(response)
 }
 
-async fn post(world: &mut ScenarioWorld, posting: SubmissionRequest) -> StepResult {
-    world.check_declared([&posting.content, &posting.key])?;
+async fn post(world: &mut ScenarioWorld, request: SubmissionRequest) -> StepResult {
+    world.check_declared([&request.content, &request.key])?;
     let rehearsal = world.running().await?;
     let response = rehearsal
-        .post(&posting)
+        .post(&request)
         .await
         .map_err(StepError::harness_error)?;
     world.record_responses(vec![response]);
@@ -253,11 +252,11 @@ async fn post(world: &mut ScenarioWorld, posting: SubmissionRequest) -> StepResu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rehearsal_checker::check::story::{Story, packer};
+    use rehearsal_checker::check::story::{HistoryBuilder, packer};
     use rehearsal_checker::history::{Attribution, Text};
     use rehearsal_core::ids::ConnectionId;
 
-    fn with_call(story: Story, call: u64, caller: Caller, request: &str, response: &str) -> Story {
+    fn with_call(story: HistoryBuilder, call: u64, caller: Caller, request: &str, response: &str) -> HistoryBuilder {
         story
             .then(Event::Called {
                 kind: None,
@@ -287,7 +286,7 @@ mod tests {
 
     #[test]
     fn reports_only_client_server_errors() {
-        let story = Story::new();
+        let story = HistoryBuilder::new();
         assert_eq!(server_errors(&story.entries()), None);
         let story = with_call(story, 1, Caller::Process(packer(1)), "POST", "503");
         assert_eq!(server_errors(&story.entries()), None);

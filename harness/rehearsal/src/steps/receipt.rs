@@ -24,9 +24,9 @@ pub(super) fn definitions() -> Vec<Step> {
                 }
             }),
         StepDefinition::then("no receipt handle was used after a delete or release")
-            .doc("Checks that no receipt handle was used for a delete or a visibility change after \
-             its message was deleted or released. If no message was deleted or released, the \
-             scenario is inconclusive.")
+            .doc("Checks that the system stopped using each receipt handle once it had deleted or \
+             released the message. If no message was deleted or released, the scenario is \
+             inconclusive.")
             .example("Then no receipt handle was used after a delete or release")
             .run(async |world: &mut ScenarioWorld| match world.wait_until_idle().await?.history().read(find_reused_receipt) {
                 (0, None) => Err(StepError::inconclusive("no message was deleted or released, so there are no receipt handles to check")),
@@ -37,8 +37,9 @@ pub(super) fn definitions() -> Vec<Step> {
                 ))),
             }),
         StepDefinition::then("the visibility timeout of {message} was extended {count} time(s)")
-            .doc("Counts how often the visibility timeout of the message was extended. If 0 is \
-             accepted and the message was never submitted, the scenario is inconclusive.")
+            .doc("Counts how often the visibility timeout of the message was extended. If the \
+             message was never submitted and the expected range includes 0, the scenario is \
+             inconclusive.")
             .example("Then the visibility timeout of M1 was extended at least 2 times")
             .run(async |world: &mut ScenarioWorld, target: MessageName, expected: Count| {
                 world.check_countable(std::slice::from_ref(&target), expected).await?;
@@ -50,7 +51,7 @@ pub(super) fn definitions() -> Vec<Step> {
                 expected.check(format!("visibility timeout extensions of {target}"), extensions.len())
             }),
         StepDefinition::then("{messages} was/were sent {count} time(s)")
-            .doc("Counts the queue messages that queues accepted for each message. Accepts a number \
+            .doc("Counts how often each message was successfully sent to a queue. Accepts a number \
              or a range such as `1 to 2`, `at least 2` or `at most 4`.")
             .example("Then M1 was sent 1 to 2 times")
             .run(async |world: &mut ScenarioWorld, messages: Messages, expected: Count| {
@@ -67,9 +68,9 @@ pub(super) fn definitions() -> Vec<Step> {
     ]
 }
 
-/// Returns the number of incarnations that got the signal, and the sequence number of the first
-/// receive that one of them started afterwards.
-fn received_after(entries: &[Entry], role: &RoleName, target: &str) -> (usize, Option<u64>) {
+/// Returns how many incarnations got the signal. If any of them polled afterward, also returns the
+/// sequence number of the first such poll.
+fn received_after(entries: &[Entry], role: &RoleName, signal_name: &str) -> (usize, Option<u64>) {
     let mut signaled: FxHashSet<&Incarnation> = FxHashSet::default();
     for entry in entries {
         match &entry.event {
@@ -77,7 +78,7 @@ fn received_after(entries: &[Entry], role: &RoleName, target: &str) -> (usize, O
                 incarnation,
                 signal,
                 ..
-            } if incarnation.role == *role && signal == target => {
+            } if incarnation.role == *role && signal == signal_name => {
                 signaled.insert(incarnation);
             }
             Event::Receiving { incarnation, .. } if signaled.contains(incarnation) => {
@@ -89,8 +90,8 @@ fn received_after(entries: &[Entry], role: &RoleName, target: &str) -> (usize, O
     (signaled.len(), None)
 }
 
-/// Returns the number of receipt handles that were deleted or released. If one was used again, also
-/// returns the sequence numbers of its release and its reuse.
+/// Returns how many receipt handles were used to delete or release a message. If a handle was then
+/// used again, also returns the sequence numbers of both uses.
 fn find_reused_receipt(entries: &[Entry]) -> (usize, Option<(u64, u64)>) {
     let mut closed: std::collections::BTreeMap<&str, u64> = std::collections::BTreeMap::new();
     for entry in entries {
@@ -114,7 +115,7 @@ fn find_reused_receipt(entries: &[Entry]) -> (usize, Option<(u64, u64)>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rehearsal_checker::check::story::{Story, packer};
+    use rehearsal_checker::check::story::{HistoryBuilder, packer};
     use rehearsal_core::ids::CallId;
 
     #[test]
@@ -125,8 +126,8 @@ mod tests {
             message: None,
             seconds: 0,
         };
-        assert_eq!(find_reused_receipt(&Story::new().entries()), (0, None));
-        let story = Story::new().then(released("one"));
+        assert_eq!(find_reused_receipt(&HistoryBuilder::new().entries()), (0, None));
+        let story = HistoryBuilder::new().then(released("one"));
         assert_eq!(find_reused_receipt(&story.entries()), (1, None));
         let story = story.then(released("one"));
         assert_eq!(find_reused_receipt(&story.entries()), (1, Some((2, 3))));
@@ -134,7 +135,7 @@ mod tests {
 
     #[test]
     fn only_signaled_incarnation_must_stop_polling() {
-        let with_receive = |story: Story, start| {
+        let with_receive = |story: HistoryBuilder, start| {
             story.then(Event::Receiving {
                 call: CallId(9),
                 incarnation: packer(start),
@@ -142,7 +143,7 @@ mod tests {
                 visibility_timeout: None,
             })
         };
-        let received = with_receive(Story::new(), 1);
+        let received = with_receive(HistoryBuilder::new(), 1);
         let role = RoleName::from("packer");
         assert_eq!(
             received_after(&received.entries(), &role, "SIGTERM"),

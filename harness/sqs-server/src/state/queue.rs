@@ -89,8 +89,8 @@ impl Queue {
             }
             self.ages.insert((message.sent, key));
             match message.state {
-                MessageState::Visible(ticket) => {
-                    self.visible.insert(ticket, key);
+                MessageState::Visible(position) => {
+                    self.visible.insert(position, key);
                 }
                 MessageState::Delayed(until) => {
                     self.timers.insert((until, key));
@@ -106,7 +106,7 @@ impl Queue {
         }
         let keys: Vec<u64> = self.messages.keys().copied().collect();
         for key in keys {
-            self.refresh_group_of(key);
+            self.refresh_message_group(key);
         }
     }
 
@@ -225,7 +225,7 @@ impl Queue {
                 self.deliver(key, timeout, now, &mut batch);
             }
         }
-        // Do this last, so that one receive never returns a message twice.
+        // Make these messages visible only now, so that one receive never returns a message twice.
         for key in batch.visible_again {
             self.make_visible(key);
         }
@@ -387,8 +387,8 @@ impl Queue {
             return;
         };
         match message.state {
-            MessageState::Visible(ticket) => {
-                self.visible.remove(&ticket);
+            MessageState::Visible(position) => {
+                self.visible.remove(&position);
             }
             MessageState::Delayed(until) => {
                 self.timers.remove(&(until, key));
@@ -411,16 +411,16 @@ impl Queue {
         let Some(message) = self.messages.get_mut(&key) else {
             return;
         };
-        let ticket = if self.fifo.is_some() {
+        let position = if self.fifo.is_some() {
             key
         } else {
             self.next_ticket += 1;
             self.next_ticket - 1
         };
-        message.state = MessageState::Visible(ticket);
-        self.visible.insert(ticket, key);
+        message.state = MessageState::Visible(position);
+        self.visible.insert(position, key);
         self.newly_visible += 1;
-        self.refresh_group_of(key);
+        self.refresh_message_group(key);
     }
 
     pub(super) fn make_invisible(&mut self, key: u64, state: MessageState) {
@@ -439,11 +439,13 @@ impl Queue {
                 fifo.increment_in_flight(message.group());
             }
         }
-        self.refresh_group_of(key);
+        self.refresh_message_group(key);
     }
 
-    /// Returns the next FIFO message to deliver. It continues with the current group as long as
-    /// possible, and then moves to the open group that has waited longest.
+    /// Returns the next FIFO message to deliver.
+    ///
+    /// Stays with the current group as long as possible, and then moves to the unblocked group that
+    /// has waited longest.
     pub(super) fn next_in_order(&self, batch: &mut ReceiveBatch) -> Option<u64> {
         loop {
             let fifo = self.fifo.as_ref()?;
@@ -455,8 +457,8 @@ impl Queue {
                 *last = key;
                 return Some(key);
             }
-            let (first, group) = fifo.open_after(batch.after)?;
-            batch.after = first;
+            let (first_key, group) = fifo.open_after(batch.after)?;
+            batch.after = first_key;
             batch.current_group = batch
                 .visited
                 .insert(group.to_owned())
@@ -464,8 +466,8 @@ impl Queue {
         }
     }
 
-    /// Updates whether a message's group is open.
-    pub(super) fn refresh_group_of(&mut self, key: u64) {
+    /// Recomputes whether the group of message `key` can deliver messages.
+    pub(super) fn refresh_message_group(&mut self, key: u64) {
         if let (Some(fifo), Some(message)) = (&mut self.fifo, self.messages.get(&key)) {
             self.newly_visible += Self::refresh_group(fifo, message.group(), &self.messages);
         }
@@ -479,9 +481,10 @@ impl Queue {
         fifo.refresh(group, |key| is_visible(messages, key))
     }
 
-    /// Repeats the deliveries of an earlier receive with this attempt ID, and restarts their
-    /// visibility timeouts. Returns `None` unless all of them are still in flight under the same
-    /// handles.
+    /// Repeats the deliveries of an earlier receive that had the same attempt ID, and restarts
+    /// their visibility timeouts.
+    ///
+    /// Returns `None` if any of those messages is no longer in flight or has been received again.
     pub(super) fn repeat_attempt(
         &mut self,
         id: &str,
@@ -516,7 +519,7 @@ impl Queue {
     }
 
     /// Applies the queue's current delay to all delayed messages, counted from their send times. In
-    /// a FIFO queue, a new delay is retroactive.
+    /// a FIFO queue, changing the delay also affects messages that were already sent.
     pub(super) fn reapply_delay(&mut self) {
         let delay = Duration::from_secs(u64::from(self.settings.delay));
         let delayed = |(key, message): (&u64, &Message)| {
@@ -528,7 +531,8 @@ impl Queue {
         }
     }
 
-    /// Ends the deduplication window of a message. Returns `false` if it is not in the window.
+    /// Ends the deduplication window of a message. Returns `false` if the message has no open
+    /// window.
     pub(super) fn forget_sent(&mut self, message: Uuid) -> bool {
         let fifo = self.fifo.as_mut();
         fifo.is_some_and(|fifo| fifo.forget_sent(message))

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use rehearsal_core::call::Payload;
 use rehearsal_core::redact::Redactor;
-use rehearsal_proxy::call::{Batch, ProtocolRequest, ProtocolResponse, Repeater};
+use rehearsal_proxy::call::{Batch, ProtocolRequest, ProtocolResponse, Replayer};
 use rehearsal_proxy::http::connection::REPLAY_PREFIX;
 use rehearsal_proxy::intercept::Reply;
 use rehearsal_proxy::protocol::INJECTED_ERROR_TEXT;
@@ -14,13 +14,14 @@ use serde_json::Value;
 pub struct SqsRequest {
     /// The action name, such as `ReceiveMessage`.
     pub action: String,
-    /// The queue name, which is the last segment of its URL, if the action has one.
+    /// The name of the queue that the action refers to, if any. This is the last segment of the
+    /// queue URL.
     pub queue: Option<String>,
     /// The JSON body, with the server-side queue URL.
     pub body: Value,
     /// `amz-sdk-invocation-id`, which is the same for every retry of one SDK call.
     pub invocation: Option<String>,
-    /// The attempt number within the invocation, starting at 1.
+    /// The attempt number within one SDK call, starting at 1.
     pub attempt: u32,
 }
 
@@ -94,8 +95,8 @@ impl ProtocolRequest for SqsRequest {
             .collect()
     }
 
-    fn matches_filter(&self, only: &str) -> bool {
-        self.action == only || self.action.strip_suffix("Batch") == Some(only)
+    fn matches_filter(&self, filter: &str) -> bool {
+        self.action == filter || self.action.strip_suffix("Batch") == Some(filter)
     }
 
     /// Builds an error reply. A numeric `code` is an HTTP status, which is mapped to the matching
@@ -140,11 +141,11 @@ impl ProtocolRequest for SqsRequest {
         Some(super::mutation::with_visibility_timeout(self, seconds))
     }
 
-    fn repeater(&self) -> Option<Repeater> {
-        Some(Repeater::Proxy)
+    fn replayer(&self) -> Option<Replayer> {
+        Some(Replayer::Proxy)
     }
 
-    fn is_repetition(&self) -> bool {
+    fn is_replay(&self) -> bool {
         self.invocation_id()
             .is_some_and(|id| id.starts_with(REPLAY_PREFIX))
     }
@@ -155,8 +156,8 @@ impl ProtocolRequest for SqsRequest {
 }
 
 impl SqsReply {
-    /// Returns `true` if the body only describes sent or delivered messages, which the history
-    /// records separately.
+    /// Returns `true` if the body only describes sent or delivered messages. The history records
+    /// those messages separately.
     fn has_only_message_fields(&self) -> bool {
         const MESSAGE_FIELDS: [&str; 5] = [
             "Messages",

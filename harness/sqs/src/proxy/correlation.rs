@@ -1,5 +1,7 @@
-//! Extracts IDs from SQS calls and matches the calls against stages. Each batch entry and each
-//! received message is a separate subject.
+//! Extracts IDs from SQS calls and matches the calls against stages.
+//!
+//! A call can involve several messages. Each batch entry and each received message is correlated
+//! separately, as its own [`Subject`].
 
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::normalized::Signature;
@@ -52,36 +54,37 @@ impl Correlate for SqsRequest {
         (!messages.is_empty()).then(|| subjects_from_ids(found))
     }
 
-    fn matches(&self, wire: CallContext<'_>, pattern: &Pattern) -> bool {
+    fn matches(&self, context: CallContext<'_>, pattern: &Pattern) -> bool {
         let Pattern::Action { action, queue } = pattern else {
             return false;
         };
         let same = self.action == *action || self.action.strip_suffix("Batch") == Some(action);
         same && queue.as_ref().is_none_or(|queue| {
-            let key = (wire.dependency.clone(), queue.clone());
-            wire.queues.get(&key) == self.queue.as_ref()
+            let key = (context.dependency.clone(), queue.clone());
+            context.queues.get(&key) == self.queue.as_ref()
         })
     }
 
-    fn stage_subjects(&self, wire: CallContext<'_>, stage: &Stage) -> Vec<Subject> {
-        subjects(wire, stage, self, None)
+    fn stage_subjects(&self, context: CallContext<'_>, stage: &Stage) -> Vec<Subject> {
+        subjects(context, stage, self, None)
     }
 
     fn stage_hit_after(
         &self,
-        wire: CallContext<'_>,
+        context: CallContext<'_>,
         stage: &Stage,
         pattern: &Pattern,
         reply: &Reply,
     ) -> Option<Vec<Subject>> {
-        if !self.matches(wire, pattern) {
+        if !self.matches(context, pattern) {
             return None;
         }
         let Some(reply) = reply.get::<SqsReply>() else {
-            return Some(subjects(wire, stage, self, None));
+            return Some(subjects(context, stage, self, None));
         };
-        let subjects = subjects(wire, stage, self, Some(&reply.body));
-        // A global stage is hit once per call, regardless of the messages that the call received.
+        let subjects = subjects(context, stage, self, Some(&reply.body));
+        // A stage that is not tied to a message is reached once per call, no matter how many
+        // messages the call received.
         Some(if stage.is_global() && pattern.is_receive() {
             vec![Subject::without_message(subjects)]
         } else {
@@ -89,11 +92,11 @@ impl Correlate for SqsRequest {
         })
     }
 
-    fn normalize(&self, wire: CallContext<'_>) -> Signature {
+    fn normalize(&self, context: CallContext<'_>) -> Signature {
         let in_manifest = |actual: &String| {
-            let mut queues = wire.queues.iter();
+            let mut queues = context.queues.iter();
             let named = queues
-                .find(|((dependency, _), name)| dependency == wire.dependency && *name == actual);
+                .find(|((dependency, _), name)| dependency == context.dependency && *name == actual);
             named.map_or(actual, |((_, name), _)| name).clone()
         };
         Signature::Action {
@@ -158,7 +161,7 @@ fn confirmed_entries(body: &Value) -> Vec<&str> {
 }
 
 fn subjects(
-    wire: CallContext<'_>,
+    context: CallContext<'_>,
     stage: &Stage,
     request: &SqsRequest,
     reply: Option<&Value>,
@@ -176,7 +179,7 @@ fn subjects(
                 CaptureSource::Bind(_) | CaptureSource::Column(_) => None,
             })
             .collect();
-        let ids = ids(wire.manifest, wire.dependency, item);
+        let ids = ids(context.manifest, context.dependency, item);
         Subject {
             ids,
             captured,
@@ -191,8 +194,8 @@ fn subjects(
             .map(|messages| messages.iter().map(subject).collect())
             .unwrap_or_default();
     }
-    // Count only the batch entries that the reply confirms. An entry that a fault removed never
-    // reached the server.
+    // Count only the batch entries that the reply confirms. If a fault removed an entry, that entry
+    // never reached the server.
     let confirmed = reply
         .filter(|_| request.body.get("Entries").is_some())
         .map(|body| confirmed_entries(body));
@@ -224,8 +227,8 @@ fn ids_in_message(
             let attributes = message.get("MessageAttributes").and_then(Value::as_object);
             let attributes = attributes.into_iter().flatten();
             let texts = attributes.filter_map(|(_, value)| value.get("StringValue")?.as_str());
-            let all = lookup::message_body(message).into_iter().chain(texts);
-            all.map(|text| IdCandidate::text(text.as_bytes())).collect()
+            let texts_to_search = lookup::message_body(message).into_iter().chain(texts);
+            texts_to_search.map(|text| IdCandidate::text(text.as_bytes())).collect()
         }
         _ => Vec::new(),
     }

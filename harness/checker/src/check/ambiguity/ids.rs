@@ -1,10 +1,10 @@
-//! Finds sends, writes and stage hits that belong to no message or to the wrong one.
+//! Finds sends, writes and stages that the harness matched to no message or to the wrong message.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
 use rehearsal_core::text::plural;
-use rehearsal_manifest::{Binding, Pattern};
+use rehearsal_manifest::{StageTrigger, Pattern};
 use rustc_hash::FxHashSet;
 
 use super::{format_entries, format_messages};
@@ -18,8 +18,9 @@ pub(super) fn ambiguities(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Findin
     ambiguities
 }
 
-/// Detects a mismatch of job IDs: the IDs that clients received never appear in the system's calls,
-/// and some queue messages match no job. The system probably uses different IDs internally.
+/// Detects that the system probably uses other job IDs internally than it returns to clients. There
+/// are two signs: the returned IDs never appear in the system's calls, and some queue messages
+/// match no job.
 fn unused_job_ids(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let is_unattributed = |event: &Event| {
         matches!(
@@ -60,7 +61,7 @@ fn unused_job_ids(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
             _ => {}
         }
     }
-    // Ignore the queue messages that were attributed later.
+    // Ignore the queue messages that were matched to a job later in the run.
     let known: FxHashSet<u64> = ledger
         .accounts
         .values()
@@ -94,7 +95,8 @@ fn unused_job_ids(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     )]
 }
 
-/// Detects external writes without a job ID, which cannot be checked for duplicates.
+/// Detects external writes that have no job ID. The checker cannot tell whether such a write is a
+/// duplicate.
 fn writes_without_job(ledger: &Ledger) -> Option<Finding> {
     let writes = ledger.unattributed_writes.iter();
     let seqs: Vec<u64> = writes
@@ -111,7 +113,7 @@ fn writes_without_job(ledger: &Ledger) -> Option<Finding> {
     })
 }
 
-/// The hits of one stage for messages that the role never received.
+/// The times that a role reached one stage for messages that the role never received.
 struct UndeliveredHits<'e> {
     dependency: &'e DependencyName,
     seqs: Vec<u64>,
@@ -128,12 +130,15 @@ impl<'e> UndeliveredHits<'e> {
     }
 }
 
-/// Detects stage hits for messages that a role never received, although it received others. This
-/// applies to databases without selectors, where an unrelated value can be mistaken for a known ID.
+/// Detects a role that reached a stage for a message that the role never received. Roles that
+/// received no messages at all are ignored.
+///
+/// This check applies only to databases without selectors. There, the harness compares every value
+/// with the known job IDs, so an unrelated value can match by accident.
 fn stages_without_delivery(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let manifest = evidence.manifest;
-    let inferred = |stage: &StageName| match manifest.stages.get(stage).map(|it| &it.binding) {
-        Some(Binding::Call {
+    let dependency_without_selector = |stage: &StageName| match manifest.stages.get(stage).map(|it| &it.trigger) {
+        Some(StageTrigger::Call {
             dependency,
             pattern: Pattern::Statement(_) | Pattern::Transaction(_),
             ..
@@ -143,17 +148,17 @@ fn stages_without_delivery(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Findi
     if manifest
         .stages
         .keys()
-        .all(|stage| inferred(stage).is_none())
+        .all(|stage| dependency_without_selector(stage).is_none())
     {
         return Vec::new();
     }
     let delivered = ledger.messages_by_delivery();
     let mut received: BTreeMap<&RoleName, FxHashSet<&MessageName>> = BTreeMap::new();
     for delivery in ledger.deliveries().records() {
-        if let (Some(by), Some(messages)) =
+        if let (Some(receiver), Some(messages)) =
             (delivery.receiver.incarnation(), delivered.get(&delivery.at))
         {
-            received.entry(&by.role).or_default().extend(messages);
+            received.entry(&receiver.role).or_default().extend(messages);
         }
     }
     let created = evidence.entries.iter().filter_map(|it| match &it.event {
@@ -175,7 +180,7 @@ fn stages_without_delivery(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Findi
         let received_by_role = received.get(&incarnation.role);
         let is_undelivered = received_by_role.is_some_and(|all| !all.contains(message))
             && !created.contains(message);
-        if let (true, Some(dependency)) = (is_undelivered, inferred(stage)) {
+        if let (true, Some(dependency)) = (is_undelivered, dependency_without_selector(stage)) {
             let hits = found.entry((stage, &incarnation.role));
             let hits = hits.or_insert_with(|| UndeliveredHits::new(dependency));
             hits.seqs.push(entry.seq);
@@ -190,7 +195,7 @@ fn stages_without_delivery(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Findi
         } = hits;
         let messages: Vec<&MessageName> = messages.into_iter().collect();
         let text = format!(
-            "`{role}` reached stage `{stage}` for {} without having received it (history: {}); \
+            "`{role}` reached stage `{stage}` for {}, which it never received (history: {}); \
              an unrelated value may have matched a job ID, so add a selector under \
              `messages.correlate.{dependency}`",
             format_messages(&messages),

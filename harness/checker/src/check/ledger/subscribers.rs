@@ -1,10 +1,12 @@
-//! Splits the account of each job among its subscribers. Only used if the manifest declares
-//! subscribers.
+//! Splits the events of each job (its [`Account`]) among the job's subscribers. This module is used
+//! only if the manifest declares subscribers.
 //!
-//! A queue message belongs to the subscriber that owns its queue. A terminal state belongs to the
-//! subscriber named by its `subscriber` key. Every other send or stage hit belongs to the
-//! subscriber whose message the calling process had received, so retries, relays and dead letters
-//! stay with their original subscriber.
+//! A queue message belongs to the subscriber that owns the queue. A terminal state belongs to the
+//! subscriber named by its `subscriber` key.
+//!
+//! For any other send or stage, look at the queue message that the calling process had received.
+//! The event belongs to the same subscriber as that message. Retries, forwarded messages and dead
+//! letters therefore stay with their original subscriber.
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::{CallId, DependencyName, Incarnation, MessageName};
@@ -29,7 +31,7 @@ pub(super) struct Subscribers {
     stage_hits: FxHashMap<MessageName, Vec<u64>>,
     /// The jobs whose account has changed since it was last split.
     changed: FxHashSet<MessageName>,
-    /// The jobs that reached at least one subscriber.
+    /// The split accounts of the jobs that reached at least one subscriber.
     splits: FxHashMap<MessageName, Split>,
 }
 
@@ -61,8 +63,8 @@ impl Subscribers {
         dependency: Option<&DependencyName>,
         queue: &Text,
     ) -> Option<usize> {
-        let known = self.queues.entry((dependency.cloned(), queue.clone()));
-        *known.or_insert_with(|| {
+        let cached = self.queues.entry((dependency.cloned(), queue.clone()));
+        *cached.or_insert_with(|| {
             let (dependency, queue) = manifest.find_queue(dependency, queue)?;
             let named = (dependency.clone(), queue.clone());
             let mut all = manifest.subscribers.iter();
@@ -78,11 +80,11 @@ impl Subscribers {
                 queue,
                 message_id,
                 ..
-            } => match calls.began(*call).and_then(|at| evidence.at(at)) {
+            } => match calls.started_at(*call).and_then(|at| evidence.at(at)) {
                 Some(Event::Called {
                     caller, dependency, ..
                 }) => {
-                    let sender = caller.incarnation().map(|by| (by.clone(), *call));
+                    let sender = caller.incarnation().map(|process| (process.clone(), *call));
                     (message_id, queue, Some(dependency), sender)
                 }
                 _ => (message_id, queue, None, None),
@@ -152,7 +154,8 @@ impl Subscribers {
 
 #[derive(Clone, Debug)]
 struct Split {
-    /// The part of the job that belongs to no subscriber, such as the steps before the fan-out.
+    /// The events that belong to no subscriber, such as those before the job was sent to the
+    /// subscribers.
     shared: Account,
     is_fanned_out: bool,
     /// The account of each subscriber, with the subscriber's index.
@@ -161,7 +164,7 @@ struct Split {
     ambiguous_entry: Option<u64>,
 }
 
-/// The index of a subscriber, or `None` for the part that belongs to no subscriber.
+/// The index of a subscriber, or `None` for events that belong to no subscriber.
 type SubscriberIndex = Option<usize>;
 
 enum Step<'a> {
@@ -180,7 +183,7 @@ struct Held<'a> {
 
 struct Splitter<'a> {
     evidence: Evidence<'a>,
-    known: &'a Subscribers,
+    subscribers: &'a Subscribers,
     job: &'a Account,
     split: Split,
     owners: FxHashMap<&'a Text, SubscriberIndex>,
@@ -190,14 +193,14 @@ struct Splitter<'a> {
 /// Splits the account of one job. Returns `None` if the job reached no subscriber.
 fn split_account(
     evidence: Evidence<'_>,
-    known: &Subscribers,
+    subscribers: &Subscribers,
     deliveries: &Deliveries,
     message: &MessageName,
     job: &Account,
 ) -> Option<Split> {
     let sent = job.sent.pairs().map(|(id, at)| (*at, Step::Sent(id)));
     let deleted = job.deletions.iter().map(|it| (it.at, Step::Deleted(it)));
-    let stage_hits = known.stage_hits.get(message).into_iter().flatten();
+    let stage_hits = subscribers.stage_hits.get(message).into_iter().flatten();
     let stage_hits = stage_hits.filter_map(|at| Some((*at, Step::Stage(evidence.at(*at)?))));
     let delivered = job.delivered.iter();
     let delivered = delivered.filter_map(|at| Some((*at, Step::Delivered(deliveries.at(*at)?))));
@@ -206,12 +209,12 @@ fn split_account(
         .chain(delivered)
         .chain(stage_hits)
         .collect();
-    // If a message was first seen at its delivery, both steps have the same sequence number. The
+    // If the harness missed the send, the send gets the sequence number of the first delivery. The
     // stable sort keeps the send first.
     steps.sort_by_key(|(at, _)| *at);
     let mut splitter = Splitter {
         evidence,
-        known,
+        subscribers,
         job,
         split: Split {
             shared: empty_account(job),
@@ -259,7 +262,7 @@ impl<'a> Splitter<'a> {
     }
 
     fn on_sent(&mut self, at: u64, id: &'a Text) {
-        let origin = self.known.origins.get(id);
+        let origin = self.subscribers.origins.get(id);
         let owner = origin.and_then(|origin| {
             origin.subscriber.or_else(|| {
                 let (sender, call) = origin.sender.as_ref()?;
@@ -275,8 +278,8 @@ impl<'a> Splitter<'a> {
         let owner = self.owners.get(id).copied().flatten();
         self.account(owner)
             .record(Some(id), QueueEvent::Delivered(delivery.at));
-        if let Some(by) = delivery.receiver.incarnation() {
-            let held_messages = self.received_by.entry(by).or_default();
+        if let Some(process) = delivery.receiver.incarnation() {
+            let held_messages = self.received_by.entry(process).or_default();
             held_messages.retain(|held| held.message_id != id);
             held_messages.push(Held {
                 message_id: id,
@@ -292,9 +295,9 @@ impl<'a> Splitter<'a> {
         self.account(owner)
             .record(id, QueueEvent::Deleted(deletion.clone()));
         let held_messages = deletion
-            .by
+            .deleter
             .as_ref()
-            .and_then(|by| self.received_by.get_mut(by));
+            .and_then(|process| self.received_by.get_mut(process));
         let mut held_messages = held_messages.into_iter().flatten();
         if let Some(held) = held_messages.find(|held| Some(held.message_id) == id) {
             held.deleted_by = Some(deletion.call);
@@ -330,20 +333,20 @@ impl<'a> Splitter<'a> {
             account.parked_at = Some(at);
         }
         if let Some((terminal, _)) = terminal {
-            // The write that this one repeats may belong to another subscriber, so always count a
-            // subscriber's first terminal state.
+            // `repeats` says that an identical write happened earlier, but another subscriber may
+            // have made that write. So always count a subscriber's first terminal state.
             let repeats = *repeats && !account.terminals.is_empty();
             account.record_terminal((at, *call), terminal, repeats);
         }
     }
 
-    /// Returns the subscriber for which a process makes a call, based on the messages that it
-    /// received.
+    /// Returns the subscriber that a call belongs to, based on the messages that the calling
+    /// process received.
     ///
-    /// It prefers messages that this call deletes, then in-flight ones, then unfinished ones, and
-    /// then any.
-    fn subscriber_of_call(&mut self, at: u64, by: &Incarnation, call: CallId) -> SubscriberIndex {
-        let held_messages = self.received_by.get(by)?;
+    /// The messages are considered in this order: messages that this call deletes, in-flight
+    /// messages, unfinished messages, and all others.
+    fn subscriber_of_call(&mut self, at: u64, process: &Incarnation, call: CallId) -> SubscriberIndex {
+        let held_messages = self.received_by.get(process)?;
         let is_open = |held: &Held<'_>| {
             let mut parts = self.split.parts.iter();
             parts.any(|(subscriber, account)| {
@@ -377,9 +380,9 @@ impl<'a> Splitter<'a> {
             self.split.is_fanned_out |= has_part_in(account, job.current_generation());
             // A replay for one subscriber does not start a new generation for the others.
             let all = job.generations.iter().enumerate();
-            let own =
+            let own_generations =
                 all.filter(|(generation, _)| *generation == 0 || has_part_in(account, *generation));
-            account.generations = own.map(|(_, start)| *start).collect();
+            account.generations = own_generations.map(|(_, start)| *start).collect();
         }
         if !self.may_skip_subscribers() {
             let all = self.evidence.manifest.subscribers.iter().enumerate();
@@ -390,9 +393,12 @@ impl<'a> Splitter<'a> {
         self.split
     }
 
-    /// Returns whether it is acceptable that a subscriber never got the job. That is the case if
-    /// the sender finished the job partway through the fan-out, or still holds its own queue
-    /// message. A terminal state before the first send does not count.
+    /// Returns whether it is acceptable that a subscriber never got the job. There are two such
+    /// cases:
+    ///
+    /// - The sender finished the job itself after it had started sending to the subscribers.
+    /// - The sender has not deleted its own queue message, so it can still send to the remaining
+    ///   subscribers.
     fn may_skip_subscribers(&self) -> bool {
         let (shared, job) = (&self.split.shared, self.job);
         let parts = self.split.parts.iter();

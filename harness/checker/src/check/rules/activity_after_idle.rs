@@ -1,6 +1,7 @@
-//! Rule `activity-after-idle`: nothing happens to a finished job during the observation period.
+//! Rule `activity-after-idle`: reports activity for a finished job during the observation period.
 //!
-//! This catches late writes and stage hits from a leftover thread, timer or child process.
+//! This catches a leftover thread, periodic task or child process that still writes or reaches
+//! stages.
 
 use rehearsal_core::ids::RoleName;
 
@@ -16,8 +17,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         return Vec::new();
     };
     let since = entries[observing].seq;
-    // An event is late if the job has finished for every subscriber, or at least for those that the
-    // event concerns.
+    // An event is a violation if every subscriber has finished the job. It is also a violation if
+    // the subscribers involved in the event have finished the job.
     let is_finished = |message: &Option<_>, concerns: &dyn Fn(&Account) -> bool| {
         let all_finished = |filter: &dyn Fn(&SubscriberAccount<'_>) -> bool| {
             let views = message
@@ -74,8 +75,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
 }
 
 fn is_deleted_by(account: &Account, role: &RoleName) -> bool {
-    let mut by = account.deletions.iter().filter_map(|it| it.by.as_ref());
-    by.any(|by| by.role == *role)
+    let mut deleters = account.deletions.iter().filter_map(|it| it.deleter.as_ref());
+    deleters.any(|deleters| deleters.role == *role)
 }
 
 fn message_name(message: Option<&rehearsal_core::ids::MessageName>) -> String {
@@ -85,10 +86,10 @@ fn message_name(message: Option<&rehearsal_core::ids::MessageName>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::Story;
+    use crate::check::story::HistoryBuilder;
 
-    fn observing_story() -> Story {
-        Story::new().shipped("M1").idle().then(Event::Observing)
+    fn observing_story() -> HistoryBuilder {
+        HistoryBuilder::new().shipped("M1").idle().then(Event::Observing)
     }
 
     #[test]
@@ -124,7 +125,7 @@ mod tests {
 
     #[test]
     fn ignores_activity_before_observation_period() {
-        let before = Story::new().shipped("M1").idle().reached("weighing", "M1");
+        let before = HistoryBuilder::new().shipped("M1").idle().reached("weighing", "M1");
         assert!(!before.violated_rules().contains(&Rule::ActivityAfterIdle));
     }
 }

@@ -1,7 +1,9 @@
-//! Rule `concurrency-not-restored`: if a run ends in normal mode, every live consumer is back at
-//! its configured concurrency.
+//! Rule `concurrency-not-restored`: reports a live consumer that has not returned to its configured
+//! concurrency by the end of the run. The rule applies only if the system ends in its normal
+//! consumption mode.
 //!
-//! A consumer's concurrency is the size of its last poll plus the messages that it had in flight.
+//! A consumer's concurrency is the number of messages that its last poll requested, plus the number
+//! that it had in flight.
 
 use std::collections::BTreeSet;
 
@@ -48,8 +50,9 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
                 .iter()
                 .rev()
                 .find(|poll| poll.incarnation == *incarnation)?;
-            // A message stops being in flight when its delete is answered, but the process may have
-            // sized its poll before it saw that reply. The peak count allows for that.
+            // The harness stops counting a message as in flight as soon as the queue confirms the
+            // delete. The process may choose the size of its poll before it sees that reply, so use
+            // the peak count.
             let concurrency = poll.max_messages as usize + poll.peak_in_flight;
             let is_wrong = poll.max_messages > *configured
                 || (concurrency < *configured as usize && poll.max_messages < MAX_BATCH_SIZE);
@@ -85,12 +88,12 @@ fn live_consumers(evidence: Evidence<'_>) -> BTreeSet<&Incarnation> {
 mod tests {
     use super::super::test_support::{consumption_manifest, ended_in, with_poll};
     use super::*;
-    use crate::check::story::{Story, packer};
+    use crate::check::story::{HistoryBuilder, packer};
     use crate::history::ExitCause;
 
-    fn violation_count(story: &Story) -> usize {
+    fn violation_count(history: &HistoryBuilder) -> usize {
         let manifest = consumption_manifest();
-        let entries = story.entries();
+        let entries = history.entries();
         let evidence = Evidence {
             manifest: &manifest,
             entries: &entries,
@@ -100,36 +103,36 @@ mod tests {
 
     #[test]
     fn accepts_configured_concurrency() {
-        let story = ended_in(with_poll(Story::new(), &packer(1), 5), "open", 5);
-        assert_eq!(violation_count(&story), 0);
+        let history = ended_in(with_poll(HistoryBuilder::new(), &packer(1), 5), "open", 5);
+        assert_eq!(violation_count(&history), 0);
     }
 
     #[test]
     fn counts_in_flight_messages() {
-        let mut story = Story::new();
+        let mut history = HistoryBuilder::new();
         for message_id in ["a", "b", "c", "d"] {
-            story = story.delivered("M1", message_id);
+            history = history.delivered("M1", message_id);
         }
-        let story = ended_in(with_poll(story, &packer(1), 1), "open", 5);
-        assert_eq!(violation_count(&story), 0);
+        let history = ended_in(with_poll(history, &packer(1), 1), "open", 5);
+        assert_eq!(violation_count(&history), 0);
     }
 
     #[test]
     fn rejects_low_concurrency_only_in_normal_mode() {
-        let story = with_poll(Story::new(), &packer(1), 1);
-        assert_eq!(violation_count(&ended_in(story.clone(), "open", 5)), 1);
-        assert_eq!(violation_count(&ended_in(story, "narrow", 5)), 0);
+        let history = with_poll(HistoryBuilder::new(), &packer(1), 1);
+        assert_eq!(violation_count(&ended_in(history.clone(), "open", 5)), 1);
+        assert_eq!(violation_count(&ended_in(history, "narrow", 5)), 0);
     }
 
     #[test]
     fn rejects_excess_concurrency() {
-        let story = ended_in(with_poll(Story::new(), &packer(1), 6), "open", 5);
-        assert_eq!(violation_count(&story), 1);
+        let history = ended_in(with_poll(HistoryBuilder::new(), &packer(1), 6), "open", 5);
+        assert_eq!(violation_count(&history), 1);
     }
 
     #[test]
     fn ignores_exited_consumers() {
-        let story = with_poll(Story::new(), &packer(1), 1).exited(ExitCause::Requested, &[]);
-        assert_eq!(violation_count(&ended_in(story, "open", 5)), 0);
+        let history = with_poll(HistoryBuilder::new(), &packer(1), 1).exited(ExitCause::Requested, &[]);
+        assert_eq!(violation_count(&ended_in(history, "open", 5)), 0);
     }
 }

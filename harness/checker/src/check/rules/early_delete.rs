@@ -1,5 +1,6 @@
-//! Rule `early-delete`: a queue message is deleted only after its job has reached a terminal state,
-//! has been parked, or has been forwarded to a queue. This applies to each subscriber separately.
+//! Rule `early-delete`: reports a queue message that was deleted too early. Before the deletion,
+//! the job must have reached a terminal state, been parked, or been forwarded to a queue. Each
+//! subscriber is checked separately.
 
 use std::cell::LazyCell;
 
@@ -9,12 +10,12 @@ use crate::check::hops::Hops;
 use crate::check::{Evidence, Ledger, Rule, SubscriberAccount, Violation};
 
 pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Violation> {
-    // Without terminal states in the manifest, no job can be missing one.
+    // The rule does not apply if the manifest defines no terminal states.
     if evidence.manifest.terminal.is_empty() {
         return Vec::new();
     }
     let hops = LazyCell::new(|| Hops::new(evidence, ledger));
-    // Before the fan-out, a send to any subscriber also counts as forwarding.
+    // If the queue message belongs to no subscriber, a send to any subscriber counts as forwarding.
     let forwarding_account = |view: &SubscriberAccount<'l>| match view.subscriber {
         Some(_) => view.account,
         None => &ledger.accounts[view.message],
@@ -35,8 +36,8 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
     let is_forwarded_late = |view: &SubscriberAccount<'l>, deletion: &Deletion| {
         hops.is_forwarded_late(view.message, forwarding_account(view), deletion)
     };
-    // If terminal states cannot be assigned to subscribers, that is reported as an ambiguity
-    // instead.
+    // If terminal states cannot be assigned to subscribers, the checker reports an ambiguity
+    // instead of a violation.
     let is_ambiguous = |view: &SubscriberAccount<'l>| {
         ledger.ambiguous_entry(view.message).is_some()
             || (view.subscriber.is_none()
@@ -48,8 +49,8 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
     };
     let mut views: Vec<SubscriberAccount<'l>> =
         ledger.subscriber_accounts().filter(has_early).collect();
-    // If an early delete actually lost a message, omit the messages that were only forwarded late.
-    // They show the same bug without the loss.
+    // If an early delete actually lost a message, do not also report the messages that were only
+    // forwarded late. Both have the same cause, and the lost message is the clearer evidence.
     let is_lost =
         |view: &SubscriberAccount<'_>| view.is_unsettled() && view.account.undeleted().is_empty();
     if views.iter().any(is_lost) {
@@ -72,17 +73,17 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
             violations.push(Violation {
                 rule: Rule::EarlyDelete,
                 text: format!("{view} was deleted from the queue before {before}"),
-                evidence: vec![deletion.began, deletion.at],
+                evidence: vec![deletion.started_at, deletion.at],
             });
         }
     }
     violations
 }
 
-/// Returns whether the job was finished or parked before the deletion or in the same transaction.
+/// Returns whether the job was finished or parked before the deletion. Finishing in the same
+/// transaction as the deletion also counts.
 ///
-/// A queue message belongs to the generation in which it was sent, so a terminal state from an
-/// earlier generation does not count.
+/// If a replay sent the queue message, a terminal state from before that replay does not count.
 fn has_finished(account: &Account, deletion: &Deletion) -> bool {
     if account.terminal_calls.contains(&deletion.call) {
         return true;
@@ -93,35 +94,35 @@ fn has_finished(account: &Account, deletion: &Deletion) -> bool {
     let terminals = account.terminals.iter().map(|(seq, _)| *seq);
     terminals
         .chain(account.parked_at)
-        .any(|seq| seq < deletion.began && account.generation_at(seq) >= generation)
+        .any(|seq| seq < deletion.started_at && account.generation_at(seq) >= generation)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{Story, packer};
+    use crate::check::story::{HistoryBuilder, packer};
 
     /// Builds a history in which M1 has just been received from `orders`.
-    fn received() -> Story {
-        Story::new()
+    fn received() -> HistoryBuilder {
+        HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "first")
             .delivered("M1", "first")
     }
 
-    fn violation_texts(story: &Story) -> Vec<String> {
-        let result = story.check();
+    fn violation_texts(history: &HistoryBuilder) -> Vec<String> {
+        let result = history.check();
         let violations = result.violations.into_iter();
         let matching = violations.filter(|violation| violation.rule == Rule::EarlyDelete);
         matching.map(|violation| violation.text).collect()
     }
 
-    fn assert_no_violation(story: &Story) {
-        assert_eq!(violation_texts(story), Vec::<String>::new());
+    fn assert_no_violation(history: &HistoryBuilder) {
+        assert_eq!(violation_texts(history), Vec::<String>::new());
     }
 
-    fn finished(story: Story, message_id: &str) -> Story {
-        story
+    fn finished(history: HistoryBuilder, message_id: &str) -> HistoryBuilder {
+        history
             .reached("tried", "M1")
             .wrote("M1")
             .reached("shipped", "M1")
@@ -130,28 +131,28 @@ mod tests {
 
     #[test]
     fn accepts_send_before_delete() {
-        let story = received()
+        let history = received()
             .sent_by(&packer(1), "second", "M1", "onward")
             .deleted("M1", "first")
             .delivered_from("second", "M1", "onward");
-        assert_no_violation(&finished(story.clone(), "onward"));
+        assert_no_violation(&finished(history.clone(), "onward"));
         // The job is still in the second queue.
-        assert!(story.idle().violated_rules().is_empty());
+        assert!(history.idle().violated_rules().is_empty());
     }
 
     #[test]
     fn accepts_delete_only_after_parking() {
         let mut manifest = crate::check::story::MANIFEST.clone();
         manifest.parked = vec!["weighing".into()];
-        let violation_count = |story: Story| {
-            let entries = story.entries();
+        let violation_count = |history: HistoryBuilder| {
+            let entries = history.entries();
             let evidence = Evidence {
                 manifest: &manifest,
                 entries: &entries,
             };
             check(evidence, &Ledger::new(evidence)).len()
         };
-        let park = |story: Story| story.reached("weighing", "M1");
+        let park = |history: HistoryBuilder| history.reached("weighing", "M1");
         assert_eq!(
             violation_count(park(park(received()).deleted("M1", "first"))),
             0
@@ -161,10 +162,10 @@ mod tests {
 
     #[test]
     fn accepts_finish_and_delete_in_one_transaction() {
-        let story = received().called(&packer(1), "EXEC orders");
-        let call = story.last_call();
-        let story = story.deleted_by(call, "M1", "first");
-        assert_eq!(violation_texts(&story).len(), 1);
+        let history = received().called(&packer(1), "EXEC orders");
+        let call = history.last_call();
+        let history = history.deleted_by(call, "M1", "first");
+        assert_eq!(violation_texts(&history).len(), 1);
         let ended = crate::history::Event::Stage {
             stage: "shipped".into(),
             incarnation: packer(1),
@@ -173,16 +174,16 @@ mod tests {
             captured: std::collections::BTreeMap::new().into(),
             repeats: false,
         };
-        assert_no_violation(&story.then(ended));
+        assert_no_violation(&history.then(ended));
     }
 
     #[test]
     fn rejects_delete_before_send_even_without_loss() {
-        let story = received()
+        let history = received()
             .deleted("M1", "first")
             .sent_by(&packer(1), "second", "M1", "onward")
             .delivered_from("second", "M1", "onward");
-        let texts = violation_texts(&finished(story, "onward"));
+        let texts = violation_texts(&finished(history, "onward"));
         insta::assert_snapshot!(texts.join("\n"), @"M1 was deleted from the queue before it was forwarded; send the new message before you \
          delete the old one");
     }
@@ -193,38 +194,38 @@ mod tests {
             .deleted("M1", "first")
             .sent_by(&packer(1), "second", "M1", "onward")
             .delivered_from("second", "M1", "onward");
-        let story = finished(survivor, "onward")
+        let history = finished(survivor, "onward")
             .accepted("M2")
             .sent("M2", "other")
             .delivered("M2", "other")
             .deleted("M2", "other")
             .idle();
-        insta::assert_snapshot!(violation_texts(&story).join("\n"), @"M2 was deleted from the queue before it reached a terminal state; commit the result \
+        insta::assert_snapshot!(violation_texts(&history).join("\n"), @"M2 was deleted from the queue before it reached a terminal state; commit the result \
          before you delete the message");
     }
 
     #[test]
     fn accepts_repeated_retries_by_resending() {
-        let mut story = received();
+        let mut history = received();
         for (message_id, next) in [("first", "again"), ("again", "once-more")] {
-            story = story
+            history = history
                 .sent_by(&packer(1), "orders", "M1", next)
                 .deleted("M1", message_id)
                 .delivered("M1", next);
         }
-        assert_no_violation(&finished(story, "once-more"));
+        assert_no_violation(&finished(history, "once-more"));
     }
 
     #[test]
     fn last_message_of_chain_needs_terminal_state() {
-        let story = received()
+        let history = received()
             .sent_by(&packer(1), "orders", "M1", "again")
             .deleted("M1", "first")
             .delivered("M1", "again")
             .deleted("M1", "again")
             .idle();
-        assert_eq!(violation_texts(&story).len(), 1);
-        assert!(story.violated_rules().contains(&Rule::MessageLost));
+        assert_eq!(violation_texts(&history).len(), 1);
+        assert!(history.violated_rules().contains(&Rule::MessageLost));
     }
 
     #[test]
@@ -234,30 +235,30 @@ mod tests {
             instance: 1,
             start: 1,
         };
-        let story = received()
+        let history = received()
             .sent_by(&publisher, "orders", "M1", "twin")
             .deleted("M1", "first");
-        assert_eq!(violation_texts(&story).len(), 1);
+        assert_eq!(violation_texts(&history).len(), 1);
     }
 
     #[test]
     fn send_before_receive_is_not_forwarding() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "first")
             .sent_by(&packer(1), "second", "M1", "early")
             .delivered("M1", "first")
             .deleted("M1", "first");
-        assert_eq!(violation_texts(&story).len(), 1);
+        assert_eq!(violation_texts(&history).len(), 1);
     }
 
     #[test]
     fn accepts_manual_redrive() {
-        let story = received()
+        let history = received()
             .delivered_from("orders-dead", "M1", "first")
             .sent("M1", "redriven")
             .deleted("M1", "first")
             .delivered("M1", "redriven");
-        assert_no_violation(&finished(story, "redriven"));
+        assert_no_violation(&finished(history, "redriven"));
     }
 }

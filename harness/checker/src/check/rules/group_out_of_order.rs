@@ -1,8 +1,7 @@
-//! Rule `group-out-of-order`: the messages of a FIFO group finish in queue order.
+//! Rule `group-out-of-order`: reports messages in a FIFO group that finished in the wrong order.
 //!
-//! The queue never delivers a later message before an earlier one, but it can deliver both in one
-//! batch. The consumer must then finish the earlier one first. A message that is delivered after
-//! the earlier one has left the group is not constrained.
+//! The queue delivers messages in order, but it can deliver several in one batch. The consumer must
+//! then finish them in that order. The rule does not compare messages from different batches.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,8 +49,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             let Some(receive) = table.latest_before(later.message_id, *finished_at) else {
                 continue;
             };
-            // Only a message in the same batch can be overtaken, so avoid scanning the whole group,
-            // which may have thousands.
+            // Only messages in the same batch can finish out of order. Avoid scanning the whole
+            // group, which may have thousands of messages.
             let same_batch = batches[&receive.call]
                 .iter()
                 .filter_map(|id| numbers.get(id));
@@ -64,8 +63,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                             .get(seq)
                             .is_some_and(|call| calls.get(finished_at) == Some(call))
                 });
-                // A deleted message has left the group. If it never finished, another rule reports
-                // that.
+                // A deleted message is no longer in the group. If the message never finished,
+                // another rule reports it.
                 let account = ledger.accounts.get(earlier.message);
                 let deleted = account.and_then(|account| account.deleted.get(earlier.message_id));
                 let gone = deleted.is_some_and(|seq| seq < finished_at);
@@ -122,7 +121,7 @@ fn groups(evidence: Evidence<'_>) -> BTreeMap<(&str, &str), Vec<GroupPosition<'_
     let mut groups: BTreeMap<(&str, &str), Vec<GroupPosition<'_>>> = BTreeMap::new();
     let mut seen = BTreeSet::new();
     for (queue, group, id, sequence) in sequenced {
-        // A resend within the deduplication window is the same message at the same position.
+        // If a message is sent again within the deduplication window, it keeps its ID and position.
         if let Some(message) = messages.get(id.as_str())
             && let Ok(sequence) = sequence.parse()
             && seen.insert((queue, id))
@@ -141,7 +140,7 @@ fn groups(evidence: Evidence<'_>) -> BTreeMap<(&str, &str), Vec<GroupPosition<'_
     groups
 }
 
-/// Returns the call of each stage hit, by sequence number.
+/// Maps the sequence number of each `Stage` entry to the call that reached the stage.
 fn stage_calls(evidence: Evidence<'_>) -> BTreeMap<u64, CallId> {
     let entries = evidence.entries.iter();
     let hits = entries.filter_map(|entry| match &entry.event {
@@ -154,16 +153,16 @@ fn stage_calls(evidence: Evidence<'_>) -> BTreeMap<u64, CallId> {
 #[cfg(test)]
 mod tests {
     use super::Rule;
-    use crate::check::story::{Story, packer};
+    use crate::check::story::{HistoryBuilder, packer};
     use crate::history::Event;
     use rehearsal_core::ids::{CallId, Caller};
 
     /// Builds a history in which M1 and then M2 are sent to the given groups of a FIFO queue.
-    fn sequenced(groups: [&str; 2]) -> Story {
-        let mut story = Story::new().accepted("M1").accepted("M2");
+    fn sequenced(groups: [&str; 2]) -> HistoryBuilder {
+        let mut history = HistoryBuilder::new().accepted("M1").accepted("M2");
         for (number, (message, group)) in ["M1", "M2"].into_iter().zip(groups).enumerate() {
             let id = format!("copy-of-{message}");
-            story = story.sent(message, &id).then(Event::Sequenced {
+            history = history.sent(message, &id).then(Event::Sequenced {
                 call: CallId(90),
                 queue: "orders.fifo".into(),
                 message_id: id,
@@ -171,12 +170,12 @@ mod tests {
                 sequence: format!("1884949646046769{number}"),
             });
         }
-        story
+        history
     }
 
-    fn received(story: Story, call: u64, messages: &[&str]) -> Story {
-        messages.iter().fold(story, |story, message| {
-            story.then(Event::Delivered {
+    fn received(history: HistoryBuilder, call: u64, messages: &[&str]) -> HistoryBuilder {
+        messages.iter().fold(history, |history, message| {
+            history.then(Event::Delivered {
                 via: (rehearsal_core::ids::ConnectionId(1), "queue".into()),
                 call: CallId(call),
                 caller: Caller::Process(packer(1)),
@@ -190,15 +189,15 @@ mod tests {
         })
     }
 
-    fn shipped(story: Story, message: &str) -> Story {
-        story
+    fn shipped(history: HistoryBuilder, message: &str) -> HistoryBuilder {
+        history
             .reached("tried", message)
             .wrote(message)
             .reached("shipped", message)
     }
 
-    fn is_violated(story: &Story) -> bool {
-        story.violated_rules().contains(&Rule::GroupOutOfOrder)
+    fn is_violated(history: &HistoryBuilder) -> bool {
+        history.violated_rules().contains(&Rule::GroupOutOfOrder)
     }
 
     #[test]
@@ -229,13 +228,13 @@ mod tests {
     #[test]
     fn accepts_finishing_in_one_call() {
         let both = received(sequenced(["g", "g"]), 91, &["M1", "M2"]);
-        let mut story = both
+        let mut history = both
             .reached("tried", "M1")
             .reached("tried", "M2")
             .wrote("M1")
             .wrote("M2");
         for message in ["M2", "M1"] {
-            story = story.then(Event::Stage {
+            history = history.then(Event::Stage {
                 stage: "shipped".into(),
                 incarnation: packer(1),
                 call: CallId(95),
@@ -244,6 +243,6 @@ mod tests {
                 repeats: false,
             });
         }
-        assert!(!is_violated(&story));
+        assert!(!is_violated(&history));
     }
 }

@@ -1,5 +1,6 @@
-//! Rule `message-lost`: every accepted job reaches a terminal state, unless it is parked, still in
-//! a queue, or not yet sent. This applies to each subscriber separately.
+//! Rule `message-lost`: reports an accepted job that can no longer reach a terminal state. A job is
+//! not lost while it is parked, is in a queue, or may still be sent. Each subscriber is checked
+//! separately.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use crate::check::{Evidence, Ledger, QUEUE_MESSAGES, Rule, SubscriberAccount, Vi
 use crate::history::{CountSource, Event, ExitCause};
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
-    // Without terminal states in the manifest, no job can be missing one.
+    // The rule does not apply if the manifest defines no terminal states.
     if evidence.manifest.terminal.is_empty() {
         return Vec::new();
     }
@@ -45,12 +46,12 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 // Also cite the sends to the other subscribers and the deletion of the original
                 // message.
                 let mut views = ledger.subscriber_accounts_of(view.message);
-                let before = views
+                let original_deletions = views
                     .next()
                     .into_iter()
                     .flat_map(|it| &it.account.deletions);
                 cited.extend(views.flat_map(|it| it.account.sent.values()));
-                cited.extend(before.map(|deletion| deletion.at));
+                cited.extend(original_deletions.map(|deletion| deletion.at));
             }
             violations.push(Violation {
                 rule: Rule::MessageLost,
@@ -63,7 +64,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     violations
 }
 
-/// Describes a job that was not sent to a queue in its current generation.
+/// Describes a job that was never sent to a queue, or was not sent again after a replay.
 fn describe_unsent(evidence: Evidence<'_>, ledger: &Ledger, view: SubscriberAccount<'_>) -> String {
     let mut dependencies = evidence.manifest.dependencies.values();
     let has_queues = dependencies.any(|dependency| !dependency.config.queues().is_empty());
@@ -85,11 +86,11 @@ fn describe_unsent(evidence: Evidence<'_>, ledger: &Ledger, view: SubscriberAcco
     }
 }
 
-/// The points after which a job that is in no queue can no longer finish.
+/// The history entries that show when nothing can still be working on a job.
 struct Cutoffs<'e> {
     /// The entry at which the system was last idle.
     idle: u64,
-    /// The entry at which each process exited, excluding the shutdown.
+    /// The entry at which each process exited. Exits during the final shutdown are omitted.
     exits: BTreeMap<&'e Incarnation, u64>,
 }
 
@@ -113,22 +114,24 @@ impl<'e> Cutoffs<'e> {
         cutoffs
     }
 
-    /// Returns whether a job whose queue messages were all deleted can no longer finish. A process
-    /// that deleted a message early may still be working on the job, so this holds only once the
-    /// system is idle or all deleting processes have exited.
+    /// Returns whether it is too late for a job to finish, given that all its queue messages were
+    /// deleted.
+    ///
+    /// A process that deleted a message early may still be working on the job. So it is too late
+    /// only once the system is idle, or all processes that deleted the messages have exited.
     fn is_final_for(&self, account: &Account) -> bool {
         let last = account.deletions.iter().map(|deletion| deletion.at).max();
         let all_exited = account.deletions.iter().all(|deletion| {
-            let by = deletion.by.as_ref();
-            by.and_then(|by| self.exits.get(by))
+            let deleter = deletion.deleter.as_ref();
+            deleter.and_then(|deleter| self.exits.get(deleter))
                 .is_some_and(|exited| *exited > deletion.at)
         });
         all_exited || last.is_none_or(|last| last < self.idle)
     }
 }
 
-/// Reports unfinished jobs whose queue messages disappeared without being deleted, because they
-/// expired or were purged.
+/// Reports unfinished jobs whose queue messages disappeared although no process deleted them. Such
+/// messages have expired or been purged.
 fn vanished(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let snapshot = last_snapshot(evidence);
     let count_from = |source: CountSource| {
@@ -174,13 +177,13 @@ fn vanished(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, Story};
+    use crate::check::story::{MANIFEST, HistoryBuilder};
 
     /// Returns the violation texts for a manifest in which the `weighing` stage parks a job.
-    fn violation_texts(story: &Story) -> Vec<String> {
+    fn violation_texts(history: &HistoryBuilder) -> Vec<String> {
         let mut manifest = MANIFEST.clone();
         manifest.parked = vec!["weighing".into()];
-        let entries = story.entries();
+        let entries = history.entries();
         let evidence = Evidence {
             manifest: &manifest,
             entries: &entries,
@@ -194,9 +197,9 @@ mod tests {
 
     #[test]
     fn accepts_parked_message() {
-        let story = Story::new().accepted("M1").reached("weighing", "M1").idle();
-        assert!(violation_texts(&story).is_empty());
-        let sent = Story::new()
+        let history = HistoryBuilder::new().accepted("M1").reached("weighing", "M1").idle();
+        assert!(violation_texts(&history).is_empty());
+        let sent = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "copy")
             .delivered("M1", "copy")
@@ -208,23 +211,23 @@ mod tests {
 
     #[test]
     fn parking_applies_only_to_its_message() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .accepted("M2")
             .reached("weighing", "M2")
             .idle();
-        insta::assert_snapshot!(violation_texts(&story).join("\n"), @"M1 was accepted but never sent to a queue");
+        insta::assert_snapshot!(violation_texts(&history).join("\n"), @"M1 was accepted but never sent to a queue");
     }
 
     #[test]
     fn parking_applies_only_to_its_generation() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .reached("weighing", "M1")
             .reached("tried-again", "M1")
             .idle();
-        insta::assert_snapshot!(violation_texts(&story).join("\n"), @"M1 was accepted but never sent to a queue");
-        let again = Story::new()
+        insta::assert_snapshot!(violation_texts(&history).join("\n"), @"M1 was accepted but never sent to a queue");
+        let again = HistoryBuilder::new()
             .accepted("M1")
             .reached("weighing", "M1")
             .reached("tried-again", "M1")
@@ -235,18 +238,18 @@ mod tests {
 
     #[test]
     fn rejects_unsent_message_without_parking_stage() {
-        let story = Story::new().accepted("M1").reached("weighing", "M1").idle();
-        assert_eq!(story.violated_rules(), [Rule::MessageLost]);
+        let history = HistoryBuilder::new().accepted("M1").reached("weighing", "M1").idle();
+        assert_eq!(history.violated_rules(), [Rule::MessageLost]);
     }
 
     #[test]
     fn early_delete_is_lost_only_after_idle_or_crash() {
-        let early = Story::new()
+        let early = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "copy")
             .delivered("M1", "copy")
             .deleted("M1", "copy");
-        let lost = |story: &Story| story.violated_rules().contains(&Rule::MessageLost);
+        let lost = |history: &HistoryBuilder| history.violated_rules().contains(&Rule::MessageLost);
         assert!(!lost(&early));
         assert!(lost(&early.clone().idle()));
         let exited = early.clone().exited(ExitCause::Requested, &[]);
@@ -262,17 +265,17 @@ mod tests {
 
     #[test]
     fn names_expired_message() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "copy")
             .shipped("M2")
             .idle()
             .counted(QUEUE_MESSAGES, None, CountSource::Observed, 1);
-        let kept = story
+        let kept = history
             .clone()
             .counted(QUEUE_MESSAGES, None, CountSource::Reported, 1);
         assert!(kept.violated_rules().is_empty());
-        let expired = story.counted(QUEUE_MESSAGES, None, CountSource::Reported, 0);
+        let expired = history.counted(QUEUE_MESSAGES, None, CountSource::Reported, 0);
         assert_eq!(expired.violated_rules(), [Rule::MessageLost]);
         insta::assert_snapshot!(expired.check().violations[0].text, @"M1 disappeared from the queue without being deleted and never finished; it may have \
          expired or been purged");

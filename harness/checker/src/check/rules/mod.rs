@@ -40,7 +40,7 @@ use super::{Evidence, Ledger, Violation};
 /// A function that returns the violations of one rule.
 type Check = fn(Evidence<'_>, &Ledger) -> Vec<Violation>;
 
-/// The kind of evidence for a violation.
+/// Whether a violation is based on an event that happened or on an event that is missing.
 #[derive(PartialEq, Eq)]
 enum Basis {
     /// An observed event.
@@ -50,12 +50,13 @@ enum Basis {
 }
 
 /// The conditions under which a rule is checked.
-enum Checked {
+enum CheckMode {
     /// The rule is always checked, and a violation fails the scenario.
     Always(Check),
-    /// The rule has the severity that the manifest's `findings` section sets.
+    /// The manifest's `findings` section sets the rule's severity.
     Configured(fn(&Findings) -> Level, Check),
-    /// The rule is checked by another rule's function, or by a pass that needs more input.
+    /// The rule has no check function in this table. Either another rule's function reports it, or
+    /// it is checked separately because it needs more input.
     Elsewhere,
 }
 
@@ -78,8 +79,8 @@ macro_rules! rules {
                 }
             }
 
-            /// Returns whether a violation depends on the absence of an event, which the harness
-            /// may have missed.
+            /// Returns whether the rule reports an event as missing. Such a violation can be wrong
+            /// if the harness failed to observe the event.
             pub(super) fn rests_on_absence(self) -> bool {
                 match self {
                     $(Self::$rule => Basis::$basis == Basis::Absence,)*
@@ -137,9 +138,9 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger, level: Level) -> Ve
     Rule::ALL
         .iter()
         .filter_map(|rule| match rule.checked() {
-            Checked::Always(check) => (level == Level::Fail).then_some(check),
-            Checked::Configured(level_of, check) => (level == level_of(findings)).then_some(check),
-            Checked::Elsewhere => None,
+            CheckMode::Always(check) => (level == Level::Fail).then_some(check),
+            CheckMode::Configured(level_of, check) => (level == level_of(findings)).then_some(check),
+            CheckMode::Elsewhere => None,
         })
         .flat_map(|check| check(evidence, ledger))
         .collect()

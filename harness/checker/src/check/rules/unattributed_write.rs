@@ -1,8 +1,8 @@
-//! Rule `unattributed-write`: every external write belongs to a job.
+//! Rule `unattributed-write`: reports an external write that belongs to no job.
 //!
-//! It fires for a request without any data on a route where other writes name their job. No
-//! manifest could attribute such a request. A request with unrecognized data is reported as an
-//! ambiguity instead.
+//! The rule applies to an empty request on a route where other requests do contain a job ID. No
+//! selector could find an ID in an empty request, so the system is at fault. If the request has
+//! data but no recognizable ID, the checker reports an ambiguity instead.
 
 use std::collections::BTreeSet;
 
@@ -51,11 +51,11 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, Story};
+    use crate::check::story::{MANIFEST, HistoryBuilder};
 
     /// Counts the violations for one write with a job and one without.
     fn violation_count(is_bare: bool) -> usize {
-        let mut entries = Story::new().wrote("M1").wrote("M1").entries();
+        let mut entries = HistoryBuilder::new().wrote("M1").wrote("M1").entries();
         if let Some(entry) = entries.last_mut()
             && let Event::Performed {
                 message, job, bare, ..

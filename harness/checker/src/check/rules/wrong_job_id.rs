@@ -1,5 +1,5 @@
-//! Rule `wrong-job-id`: a client receives the ID of its own job, and only after that job is
-//! durable.
+//! Rule `wrong-job-id`: reports a client that received the wrong job ID, or received the ID before
+//! the job was stored durably.
 
 use rehearsal_core::call::JOB;
 use rehearsal_core::ids::MessageName;
@@ -46,7 +46,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
         if let Some(text) = problem {
             report(text, vec![entry.seq]);
         }
-        if let Some(later) = durable.only_after(message, entry.seq) {
+        if let Some(later) = durable.first_hit_if_after(message, entry.seq) {
             report(
                 format!(
                     "the client of {message} received job ID {job} before the job was durable; \
@@ -61,22 +61,22 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
 
 /// The entries at which jobs became durable, according to the manifest's `durable` stage.
 ///
-/// A job that never reaches the stage does not violate this rule, because the reply to its commit
-/// may have been lost. If it really was never stored, `message-lost` reports it.
+/// A job that never reaches the stage does not violate this rule. The commit may have succeeded
+/// even though its reply was lost. If the job was never stored, `message-lost` reports it.
 struct Durable<'e> {
     by_message: FxHashMap<&'e MessageName, u64>,
-    /// The first hit of the stage that has no message. It could belong to any message, because a
-    /// job ID may be unknown until a client receives it.
+    /// The first entry at which the stage was reached for an unknown message. That could be any
+    /// message, because the harness may not know a job ID until a client receives it.
     unattributed: Option<u64>,
 }
 
 impl<'e> Durable<'e> {
     fn new(evidence: Evidence<'e>) -> Self {
-        let wanted = evidence.manifest.messages.submit.durable();
+        let durable_stage = evidence.manifest.messages.submit.durable();
         let (mut by_message, mut unattributed) = (FxHashMap::default(), None);
         for entry in evidence.entries {
             match &entry.event {
-                Event::Stage { stage, message, .. } if Some(stage) == wanted => match message {
+                Event::Stage { stage, message, .. } if Some(stage) == durable_stage => match message {
                     Some(message) => {
                         by_message.entry(message).or_insert(entry.seq);
                     }
@@ -93,16 +93,16 @@ impl<'e> Durable<'e> {
         }
     }
 
-    /// Returns the message's first hit, if every hit that could belong to it comes after `seq`.
-    fn only_after(&self, message: &MessageName, seq: u64) -> Option<u64> {
+    /// Returns the entry at which `message` became durable, if that certainly happened after `seq`.
+    fn first_hit_if_after(&self, message: &MessageName, seq: u64) -> Option<u64> {
         let own = *self.by_message.get(message)?;
         let has_earlier_unattributed = self.unattributed.is_some_and(|hit| hit < seq);
         (own > seq && !has_earlier_unattributed).then_some(own)
     }
 }
 
-/// Returns the messages that each job was created for. Only stages that capture a job ID provide
-/// this information.
+/// Maps each job ID to the messages that the job was created for. Only stages that capture a job ID
+/// provide this information.
 fn created_jobs(evidence: Evidence<'_>) -> FxHashMap<&str, Vec<&MessageName>> {
     let mut created: FxHashMap<&str, Vec<&MessageName>> = FxHashMap::default();
     for entry in evidence.entries {

@@ -1,5 +1,5 @@
-//! The options that select the tests of an exploration. They are saved with the run, so that
-//! `--resume` continues with the same tests.
+//! The options that determine which tests `rehearse explore` runs. These options are saved in the
+//! run directory, so that `--resume` continues with the same tests.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize};
 
 use super::{CommandError, ExploreArguments};
 use crate::accepted::{Accepted, read_json, write_json};
-use crate::explore::gate::PointKind;
+use crate::explore::gate::TestCategory;
 use crate::explore::{FaultKind, Request, read_outcomes};
 
 const FILE: &str = "options.json";
 
 #[derive(Clone, Debug, PartialEq, Eq, Args, Serialize, Deserialize)]
-pub(super) struct Scope {
+pub(super) struct ScopeArguments {
     /// Faults to inject, separated by commas: kill, terminate, lost-request, lost-reply, rejected,
     /// duplicated, redelivered, delayed, paused, or all
     #[arg(
@@ -35,22 +35,26 @@ pub(super) struct Scope {
     /// Number of messages to submit in each test
     #[arg(long, value_name = "N", default_value = "1")]
     messages: NonZeroUsize,
-    /// Inject faults into the calls for this message
+    /// Message whose processing the faults interrupt
     #[arg(long, value_name = "MESSAGE", default_value = "M1")]
     target: String,
     /// Number of faults per test: 1, or 2 to also test pairs of faults
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=2))]
     depth: u8,
-    /// Maximum number of randomly chosen fault pairs to test (ignored if --for is given)
+    /// Maximum number of fault pairs to test, chosen at random
+    ///
+    /// This limit does not apply if --for is given.
     #[arg(long, value_name = "N", default_value_t = 400)]
     pairs: usize,
     /// Stop starting new tests after this time, such as 10m
     #[arg(long = "for", value_name = "TIME")]
     until: Option<String>,
-    /// Inject each fault once, or every time the message reaches the crash point (a poison message)
+    /// Whether to inject each fault once or on every attempt
+    ///
+    /// Use `every` to simulate a poison message.
     #[arg(long, value_name = "TIMES", default_value = "once")]
     times: Frequency,
-    /// Test every crash point, including equivalent ones that are normally merged
+    /// Test every crash point separately instead of merging equivalent ones
     #[arg(long)]
     unmerged: bool,
     /// Seed for the random number generator
@@ -67,7 +71,7 @@ enum Frequency {
     Every,
 }
 
-impl Scope {
+impl ScopeArguments {
     pub(super) fn save(&self, run: &Path) -> Result<(), CommandError> {
         write_json(&run.join(FILE), self).map_err(CommandError::harness_error)
     }
@@ -79,31 +83,31 @@ impl Scope {
     /// Returns the accepted results for the faults and processes that these options select.
     pub(super) fn select(
         &self,
-        all: &Accepted<PointKind>,
-    ) -> Result<Accepted<PointKind>, CommandError> {
+        accepted: &Accepted<TestCategory>,
+    ) -> Result<Accepted<TestCategory>, CommandError> {
         let kinds = fault_kinds(self)?;
         let processes: Vec<RoleName> = self.process.iter().map(|it| it.as_str().into()).collect();
-        let mut selected = all.clone();
+        let mut selected = accepted.clone();
         selected
             .results
             .retain(|_, entry| entry.kind.is_selected(&kinds, &processes));
         Ok(selected)
     }
 
-    /// Returns the options of an earlier run. Fails if `self` conflicts with them; only `--for` may
-    /// differ.
+    /// Returns the options that were saved in `run`. Fails if `self` sets different options, except
+    /// that `--for` may differ.
     pub(super) fn merge_with_saved(&self, run: &Path) -> Result<Self, CommandError> {
         let earlier = Self::read(run)?;
         let no_args = Self::augment_args(Command::new("explore")).get_matches_from(["explore"]);
         let defaults = Self::from_arg_matches(&no_args).expect("each option has a default");
-        let equals = |other: &Self| {
+        let matches_options = |other: &Self| {
             *other
                 == Self {
                     until: other.until.clone(),
                     ..self.clone()
                 }
         };
-        if !equals(&defaults) && !equals(&earlier) {
+        if !matches_options(&defaults) && !matches_options(&earlier) {
             return Err(CommandError::invalid(miette::miette!(
                 help = "remove the other options; `--resume` reuses the original ones",
                 "cannot resume: the options differ from those in {}",
@@ -118,7 +122,7 @@ impl Scope {
 /// Validates the options and builds the request.
 pub(super) fn build_request(
     arguments: &ExploreArguments,
-    scope: &Scope,
+    scope: &ScopeArguments,
     manifest: &Manifest,
     run: &RunInfo,
 ) -> Result<Request, CommandError> {
@@ -170,7 +174,7 @@ pub(super) fn build_request(
     })
 }
 
-fn fault_kinds(scope: &Scope) -> Result<Vec<FaultKind>, CommandError> {
+fn fault_kinds(scope: &ScopeArguments) -> Result<Vec<FaultKind>, CommandError> {
     let mut fault_kinds = Vec::new();
     for name in &scope.fault {
         if name == "all" {
@@ -187,7 +191,7 @@ fn fault_kinds(scope: &Scope) -> Result<Vec<FaultKind>, CommandError> {
     Ok(fault_kinds)
 }
 
-fn processes(scope: &Scope, manifest: &Manifest) -> Result<Vec<RoleName>, CommandError> {
+fn processes(scope: &ScopeArguments, manifest: &Manifest) -> Result<Vec<RoleName>, CommandError> {
     let mut processes = Vec::new();
     for process in &scope.process {
         let role = RoleName::new(process.as_str());

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tempfile::TempDir;
 
-use crate::needs::Need;
+use crate::needs::Requirement;
 
 /// The superuser. It authenticates with SCRAM.
 pub const USER: &str = "owner";
@@ -34,7 +34,7 @@ pub fn server() -> Option<Arc<Server>> {
         return Some(server);
     }
     let Some(bin) = find() else {
-        Need::Postgres.report_missing("no server in PATH or /usr/lib/postgresql/*/bin");
+        Requirement::Postgres.report_missing("no server in PATH or /usr/lib/postgresql/*/bin");
         return None;
     };
     let server = Arc::new(Server::start(bin));
@@ -49,7 +49,8 @@ pub fn find() -> Option<PathBuf> {
     if let Ok(versions) = fs::read_dir("/usr/lib/postgresql") {
         directories.extend(versions.flatten().map(|version| version.path().join("bin")));
     }
-    // `PATH` may contain a symlink to only some of the binaries, so resolve it.
+    // A directory in `PATH` may have symlinks to only some of the binaries. Follow the symlink to
+    // find the directory that has all of them.
     let resolved = directories
         .iter()
         .filter_map(|directory| directory.join("initdb").canonicalize().ok());

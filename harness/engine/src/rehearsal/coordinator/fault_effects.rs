@@ -1,14 +1,15 @@
 //! Applies the faults that a call has triggered.
 //!
-//! All faults that trigger at one point act in a fixed order, regardless of the order of arming:
+//! If several faults trigger at the same point, they always act in this order:
 //!
 //! ```text
 //! redelivery ─▶ pause ─▶ signals (SIGKILL last) ─▶ delay ─▶ hold ─▶ disposition of the call
 //! ```
 //!
-//! A call has only one *disposition*: it is dropped, answered by the harness, duplicated or
-//! modified. The fault that was armed first decides it. A later fault is unconfirmed unless it asks
-//! for the same disposition. A fault is also unconfirmed if the call ends before its turn.
+//! The *disposition* is what finally happens to the call: it is dropped, answered by the harness,
+//! duplicated or modified. A call can have only one disposition, so the fault that was added first
+//! wins. Later faults are confirmed only if they ask for the same disposition. A fault also stays
+//! unconfirmed if the call ends before the fault can act.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use rehearsal_checker::history::{Event, Tally};
 use rehearsal_checker::model::Delivery;
 use rehearsal_core::ids::{CallId, FaultId, MessageName, RoleName};
 use rehearsal_core::message_filter::MessageFilter;
-use rehearsal_proxy::call::{RefusedEntry, Repeater};
+use rehearsal_proxy::call::{RefusedEntry, Replayer};
 use rehearsal_proxy::intercept::{Call, CloseMode, Reply, RequestAction};
 
 use super::child_kill::ChildKiller;
@@ -74,17 +75,17 @@ impl FaultEffects {
         pending.add(grouped.holds.iter().map(|(fault, _)| *fault));
         pending.add(grouped.dispositions.iter().map(|entry| entry.fault));
         pending.add(grouped.child_kills.iter().copied());
-        let mut killer = self
+        let mut kill_fault = self
             .signals
             .signal_all(call, grouped.signals, grouped.pending_kills)
             .await;
-        if killer.is_none() {
+        if kill_fault.is_none() {
             for fault in &grouped.child_kills {
                 pending.remove(*fault);
             }
-            killer = self.children.kill_child(call, grouped.child_kills).await;
+            kill_fault = self.children.kill_child(call, grouped.child_kills).await;
         }
-        if let Some(killer) = killer {
+        if let Some(kill_fault) = kill_fault {
             for entry in grouped.dispositions {
                 // The kill loses the request or its reply too, so these faults count as confirmed.
                 if matches!(entry.effect, Effect::LoseRequest | Effect::LoseReply) {
@@ -98,7 +99,7 @@ impl FaultEffects {
                     );
                 }
             }
-            return Some(Disposition::killed(killer));
+            return Some(Disposition::killed(kill_fault));
         }
         self.delay(call, &grouped.delays, &mut pending).await;
         self.wait_at_stage(call, &grouped.holds, triggered_at, &mut pending)
@@ -133,7 +134,7 @@ impl FaultEffects {
         self.shared.history().wake_watchers();
     }
 
-    /// Delays a call by the longest of the delays, because each delay is a minimum.
+    /// Delays a call. Each delay is a minimum, so waiting for the longest one satisfies them all.
     async fn delay(
         &self,
         call: &Call,
@@ -223,9 +224,9 @@ impl FaultEffects {
             .as_ref()
             .map(|disposition| &disposition.injection.decision);
         let injected = match (effect, decision) {
-            // The harness makes this call itself, whatever happens to the original call.
+            // The harness sends the repeated request itself, whatever happens to the original call.
             (Effect::Replay(delay), _)
-                if call.request.inner().repeater() == Some(Repeater::Engine) =>
+                if call.request.inner().replayer() == Some(Replayer::Engine) =>
             {
                 if let Some(injector) = self.shared.injector() {
                     tokio::spawn(injector.replay(Arc::new(call.clone()), *delay));

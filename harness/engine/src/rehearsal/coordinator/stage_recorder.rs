@@ -1,4 +1,4 @@
-//! Records stage hits, each with the message that it belongs to.
+//! Records that a message has reached a stage. Each such event is called a *stage hit*.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,7 +39,8 @@ impl StageRecorder {
         }
     }
 
-    /// Returns the stage hit for a checkpoint request, or an error if it names no valid stage.
+    /// Returns the stage hit that a checkpoint request reports. Fails if the request names no valid
+    /// stage.
     pub(super) fn checkpoint(&self, call: &Call) -> Result<Vec<StageHit>, String> {
         let (Some(announcement), Some(incarnation)) =
             (announcement(call), call.caller.incarnation())
@@ -156,9 +157,9 @@ impl StageRecorder {
                 deferred: None,
             });
         }
-        if let Some(open) = pending {
-            let more = self.reserve_entries(call, stage, incarnation, subject, &open);
-            let first = open.guessed.then(|| entries.first().copied()).flatten();
+        if let Some(unresolved) = pending {
+            let more = self.reserve_entries(call, stage, incarnation, subject, &unresolved);
+            let first = unresolved.guessed.then(|| entries.first().copied()).flatten();
             let hit_messages = recorded.iter().filter_map(|it| it.message.clone());
             let hit_messages: BTreeSet<MessageName> = hit_messages.collect();
             let kind = RecordKind::StageHit {
@@ -169,7 +170,7 @@ impl StageRecorder {
                 reported: hit_messages.first().cloned().or(presumed),
             };
             let entries = first.into_iter().chain(more);
-            let number = self.messages.defer(open, &hit_messages, entries, kind);
+            let number = self.messages.defer(unresolved, &hit_messages, entries, kind);
             for it in &mut recorded {
                 it.deferred = Some(number);
             }
@@ -213,7 +214,7 @@ impl StageRecorder {
         stage: &StageName,
         incarnation: &Incarnation,
         subject: &Subject,
-        open: &PendingCorrelation,
+        unresolved: &PendingCorrelation,
     ) -> Vec<u64> {
         let deferred = |_| {
             self.shared.history().append(Event::UnattributedStage {
@@ -223,17 +224,17 @@ impl StageRecorder {
                 captured: subject.captured.clone().into(),
             })
         };
-        (0..open.max_extra).map(deferred).collect()
+        (0..unresolved.max_extra).map(deferred).collect()
     }
 }
 
-/// The correlation of one stage hit.
+/// The message that a stage hit belongs to, as far as it is known.
 #[derive(Debug)]
 pub(super) struct HitAttribution {
     pub(super) message: Option<MessageName>,
     /// The message that the hit probably belongs to, while its job ID is still unknown.
     pub(super) presumed: Option<MessageName>,
-    /// The number of the deferred record.
+    /// The number of the deferred record, if the hit is still waiting for an ID.
     pub(super) deferred: Option<u64>,
 }
 

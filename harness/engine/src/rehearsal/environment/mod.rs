@@ -1,5 +1,4 @@
-//! The resources that all rehearsals of a run share: the run's record, the built system and the
-//! servers.
+//! The resources that all rehearsals of a run share, such as the built system and the servers.
 //!
 //! Because the servers keep running, a rehearsal gets its own database and queues in milliseconds.
 
@@ -18,7 +17,7 @@ use super::dependencies::Dependencies;
 use super::plan::Plan;
 use crate::encryption::Encryption;
 use crate::servers::Servers;
-use crate::servers::{Tenant, placeholders};
+use crate::servers::{ProvisionRequest, placeholders};
 use rehearsal_checker::history::Entry;
 use rehearsal_checker::history::Event;
 use rehearsal_checker::history::History;
@@ -26,7 +25,7 @@ use rehearsal_core::ids::DependencyName;
 use rehearsal_core::ids::{RunId, StageName};
 use rehearsal_core::private_dir::create_output_dir;
 use rehearsal_core::redact::redactor;
-use rehearsal_manifest::Binding;
+use rehearsal_manifest::StageTrigger;
 use rehearsal_manifest::{Manifest, Provide};
 use rehearsal_process as deployment;
 use rehearsal_process::container::Engine;
@@ -44,13 +43,13 @@ pub struct EnvironmentOptions {
     pub run: RunId,
     /// The directory for reports and logs.
     pub directory: PathBuf,
-    /// The directory in which all of the user's runs keep their records.
+    /// The directory in which every run records what it started, so that leftovers can be removed.
     pub state_root: PathBuf,
     /// The harness's environment variables. Processes inherit only those on the allowlist.
     pub env: Variables,
     /// The path of the harness's executable, which also runs the embedded queue server.
     pub program: PathBuf,
-    /// The command that starts the executable as the run's watchdog.
+    /// The command that starts the watchdog, which cleans up if the harness is killed.
     pub watchdog: WatchdogCommand,
     /// Overrides the manifest's driver.
     pub driver: Option<DriverKind>,
@@ -70,7 +69,7 @@ pub struct Environment {
     submitted: AtomicBool,
     /// The stages that any rehearsal has reached.
     reached: Mutex<BTreeSet<StageName>>,
-    /// Warnings about facts that were inferred from traffic because the manifest omits them.
+    /// Warnings about settings that the manifest omits and that the harness inferred from traffic.
     inferred: Mutex<BTreeSet<String>>,
 }
 
@@ -161,8 +160,8 @@ impl Environment {
 
     /// Validates the manifest's queries against the prepared databases.
     ///
-    /// A process may create its tables at startup. A missing object is therefore an error only if
-    /// `strict` is set and the manifest has `prepare` commands.
+    /// A process may create its tables at startup, so a missing table or column is normally
+    /// allowed. It is an error only if `strict` is set and the manifest has `prepare` commands.
     ///
     /// # Errors
     /// Returns the queries that the databases reject.
@@ -181,8 +180,8 @@ impl Environment {
         Err(EnvironmentError::Queries(Box::new(error)))
     }
 
-    /// Runs the `prepare` commands against the template databases. `replacement` is used instead of
-    /// the shared template of its dependency.
+    /// Runs the `prepare` commands against the template databases. If `replacement` is set, it
+    /// takes the place of the shared template for the same dependency.
     async fn prepare(
         &self,
         replacement: Option<&dyn DatabaseTemplate>,
@@ -203,7 +202,7 @@ impl Environment {
             let relay = relay.map_err(ProvideError::TlsSetup)?;
             let at = relay.as_ref().map_or(template.address(), Proxy::address);
             values
-                .extend(encryption.values(name, placeholders(name, at, template.placeholders(at))));
+                .extend(encryption.adjust_placeholders(name, placeholders(name, at, template.placeholders(at))));
             relays.extend(relay);
         }
         for command in &self.manifest.prepare {
@@ -270,7 +269,7 @@ impl Environment {
         settings: BTreeMap<String, String>,
         stubs: BTreeMap<DependencyName, Arc<Stub>>,
     ) -> Result<Dependencies, EnvironmentError> {
-        let tenant = Tenant {
+        let provision_request = ProvisionRequest {
             number: self.rehearsals.fetch_add(1, Ordering::Relaxed) + 1,
             dedicated: plan.dedicated_servers().clone(),
             settings,
@@ -279,12 +278,12 @@ impl Environment {
         let context = &self.servers.context;
         let mut dependencies = Dependencies {
             provided: BTreeMap::new(),
-            stubs: tenant.stubs.values().cloned().collect(),
-            settings: tenant.settings.clone(),
+            stubs: provision_request.stubs.values().cloned().collect(),
+            settings: provision_request.settings.clone(),
             manifest: Arc::clone(&context.manifest),
             encryption: Arc::clone(&self.servers.encryption),
         };
-        if let Err(error) = self.provision_each(&tenant, &mut dependencies).await {
+        if let Err(error) = self.provision_each(&provision_request, &mut dependencies).await {
             dependencies.release().await;
             return Err(error);
         }
@@ -293,11 +292,11 @@ impl Environment {
 
     async fn provision_each(
         &self,
-        tenant: &Tenant,
+        provision_request: &ProvisionRequest,
         dependencies: &mut Dependencies,
     ) -> Result<(), EnvironmentError> {
         for name in self.manifest().dependencies.keys() {
-            let server = self.servers.server_for(name, tenant).await?;
+            let server = self.servers.server_for(name, provision_request).await?;
             let provided = dependencies.provided.entry(name.clone()).or_insert(server);
             // Prepare a dedicated server through a template too. Otherwise the `prepare` commands
             // would look like clients that bypassed the proxies.
@@ -305,10 +304,10 @@ impl Environment {
                 && let Some(template) = self.servers.template(name, &*provided.server)
             {
                 template.create().await?;
-                let log = format!("prepare-{}.log", tenant.number);
+                let log = format!("prepare-{}.log", provision_request.number);
                 self.prepare(Some(&*template), &log).await?;
             }
-            self.servers.lease(name, tenant, provided).await?;
+            self.servers.lease(name, provision_request, provided).await?;
         }
         Ok(())
     }
@@ -323,13 +322,13 @@ impl Environment {
         history.tally(|tally| reached.extend(tally.stages().cloned()));
     }
 
-    /// Records a fact that was inferred from traffic because the manifest omits it.
+    /// Records a warning about a setting that the harness inferred from traffic.
     pub(super) fn record_inferred(&self, warning: &str) {
         let mut inferred = self.inferred.lock().unwrap_or_else(PoisonError::into_inner);
         inferred.insert(warning.to_owned());
     }
 
-    /// Returns the warnings about inferred facts.
+    /// Returns the warnings about inferred settings.
     pub fn inferred(&self) -> Vec<String> {
         let inferred = self.inferred.lock().unwrap_or_else(PoisonError::into_inner);
         inferred.iter().cloned().collect()
@@ -344,9 +343,9 @@ impl Environment {
         let stages = self.manifest.stages.iter();
         stages
             .filter(|(name, _)| !reached.contains(*name))
-            .map(|(name, stage)| match &stage.binding {
-                Binding::Call { pattern, .. } => format!("`{name}` ({})", pattern.describe()),
-                Binding::Checkpoint(checkpoint) => format!("`{name}` (checkpoint `{checkpoint}`)"),
+            .map(|(name, stage)| match &stage.trigger {
+                StageTrigger::Call { pattern, .. } => format!("`{name}` ({})", pattern.describe()),
+                StageTrigger::Checkpoint(checkpoint) => format!("`{name}` (checkpoint `{checkpoint}`)"),
             })
             .collect()
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rehearsal_core::ids::{DependencyName, RoleName};
 use rehearsal_core::text::short_list;
 use rehearsal_manifest::protocol::ReceiveMode;
-use rehearsal_manifest::{Binding, Manifest, Pattern};
+use rehearsal_manifest::{StageTrigger, Manifest, Pattern};
 
 use super::QueueNames;
 
@@ -38,16 +38,16 @@ impl Consumers {
         server_name: &str,
     ) {
         let mut queues = self.queues.iter();
-        let of_manifest =
+        let declared_queue =
             queues.find(|((owner, _), name)| owner == dependency && *name == server_name);
-        if let Some(((_, queue), _)) = of_manifest {
+        if let Some(((_, queue), _)) = declared_queue {
             let poller = (role.clone(), dependency.clone(), queue.clone());
             self.pollers.insert(poller);
         }
     }
 
-    /// Returns the queues that a role consumes, and for each whether the manifest declares it.
-    /// Queues that a `background` timer polls are excluded.
+    /// Returns the queues that a role consumes. The flag is true if the manifest declares that.
+    /// Queues that only a `background` task polls are excluded.
     pub(crate) fn consumed(&self, role: &RoleName) -> Vec<(QueueRef, bool)> {
         let process = self.manifest.processes.get(role);
         let declared = process.map(|process| process.consumes.as_slice());
@@ -68,14 +68,15 @@ impl Consumers {
     fn is_polled_by_timer(&self, role: &RoleName, dependency: &DependencyName) -> bool {
         let mut timers = self.manifest.background.iter();
         timers.any(|timer| {
-            let tick = timer.tick.as_ref();
+            let tick = timer.call.as_ref();
             timer.role == *role
                 && tick
                     .is_some_and(|tick| tick.dependency == *dependency && tick.pattern.is_receive())
         })
     }
 
-    /// Returns the queues that need a consumer and have neither a declared nor an observed one.
+    /// Returns the queues that need a consumer but have none, either in the manifest or in the
+    /// traffic.
     pub(crate) fn without_consumer(&self) -> Vec<QueueRef> {
         let manifest = &self.manifest;
         let roles: BTreeSet<&RoleName> = manifest.processes.keys().collect();
@@ -100,8 +101,9 @@ impl Consumers {
             .collect()
     }
 
-    /// Returns warnings about facts that were inferred because the manifest omits them, and
-    /// descriptions of the traffic that contradicts the manifest.
+    /// Compares the traffic with the manifest and returns two lists. The first has warnings about
+    /// settings that had to be inferred. The second describes traffic that contradicts the
+    /// manifest.
     pub(crate) fn compare_with_manifest(&self) -> (Vec<String>, Vec<String>) {
         let mut inferred = Vec::new();
         let mut ambiguities = Vec::new();
@@ -119,7 +121,8 @@ impl Consumers {
             if observed_queues.is_empty() {
                 continue;
             }
-            // Consumers are tracked here only for polled and pushed queues.
+            // Polls are recorded only for some protocols. For the others, assume that the queue was
+            // polled.
             let is_polled = |(dependency, queue): &QueueRef| {
                 let poller = (role.clone(), dependency.clone(), queue.clone());
                 let declared = self.manifest.dependencies.get(dependency);
@@ -179,8 +182,8 @@ impl Consumers {
         let manifest = &self.manifest;
         let terminal_stages = manifest.terminal.values().map(|terminal| &terminal.stage);
         let bound: BTreeSet<&DependencyName> = terminal_stages
-            .filter_map(|stage| match &manifest.stages.get(stage)?.binding {
-                Binding::Call {
+            .filter_map(|stage| match &manifest.stages.get(stage)?.trigger {
+                StageTrigger::Call {
                     dependency,
                     pattern: Pattern::Statement(_) | Pattern::Transaction(_),
                     ..

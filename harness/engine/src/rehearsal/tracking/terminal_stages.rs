@@ -1,14 +1,15 @@
-//! Decides which hits of a terminal stage really finish a message.
+//! Decides whether a write that matches a terminal stage really finishes a message.
 //!
-//! A database reports the number of written rows for some statements and nothing for others. A hit
-//! that cannot be confirmed is recorded as an ambiguous observation.
+//! A matching statement may write nothing, for example because of a conflict. The database reports
+//! a row count for some statements but not for others. If the harness cannot tell what was written,
+//! it records an ambiguous observation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rehearsal_core::ids::{MessageName, StageName};
 use rehearsal_core::sql::{Found, Sql};
-use rehearsal_manifest::{Binding, Manifest, Pattern, Stage};
+use rehearsal_manifest::{StageTrigger, Manifest, Pattern, Stage};
 use rehearsal_proxy::call::{DurableStatement, Effect, Subject};
 use rehearsal_proxy::intercept::{Call, Reply};
 
@@ -20,10 +21,12 @@ pub(crate) struct TerminalStages {
     manifest: Arc<Manifest>,
     journal: Journal,
     finished: BTreeSet<(StageName, MessageName)>,
-    /// The latest idempotent terminal write of each message, per subscriber.
+    /// The last write that finished each message, if that write was idempotent. Each subscriber has
+    /// its own entry.
     last_writes: BTreeMap<(MessageName, Option<usize>), (StageName, Arc<str>)>,
-    /// Warnings about terminal stages that only a row count confirms.
-    uncertain: BTreeSet<String>,
+    /// Warnings about terminal stages for which the number of written rows is known, but not their
+    /// messages.
+    warnings: BTreeSet<String>,
 }
 
 impl TerminalStages {
@@ -33,7 +36,7 @@ impl TerminalStages {
             journal,
             finished: BTreeSet::new(),
             last_writes: BTreeMap::new(),
-            uncertain: BTreeSet::new(),
+            warnings: BTreeSet::new(),
         }
     }
 
@@ -48,12 +51,12 @@ impl TerminalStages {
         }
     }
 
-    pub(crate) fn uncertain(&self) -> impl Iterator<Item = &String> {
-        self.uncertain.iter()
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = &String> {
+        self.warnings.iter()
     }
 
-    /// Returns the messages for which a hit counts. Records an ambiguous observation if a terminal
-    /// write cannot be confirmed.
+    /// Returns the `candidates` that really reached `stage`. Records an ambiguous observation if a
+    /// terminal write cannot be confirmed.
     pub(crate) fn confirmed_messages(
         &mut self,
         stage: &StageName,
@@ -92,7 +95,7 @@ impl TerminalStages {
                 }
                 // If the message has already finished, assume that this insert hit a conflict. If
                 // that is wrong, the reported total reveals the duplicate row.
-                self.not_yet_at(&candidates, |terminal| terminal == stage)
+                self.not_yet_reached(&candidates, |terminal| terminal == stage)
             }
             Effect::Rows(rows) => self.exclude_conflicts(stage, *rows, candidates),
         };
@@ -102,7 +105,8 @@ impl TerminalStages {
         candidates
     }
 
-    /// Returns whether a terminal write repeats the value of the message's previous one.
+    /// Returns whether this write stores the same terminal state for `message` as the previous
+    /// write.
     pub(crate) fn is_repeat(
         &mut self,
         stage: &StageName,
@@ -122,8 +126,9 @@ impl TerminalStages {
         })
     }
 
-    /// Removes the candidates that probably hit a conflict. If a statement lists more messages than
-    /// its row count, those that had already finished are assumed to be the unwritten ones.
+    /// Removes the candidates whose rows were probably not written because of a conflict. This
+    /// applies if a statement lists more messages than the number of rows that it wrote. The
+    /// messages that had already finished are then assumed to be the conflicts.
     fn exclude_conflicts(
         &self,
         stage: &StageName,
@@ -136,7 +141,7 @@ impl TerminalStages {
         }
         let subscriber_of = |terminal: &StageName| self.manifest.subscriber_for_stage(terminal);
         let own = subscriber_of(stage);
-        let unfinished = self.not_yet_at(&candidates, |terminal| subscriber_of(terminal) == own);
+        let unfinished = self.not_yet_reached(&candidates, |terminal| subscriber_of(terminal) == own);
         if !fits(unfinished.len()) {
             self.journal.record_ambiguous_once(&format!(
                 "cannot tell which messages reached the stage `{stage}`: a statement lists {} \
@@ -154,8 +159,8 @@ impl TerminalStages {
         }
     }
 
-    /// Returns the messages that have not reached a stage that matches `predicate`.
-    fn not_yet_at(
+    /// Returns the candidates that have not yet reached any stage for which `predicate` is true.
+    fn not_yet_reached(
         &self,
         candidates: &[Option<MessageName>],
         predicate: impl Fn(&StageName) -> bool,
@@ -175,8 +180,9 @@ impl TerminalStages {
             .collect()
     }
 
-    /// Records an ambiguous observation if a `DO` block may have reached a terminal stage
-    /// unobserved. The reported total would include that write and cause a false failure.
+    /// Records an ambiguous observation if a `DO` block contains the statement of a terminal stage.
+    /// The harness cannot see whether that statement ran. The database would count the write while
+    /// the harness would not, which would cause a false failure.
     pub(crate) fn check_do_blocks(&self, call: &Call, reply: &Reply) {
         for stage in stage::stages_in_do_blocks(&self.manifest, call, reply) {
             if self.manifest.is_terminal(&stage) && self.manifest.is_verified(&stage) {
@@ -189,9 +195,9 @@ impl TerminalStages {
         }
     }
 
-    /// Records an ambiguous observation for a terminal write that the traffic alone cannot confirm,
-    /// unless the manifest has an `observation` or a `reported` query for it. This covers rows that
-    /// are deleted later, conditional inserts, and tables in an unknown schema.
+    /// Records an ambiguous observation if the traffic alone cannot confirm a terminal write. This
+    /// happens with conditional inserts, tables in an unknown schema, and rows that are deleted
+    /// later. An `observation` or a `reported` query in the manifest removes the ambiguity.
     pub(crate) fn check_unverified_writes(
         &mut self,
         reply: &Reply,
@@ -213,7 +219,7 @@ impl TerminalStages {
             let conditional = reply.durable_statements().find(conditional);
             if manifest.is_reported(terminal) {
                 if conditional.is_some() {
-                    self.uncertain.insert(count_only_message(terminal));
+                    self.warnings.insert(count_only_message(terminal));
                 }
                 continue;
             }
@@ -246,7 +252,7 @@ impl TerminalStages {
                             .range((terminal.clone(), MessageName::from(""))..)
                             .next();
                         first
-                            .filter(|(of, _)| of == terminal)
+                            .filter(|(hit_stage, _)| hit_stage == terminal)
                             .map(|(_, it)| it.clone())
                     } else {
                         let mut messages = messages.into_iter();
@@ -266,8 +272,8 @@ impl TerminalStages {
     }
 }
 
-/// Returns whether an insert of this stage is conditional. The values of such an insert do not show
-/// which rows it wrote.
+/// Returns whether `statement` is a conditional insert that matches `stage`. The bind values of
+/// such an insert do not show which rows it wrote.
 fn is_conditional_insert(stage: &Stage, statement: &dyn DurableStatement) -> bool {
     let Some(text) = text_of(stage) else {
         return false;
@@ -285,8 +291,8 @@ fn is_conditional_insert(stage: &Stage, statement: &dyn DurableStatement) -> boo
 
 /// Returns the SQL text that identifies the statements of a stage.
 fn text_of(stage: &Stage) -> Option<&Sql> {
-    match &stage.binding {
-        Binding::Call {
+    match &stage.trigger {
+        StageTrigger::Call {
             pattern: Pattern::Statement(text) | Pattern::Transaction(text),
             ..
         } => Some(text),

@@ -25,7 +25,7 @@ pub fn format_scenario(
         painter.bold(&scenario.name),
         painter.dim(&format!(
             "{}  {}",
-            scenario.selector(),
+            scenario.location(),
             format_seconds(outcome.duration)
         )),
     )];
@@ -75,7 +75,8 @@ pub fn format_scenario(
     lines.join("\n    ")
 }
 
-/// Shortens harness errors that an earlier scenario already reported, and refers to that scenario.
+/// Shortens each harness error that an earlier scenario already reported, and adds that scenario's
+/// location.
 pub(super) fn deduplicate_errors(
     scenario: &ScenarioInfo,
     outcome: &ScenarioOutcome,
@@ -86,7 +87,8 @@ pub(super) fn deduplicate_errors(
         if evidence.verdict != Exit::HarnessError || evidence.message.len() < MIN_DEDUPLICATED_LEN {
             continue;
         }
-        // Log paths contain the scenario's directory, so ignore it when comparing.
+        // Ignore the scenario's directory name, which appears in log paths and would make equal
+        // errors differ.
         let key = evidence.message.replace(&scenario.slug(), "");
         match reported.get(&key) {
             Some(first) => {
@@ -96,7 +98,7 @@ pub(super) fn deduplicate_errors(
                 evidence.help = None;
             }
             None => {
-                reported.insert(key, scenario.selector());
+                reported.insert(key, scenario.location());
             }
         }
     }
@@ -140,7 +142,7 @@ pub(super) fn format_run(result: &RunResult, painter: Painter) -> String {
     if let Some(flakiness) = table::flakiness(result) {
         lines.extend([flakiness, String::new()]);
     }
-    let all = [
+    let verdicts = [
         Exit::Passed,
         Exit::Failed,
         Exit::Inconclusive,
@@ -148,7 +150,7 @@ pub(super) fn format_run(result: &RunResult, painter: Painter) -> String {
         Exit::Invalid,
         Exit::Interrupted,
     ];
-    let mut counts: Vec<String> = all
+    let mut counts: Vec<String> = verdicts
         .into_iter()
         .map(|exit| (exit, result.count(exit)))
         .filter(|(_, count)| *count > 0)
@@ -171,7 +173,7 @@ pub(super) fn format_run(result: &RunResult, painter: Painter) -> String {
         "{}{explanation}",
         painter.dim(&format!("{}  {directory}", format_seconds(result.duration)))
     ));
-    // CI parses this line to count tests, so it must be separate and uncolored.
+    // CI parses this line to count tests, so it must be on its own and have no color codes.
     let passed = result.count(Exit::Passed);
     let failed = result.scenarios.len() - result.skipped() - passed;
     let skipped = match result.skipped() {

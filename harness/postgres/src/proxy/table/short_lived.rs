@@ -1,5 +1,8 @@
-//! Detects rows that were inserted and deleted between two scans. No scan sees such a row, but its
-//! ID appears in the replies of two concurrent calls.
+//! Detects rows that were inserted and deleted between two scans of a queue table.
+//!
+//! No scan sees such a row. However, its ID appears in the replies of two concurrent calls: the
+//! producer's insert and the consumer's delete. Each appearance is a *mention*, and the two
+//! mentions form a *pair*.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -11,13 +14,13 @@ use rehearsal_proxy::intercept::Call;
 use super::state::{Row, RowState, TrackedRows};
 use super::watcher::CallEffects;
 
-/// A reply that contains the ID of a row that no scan has seen.
+/// A reply that contains an unknown row ID. No scan has seen the row.
 #[derive(Debug)]
 pub(super) struct Mention {
     pub(super) queue: String,
     pub(super) row: String,
     pub(super) call: Arc<Call>,
-    pub(super) by_consumer: bool,
+    pub(super) is_from_consumer: bool,
     /// The other calls that were in flight at the time.
     pub(super) concurrent: Arc<HashSet<CallId>>,
 }
@@ -37,12 +40,13 @@ pub(super) struct ShortLivedRows {
 }
 
 impl ShortLivedRows {
-    /// Records a mention. If it completes a pair, returns the effects on the row.
+    /// Records a mention. If it completes a pair, returns the events to report: the row was sent,
+    /// delivered and deleted.
     pub(super) fn record(&mut self, second: Mention, rows: &mut TrackedRows) -> CallEffects {
         let indexes = self.indexes.entry(second.key()).or_default();
         let found = indexes.iter().copied().find(|at| {
             let first = &self.mentions[*at];
-            first.by_consumer != second.by_consumer && first.concurrent.contains(&second.call.id)
+            first.is_from_consumer != second.is_from_consumer && first.concurrent.contains(&second.call.id)
         });
         let Some(at) = found else {
             indexes.insert(self.mentions.len());
@@ -59,8 +63,9 @@ impl ShortLivedRows {
         let Mention {
             queue, row, call, ..
         } = second;
-        if first.by_consumer {
-            // The consumer's reply was already delivered, so its stage hits were missed.
+        if first.is_from_consumer {
+            // The consumer has already received its reply, so it is too late to record the stages
+            // that its call reached.
             let command = format!("a pop that finished before the insert of row {row}");
             return vec![(
                 first.call,
@@ -75,12 +80,13 @@ impl ShortLivedRows {
         vec![(first.call, vec![sent]), (call, vec![delivered, deleted])]
     }
 
-    /// Drops the mentions that can no longer be paired with a call in flight.
+    /// Drops the mentions that can no longer be paired, because all of their concurrent calls have
+    /// finished.
     pub(super) fn prune(&mut self, in_flight: &HashSet<CallId>) {
-        let before = self.mentions.len();
+        let old_len = self.mentions.len();
         self.mentions
             .retain(|it| !it.concurrent.is_disjoint(in_flight));
-        if self.mentions.len() < before || self.mentions.is_empty() {
+        if self.mentions.len() < old_len || self.mentions.is_empty() {
             self.indexes = HashMap::new();
             for (at, mention) in self.mentions.iter().enumerate() {
                 self.indexes.entry(mention.key()).or_default().insert(at);
@@ -96,7 +102,7 @@ mod tests {
     use rehearsal_core::ids::{Caller, ConnectionId};
     use rehearsal_proxy::intercept::Request;
 
-    fn mention(id: u64, by_consumer: bool, concurrent: u64) -> Mention {
+    fn mention(id: u64, is_from_consumer: bool, concurrent: u64) -> Mention {
         let request = PgRequest {
             statements: Vec::new(),
             transaction: crate::proxy::Statements::default(),
@@ -114,7 +120,7 @@ mod tests {
             queue: "jobs".to_owned(),
             row: "7".to_owned(),
             call: Arc::new(call),
-            by_consumer,
+            is_from_consumer,
             concurrent: Arc::new(HashSet::from([CallId(concurrent)])),
         }
     }

@@ -1,4 +1,4 @@
-//! Tests for deriving queue effects from row changes.
+//! Tests that row changes are reported as the correct queue events.
 
 use super::change::{Actor, apply, is_changed};
 use super::evidence::{Evidence, ReturnedValues, may_write};
@@ -46,7 +46,7 @@ fn evidence_from(sql: &str, returned: &[(&str, &str)]) -> Evidence {
     evidence
 }
 
-/// Applies successive states of row 17 and describes the resulting effects.
+/// Takes row 17 through each of `states` and describes the resulting queue events.
 fn effects_of(queue: &TableQueue, states: &[(Option<Row>, Evidence)]) -> Vec<String> {
     let mut rows = TrackedRows::default();
     let caller = caller();
@@ -208,10 +208,10 @@ fn later_id_column_overrides_earlier_values() {
 fn ignores_statements_on_other_tables() {
     let queue = queue();
     assert!(
-        evidence_from("update jobs set state = 'done' where id = 17", &[]).names_row(&queue, "17")
+        evidence_from("update jobs set state = 'done' where id = 17", &[]).mentions_row(&queue, "17")
     );
-    assert!(evidence_from("select finish_job(17, 'done')", &[]).names_row(&queue, "17"));
-    assert!(!evidence_from("update parcels set weight = 17", &[]).names_row(&queue, "17"));
+    assert!(evidence_from("select finish_job(17, 'done')", &[]).mentions_row(&queue, "17"));
+    assert!(!evidence_from("update parcels set weight = 17", &[]).mentions_row(&queue, "17"));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use super::{fixed, from_binary, oid};
 
-/// Larger arrays stay opaque.
+/// The maximum number of elements to decode. Larger arrays are kept as raw bytes.
 const MAX_ELEMENTS: usize = 100_000;
 
 /// Formats a binary array, if its element type is known.
@@ -77,7 +77,7 @@ impl ArrayReader<'_> {
         }
         let (element, rest) = self.0.split_at_checked(usize::try_from(length).ok()?)?;
         self.0 = rest;
-        if oid::TEXTS.contains(&oid) {
+        if oid::TEXT_TYPES.contains(&oid) {
             push_quoted(std::str::from_utf8(element).ok()?, text);
         } else {
             push_quoted(&from_binary(oid, element)?, text);

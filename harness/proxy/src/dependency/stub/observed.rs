@@ -1,4 +1,5 @@
-//! Infers the writes of a service that is not a stub, by matching proxied requests to its routes.
+//! Counts the writes to a real HTTP service by matching proxied requests against its routes in the
+//! manifest.
 
 use std::sync::Arc;
 
@@ -33,8 +34,10 @@ impl ObservedService {
 
     /// Returns the outcome of a request that got `status`.
     ///
-    /// Returns `None` for an error status. A request that matches no route is also ignored if it is
-    /// read-only, or if the service is part of the system under test and declares no routes.
+    /// Returns `None` in these cases:
+    /// - `status` is an error.
+    /// - The request is read-only and matches no route.
+    /// - The service is part of the system under test and declares no routes.
     fn observe(&self, request: &HttpRequest, status: u16) -> Option<HandledRequest> {
         if status >= 400 {
             return None;
@@ -118,17 +121,17 @@ mod tests {
         let handled = service.observe(&charge, 201).unwrap();
         assert!(handled.is_unmatched && !handled.is_write);
         assert!(service.observe(&charge, 500).is_none());
-        let undescribed = ObservedService::new(Vec::new(), Arc::new(NoContents), false);
-        assert!(undescribed.observe(&charge, 201).unwrap().is_unmatched);
+        let without_routes = ObservedService::new(Vec::new(), Arc::new(NoContents), false);
+        assert!(without_routes.observe(&charge, 201).unwrap().is_unmatched);
     }
 
     #[test]
     fn ignores_internal_service_without_routes() {
         let charge = request("POST", "/charges", "k");
-        let own = ObservedService::new(Vec::new(), Arc::new(NoContents), true);
-        assert!(own.observe(&charge, 201).is_none());
-        let described = ObservedService::new(vec![route(None)], Arc::new(NoContents), true);
-        assert!(described.observe(&charge, 201).unwrap().is_unmatched);
+        let internal = ObservedService::new(Vec::new(), Arc::new(NoContents), true);
+        assert!(internal.observe(&charge, 201).is_none());
+        let with_routes = ObservedService::new(vec![route(None)], Arc::new(NoContents), true);
+        assert!(with_routes.observe(&charge, 201).unwrap().is_unmatched);
     }
 
     #[test]

@@ -27,17 +27,17 @@ pub struct StubRoute {
 #[derive(Debug, thiserror::Error)]
 pub enum RouteError {
     /// A placeholder has no value.
-    #[error("`{on}`: {source}")]
+    #[error("`{request_line}`: {source}")]
     Placeholder {
         /// The route's method and path.
-        on: String,
+        request_line: String,
         source: UnknownPlaceholder,
     },
     /// The idempotency key header resolves to an invalid name.
-    #[error("`{on}`: invalid idempotency key header `{header_name}`: expected an HTTP header name")]
+    #[error("`{request_line}`: invalid idempotency key header `{header_name}`: expected an HTTP header name")]
     KeyHeader {
         /// The route's method and path.
-        on: String,
+        request_line: String,
         /// The header name after substituting the settings.
         header_name: String,
     },
@@ -49,11 +49,11 @@ impl StubRoute {
     /// # Errors
     /// Fails if a value is missing or invalid.
     pub fn new(route: Route, settings: &Lookup<'_>) -> Result<Self, RouteError> {
-        let on = || route.request_line();
+        let request_line = || route.request_line();
         let header_name = match &route.key_header {
             Some(header) => match header.render(settings) {
                 Ok(header_name) => header_name,
-                Err(source) => return Err(RouteError::Placeholder { on: on(), source }),
+                Err(source) => return Err(RouteError::Placeholder { request_line: request_line(), source }),
             },
             None => String::new(),
         };
@@ -63,7 +63,7 @@ impl StubRoute {
                 Ok(name) => Some(name),
                 Err(_) => {
                     return Err(RouteError::KeyHeader {
-                        on: on(),
+                        request_line: request_line(),
                         header_name,
                     });
                 }
@@ -76,7 +76,7 @@ impl StubRoute {
         })
     }
 
-    /// Returns the next configured reply. The last one repeats forever.
+    /// Returns the next configured reply. Once all replies are used, the last reply repeats.
     fn next_reply(&self) -> &RouteReply {
         let number = self.request_count.fetch_add(1, Ordering::Relaxed);
         let last = self.route.replies.len() - 1;
@@ -95,7 +95,8 @@ pub(super) struct RouteOutcome {
     pub(super) group: Option<String>,
     pub(super) message: Option<String>,
     pub(super) is_write: bool,
-    /// Whether the request got the response of an earlier write with the same idempotency key.
+    /// Whether the request repeated an earlier write's idempotency key and got that write's
+    /// response.
     pub(super) is_deduplicated: bool,
     /// Whether no route matched.
     pub(super) is_unmatched: bool,
@@ -118,16 +119,16 @@ pub(super) struct Routes {
 
 impl Routes {
     pub(super) fn new(mut routes: Vec<StubRoute>, contents: Arc<dyn ContentSource>) -> Self {
-        let families: Vec<String> = routes
+        let store_paths: Vec<String> = routes
             .iter()
             .filter(|it| it.route.store)
             .map(|it| it.route.path.clone())
             .collect();
         for stub_route in &mut routes {
             let path = &stub_route.route.path;
-            let is_stored = families
+            let is_stored = store_paths
                 .iter()
-                .any(|family| store::share_keys(family, path));
+                .any(|store_path| store::share_keys(store_path, path));
             stub_route.route.store |= is_stored;
         }
         Self {
@@ -243,7 +244,8 @@ impl Routes {
         outcome(route.is_write(&request.method) && !is_error, response)
     }
 
-    /// Handles a request to a route with `store`, which saves, deletes or returns content.
+    /// Handles a request to a route that has `store` set. The method determines whether content is
+    /// saved, deleted or returned.
     fn handle_stored(
         &self,
         route: &Route,
@@ -252,7 +254,8 @@ impl Routes {
         (message, job): (Option<&str>, Option<&str>),
     ) -> Option<ResponseMessage> {
         let key = store::key(&route.path, &request.path, job);
-        // If the system under test stores content under this job ID, there is no initial content.
+        // If the system under test can write to this path, a job has no content until the system
+        // stores some.
         let is_written_by_system = message.is_none()
             && self.routes.iter().any(|StubRoute { route: other, .. }| {
                 matches!(other.method.as_str(), "PUT" | "POST" | "PATCH" | "*")
