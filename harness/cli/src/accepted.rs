@@ -102,7 +102,8 @@ impl<S: EntryKind> Accepted<S> {
         let removed = self.results.iter().filter(|(name, entry)| {
             !current_results.results.contains_key(*name) && is_required(name, &entry.kind)
         });
-        let removed = removed.map(|(name, _)| self.regression(Exit::Failed, name, "no longer exists"));
+        let removed =
+            removed.map(|(name, _)| self.regression(Exit::Failed, name, "no longer exists"));
         worse.chain(removed).collect()
     }
 

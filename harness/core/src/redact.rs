@@ -285,7 +285,11 @@ impl Redactor {
     /// may be the start of a secret stay in `pending` until more input arrives or `finished` is
     /// true.
     pub fn drain(&self, pending: &mut Vec<u8>, finished: bool) -> Vec<u8> {
-        let end = if finished { InputEnd::Truncated } else { InputEnd::Open };
+        let end = if finished {
+            InputEnd::Truncated
+        } else {
+            InputEnd::Open
+        };
         let (redacted, consumed) = self.scan(pending, end, true);
         let redacted = redacted.into_owned();
         pending.drain(..consumed);

@@ -125,7 +125,11 @@ impl Servers {
         Ok(server)
     }
 
-    fn server_context<'a>(&'a self, name: &'a DependencyName, rehearsal: Option<u32>) -> ServerContext<'a> {
+    fn server_context<'a>(
+        &'a self,
+        name: &'a DependencyName,
+        rehearsal: Option<u32>,
+    ) -> ServerContext<'a> {
         ServerContext {
             resources: &self.context,
             name,
@@ -140,7 +144,11 @@ impl Servers {
     ) -> Result<Arc<dyn ManagedServer>, ProvideError> {
         let provider = &self.providers[server_context.name];
         if let Provide::Container { .. } = server_context.provide() {
-            container::start(server_context, provider.container_spec(server_context, &self.password)).await
+            container::start(
+                server_context,
+                provider.container_spec(server_context, &self.password),
+            )
+            .await
         } else {
             provider.start_embedded(server_context).await
         }
@@ -155,15 +163,16 @@ impl Servers {
         let server_context = self.server_context(name, Some(provision_request.number));
         // A fault may kill a dedicated server. An external server must never be killed, so start an
         // embedded one instead.
-        let needs_dedicated =
-            provision_request.dedicated.contains(name) && self.providers[name].is_shared(&Provide::Embedded);
+        let needs_dedicated = provision_request.dedicated.contains(name)
+            && self.providers[name].is_shared(&Provide::Embedded);
         let shared = self.shared.get(name).filter(|_| !needs_dedicated);
         let mut dedicated = None;
         let server: Arc<dyn Server> = match (server_context.provide(), shared) {
             (_, Some(server)) => Arc::clone(server),
             (Provide::Stub, None) => Arc::clone(&provision_request.stubs[name]) as _,
             (Provide::Process { process }, None) => {
-                let address = provision_request.settings[&format!("process.{process}.address")].parse();
+                let address =
+                    provision_request.settings[&format!("process.{process}.address")].parse();
                 Arc::new(ExternalServer::new(
                     address.expect("a forwarder has a valid address"),
                 ))
@@ -189,7 +198,11 @@ impl Servers {
         let request = LeaseRequest {
             server: &*provided.server,
             shared: provided.shared,
-            tag: format!("{}-{}", self.context.registry.run(), provision_request.number),
+            tag: format!(
+                "{}-{}",
+                self.context.registry.run(),
+                provision_request.number
+            ),
             settings: &provision_request.settings,
         };
         provided.lease = self.providers[name].lease(&server_context, request).await?;

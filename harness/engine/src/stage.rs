@@ -8,7 +8,7 @@ pub use rehearsal_core::call::JOB;
 use rehearsal_core::call::Side;
 use rehearsal_core::ids::{DependencyName, Incarnation, RoleName, StageName};
 use rehearsal_manifest::{
-    StageTrigger, CaptureSource, CorrelationRule, Manifest, Pattern, Selector, Stage, nearest,
+    CaptureSource, CorrelationRule, Manifest, Pattern, Selector, Stage, StageTrigger, nearest,
 };
 use rehearsal_proxy::call::{QueueNames, Subject};
 use rehearsal_proxy::intercept::{Call, Reply};

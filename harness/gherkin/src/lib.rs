@@ -29,7 +29,7 @@ pub use error::{Row, StepError};
 pub use exit::Exit;
 pub use feature::problem::{Problem, ProblemKind, Problems};
 pub use feature::read;
-pub use feature::selection::{Order, Selection, SelectionError, PathFilter, Shard, TagExpression};
+pub use feature::selection::{Order, PathFilter, Selection, SelectionError, Shard, TagExpression};
 pub use library::arguments::Arguments;
 pub use library::definition::{Attachment, Step, StepCategory, StepDefinition, StepIssue};
 pub use library::error::{DefinitionError, DefinitionErrors};

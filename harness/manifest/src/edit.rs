@@ -304,7 +304,12 @@ impl Editor {
         })
     }
 
-    fn end_of(&self, from: usize, skip_first_line: bool, is_inside: impl Fn(usize, &str) -> bool) -> usize {
+    fn end_of(
+        &self,
+        from: usize,
+        skip_first_line: bool,
+        is_inside: impl Fn(usize, &str) -> bool,
+    ) -> usize {
         let mut at = from;
         if skip_first_line {
             at += self.text[from..]

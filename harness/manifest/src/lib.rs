@@ -37,7 +37,7 @@ pub use manifest::Manifest;
 pub use reader::query::{Query, QueryError};
 pub use reference::{reference_page, schema};
 pub use sections::attempts::{Attempts, Exhausted};
-pub use sections::background::{Background, Backlog, BackgroundCall};
+pub use sections::background::{Background, BackgroundCall, Backlog};
 pub use sections::command::{Command, RenderedCommand};
 pub use sections::consumption::Consumption;
 pub use sections::container::{Address, Container};
@@ -56,7 +56,7 @@ pub use sections::processes::{MAX_INSTANCES, Process, Ready, Restart};
 pub use sections::profiles::Profile;
 pub use sections::selector::{BindSelector, CaptureSource};
 pub use sections::settings::Setting;
-pub use sections::stages::{StageTrigger, Stage, similar_calls_hint};
+pub use sections::stages::{Stage, StageTrigger, similar_calls_hint};
 pub use sections::subscribers::Subscriber;
 pub use sections::totals::{
     Expectation, Order, SqlQuery, StageCount, Terminal, Total, built_in_totals,

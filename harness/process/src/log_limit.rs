@@ -147,7 +147,10 @@ mod tests {
             .open(&path)
             .unwrap();
         log.write_all(lines(0, 1_000).as_bytes()).unwrap();
-        assert!(!drop_middle(&path, SMALL).unwrap(), "the log is below the limit");
+        assert!(
+            !drop_middle(&path, SMALL).unwrap(),
+            "the log is below the limit"
+        );
         for round in 1..4 {
             log.write_all(lines(round * 100_000, (round + 1) * 100_000).as_bytes())
                 .unwrap();

@@ -138,7 +138,8 @@ pub fn tree(root: Pid) -> Vec<Pid> {
     let mut next = 0;
     while let Some(parent) = tree.get(next).copied() {
         tree.extend(
-            running.iter()
+            running
+                .iter()
                 .filter(|(_, stat)| stat.parent == parent)
                 .map(|(pid, _)| *pid),
         );

@@ -215,7 +215,8 @@ fn read(path: &Path) -> (Vec<Leftover>, Vec<String>) {
 /// meaningless.
 fn same_boot(directory: &Path) -> bool {
     let harness = fs::read(directory.join(HARNESS_FILE)).ok();
-    let harness: Option<HarnessIdentity> = harness.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+    let harness: Option<HarnessIdentity> =
+        harness.and_then(|bytes| serde_json::from_slice(&bytes).ok());
     match (harness, procfs::boot_id()) {
         (Some(harness), Ok(boot)) => harness.boot == boot,
         _ => false,

@@ -131,7 +131,9 @@ async fn serve_announcements(
             Incoming::Disconnected => return ConnectionEnd::client_closed(),
             Incoming::Malformed(malformed) => {
                 client.reject(&malformed).await;
-                return ConnectionEnd::with_close(format!("invalid checkpoint request: {malformed}"));
+                return ConnectionEnd::with_close(format!(
+                    "invalid checkpoint request: {malformed}"
+                ));
             }
         };
         if context.proxy.gate.is_closed() {
@@ -216,7 +218,9 @@ async fn handle_announcement(
         Some(RequestAction::Respond(ref reply)) if let Some(reply) = reply.get() => {
             ResponseMessage::from_recorded(reply)
         }
-        Some(RequestAction::Respond(_)) => return Break(ConnectionEnd::discarded(CloseMode::Close)),
+        Some(RequestAction::Respond(_)) => {
+            return Break(ConnectionEnd::discarded(CloseMode::Close));
+        }
         Some(
             RequestAction::Forward
             | RequestAction::ForwardTwice
@@ -247,7 +251,9 @@ async fn handle_announcement(
     if keep_alive {
         Continue(())
     } else {
-        Break(ConnectionEnd::with_close("the client sent `Connection: close`"))
+        Break(ConnectionEnd::with_close(
+            "the client sent `Connection: close`",
+        ))
     }
 }
 

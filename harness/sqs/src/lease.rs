@@ -406,7 +406,12 @@ impl Queues for LeasedQueues {
         Box::pin(async {
             let attributes = self.attributes(queue, QueueAttributeName::All).await;
             let attributes = attributes.map_err(QueueFailure::during("GetQueueAttributes"))?;
-            let count = |name| attributes.get(&name).and_then(|it| it.parse().ok()).unwrap_or(0);
+            let count = |name| {
+                attributes
+                    .get(&name)
+                    .and_then(|it| it.parse().ok())
+                    .unwrap_or(0)
+            };
             Ok(QueueCounts {
                 visible: count(QueueAttributeName::ApproximateNumberOfMessages),
                 in_flight: count(QueueAttributeName::ApproximateNumberOfMessagesNotVisible),
@@ -496,10 +501,9 @@ impl Queues for LeasedQueues {
         timer: MessageTimer,
     ) -> BoxFuture<'a, Result<bool, QueueFailure>> {
         Box::pin(async move {
-            let (Some(_), Ok(message_id)) = (
-                self.by_server_name(server_name),
-                queue_message_id.parse(),
-            ) else {
+            let (Some(_), Ok(message_id)) =
+                (self.by_server_name(server_name), queue_message_id.parse())
+            else {
                 return Ok(false);
             };
             if !self.has_admin_api {
@@ -546,7 +550,11 @@ impl Queues for LeasedQueues {
                 message,
             }
         };
-        self.names.undeclared().into_iter().map(to_undeclared).collect()
+        self.names
+            .undeclared()
+            .into_iter()
+            .map(to_undeclared)
+            .collect()
     }
 }
 

@@ -49,7 +49,8 @@ impl Provider for SqsProvider {
             // The journal contains message bodies with unmasked secrets, so keep it out of the
             // report directory.
             journal: log_directory.is_some().then(|| {
-                context.resources
+                context
+                    .resources
                     .registry
                     .directory()
                     .join(format!("journal-{}", context.label()))

@@ -41,7 +41,14 @@ impl AmqpProvider {
         let port = self.management_port.unwrap_or(MANAGEMENT_PORT);
         embedded
             .and_then(RabbitServer::management_address)
-            .or_else(|| context.resources.relays.management.get(context.name).copied())
+            .or_else(|| {
+                context
+                    .resources
+                    .relays
+                    .management
+                    .get(context.name)
+                    .copied()
+            })
             .unwrap_or(SocketAddr::new(server.address().ip(), port))
     }
 }
@@ -60,11 +67,17 @@ impl Provider for AmqpProvider {
         Box::pin(async {
             (context.progress)("starting RabbitMQ");
             let (path, registry) = (context.resources.path(), &context.resources.registry);
-            let credentials = AmqpCredentials::generated(&uuid::Uuid::new_v4().simple().to_string());
+            let credentials =
+                AmqpCredentials::generated(&uuid::Uuid::new_v4().simple().to_string());
             redactor().add_password(&credentials.password);
             let shared = context.rehearsal.is_none();
-            let started =
-                RabbitServer::start(path, context.log_path("rabbitmq"), registry, credentials, shared);
+            let started = RabbitServer::start(
+                path,
+                context.log_path("rabbitmq"),
+                registry,
+                credentials,
+                shared,
+            );
             Ok(Arc::new(started.await.map_err(|error| context.error(error))?) as _)
         })
     }

@@ -116,7 +116,10 @@ impl Server for RabbitServer {
     }
 
     fn login(&self) -> Login {
-        Login::new(&self.setup.credentials.user, &self.setup.credentials.password)
+        Login::new(
+            &self.setup.credentials.user,
+            &self.setup.credentials.password,
+        )
     }
 
     fn connection_log(&self) -> ConnectionLog {

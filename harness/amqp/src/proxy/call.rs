@@ -172,7 +172,10 @@ impl ProtocolRequest for AmqpRequest {
         if self.method == PUBLISH || method::is_settlement(self.method) {
             return Ok(Reply::new(AmqpReply::default()));
         }
-        Err(format!("fake success replies are not supported for `{}`", self.method))
+        Err(format!(
+            "fake success replies are not supported for `{}`",
+            self.method
+        ))
     }
 }
 

@@ -316,9 +316,8 @@ impl AmqpConnection {
                 send_heartbeat = true;
                 continue;
             }
-            send_heartbeat |= self.heartbeats_enabled
-                && self.current.is_some()
-                && self.broker.claim_heartbeat();
+            send_heartbeat |=
+                self.heartbeats_enabled && self.current.is_some() && self.broker.claim_heartbeat();
             self.from_client_bytes += command.bytes.len();
             self.from_client.push_back(command);
         }
@@ -333,8 +332,9 @@ impl AmqpConnection {
     /// The future is boxed because it is large. It would otherwise be copied with the futures of
     /// all its callers on every loop iteration.
     fn forward<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<(), CloseReason>> {
-        let to_result =
-            |(_, interrupted): (_, Option<Interrupted>)| interrupted.map_or(Ok(()), |it| Err(it.into()));
+        let to_result = |(_, interrupted): (_, Option<Interrupted>)| {
+            interrupted.map_or(Ok(()), |it| Err(it.into()))
+        };
         self.write_to_broker(bytes).map(to_result).boxed()
     }
 
@@ -570,7 +570,8 @@ impl AmqpConnection {
             Some(InjectedError::Connection(code)) => code,
             Some(InjectedError::Nack) | None => INTERNAL_ERROR,
         };
-        self.output.extend_from_slice(&frame::close(0, code, &reason));
+        self.output
+            .extend_from_slice(&frame::close(0, code, &reason));
         Err(CloseReason::Discarded(CloseMode::Close))
     }
 
@@ -602,7 +603,8 @@ impl AmqpConnection {
             let in_transit = Arc::clone(&view.in_transit);
             channel.on_forwarded(command, &mut view.queues(), &mut forwarded);
             if !forwarded.effects.is_empty() {
-                self.interceptor().on_queue_effects(call, &forwarded.effects);
+                self.interceptor()
+                    .on_queue_effects(call, &forwarded.effects);
             }
             let is_moving = !forwarded.effects.is_empty() || !forwarded.unconfirmed.is_empty();
             current.in_transit = is_moving.then_some(in_transit);
@@ -687,7 +689,8 @@ impl AmqpConnection {
         }
         if reply.took_effect() {
             reply.effects.extend(forwarded.ambiguous);
-            let new_effects = sent.and_then(|(call, sent)| self.on_accepted(&call, sent, reply_frame));
+            let new_effects =
+                sent.and_then(|(call, sent)| self.on_accepted(&call, sent, reply_frame));
             reply.effects.extend(new_effects.into_iter().flatten());
         }
         self.complete_call(Reply::new(reply), bytes);
@@ -1062,8 +1065,7 @@ impl AmqpConnection {
         let Some(current) = self.current.as_ref().filter(|_| self.is_awaiting_broker()) else {
             return;
         };
-        self.interceptor()
-            .on_abandoned(&current.call, Side::After);
+        self.interceptor().on_abandoned(&current.call, Side::After);
         while self.read_broker().await.is_ok() && self.is_awaiting_broker() {
             self.broker.socket.close_reason = close_reason(self.broker.socket.fill().await);
         }
@@ -1083,7 +1085,9 @@ impl AmqpConnection {
         }
         let graceful_close = async {
             let stream = &self.client.socket.stream;
-            let _ = stream.write_buffered(&mut self.output, &mut self.unsent).await;
+            let _ = stream
+                .write_buffered(&mut self.output, &mut self.unsent)
+                .await;
             self.client.socket.shutdown().await;
             // Unread bytes would turn the close into a reset.
             self.client.socket.drain().await;

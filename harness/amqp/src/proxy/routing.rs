@@ -209,7 +209,11 @@ fn topic_matches(pattern: &str, key: &str) -> bool {
         };
         matched = match (word, matched.first()) {
             ("#", Some(shortest)) => (*shortest..=key.len()).collect(),
-            _ => matched.iter().filter(is_match).map(|position| position + 1).collect(),
+            _ => matched
+                .iter()
+                .filter(is_match)
+                .map(|position| position + 1)
+                .collect(),
         };
     }
     matched.contains(&key.len())

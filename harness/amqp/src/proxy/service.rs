@@ -213,9 +213,9 @@ impl Broker {
                     state.vanished = missing;
                 }
                 if is_exact || timed_out {
-                    let delayed = ready
-                        .iter()
-                        .filter(|(name, _)| self.is_regular_queue(name) && tracked.is_delay_queue(name));
+                    let delayed = ready.iter().filter(|(name, _)| {
+                        self.is_regular_queue(name) && tracked.is_delay_queue(name)
+                    });
                     state.in_transit =
                         delayed.map(|(_, count)| count).sum::<usize>() + usize::from(!is_exact);
                     state.client = Some(client);

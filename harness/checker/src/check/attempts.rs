@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::ids::{CallId, Caller, DependencyName, MessageName, RoleName, StageName};
-use rehearsal_manifest::{StageTrigger, Exhausted, Manifest, StageCount};
+use rehearsal_manifest::{Exhausted, Manifest, StageCount, StageTrigger};
 use rustc_hash::FxHashMap;
 
 use super::{Evidence, read_counter};

@@ -91,7 +91,7 @@ fn recount_totals(evidence: Evidence<'_>) -> Vec<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, HistoryBuilder};
+    use crate::check::story::{HistoryBuilder, MANIFEST};
 
     #[test]
     fn detects_altered_total() {
@@ -150,7 +150,10 @@ mod tests {
 
     #[test]
     fn violation_overrides_result_of_steps() {
-        let history = HistoryBuilder::new().shipped("M1").reached("shipped", "M1").idle();
+        let history = HistoryBuilder::new()
+            .shipped("M1")
+            .reached("shipped", "M1")
+            .idle();
         for conclusion in [
             Conclusion::Passed,
             Conclusion::Error,

@@ -121,8 +121,12 @@ impl<'e> Hops<'e> {
         let is_held = |id: &Text| {
             let mut receives = self.receives(id);
             Some(id) != deletion.message_id.as_ref()
-                && job.deleted.get(id).is_none_or(|at| *at > deletion.started_at)
-                && receives.any(|it| it.at < first.at && role(Some(&it.receiver)) == Some(&deleter.role))
+                && job
+                    .deleted
+                    .get(id)
+                    .is_none_or(|at| *at > deletion.started_at)
+                && receives
+                    .any(|it| it.at < first.at && role(Some(&it.receiver)) == Some(&deleter.role))
         };
         first.at > deletion.started_at
             && first.call != deletion.call

@@ -95,7 +95,7 @@ impl InFlightHistory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, HistoryBuilder, packer};
+    use crate::check::story::{HistoryBuilder, MANIFEST, packer};
     use rehearsal_core::ids::CallId;
 
     fn in_flight(history: &HistoryBuilder) -> InFlightHistory {

@@ -543,7 +543,8 @@ impl QueueCalls {
             .copied()
             .unwrap_or_else(|| {
                 let support = QueueSupport::from_manifest(manifest, dependency);
-                self.support_by_dependency.insert(dependency.clone(), support);
+                self.support_by_dependency
+                    .insert(dependency.clone(), support);
                 support
             });
         if support != QueueSupport::NoQueues {

@@ -15,9 +15,9 @@ mod in_flight;
 mod ledger;
 #[cfg(test)]
 mod property_tests;
+mod read_counter;
 mod rules;
 mod subscriber_account;
-mod read_counter;
 // Tests in other crates use this module too. Putting it behind a feature flag would make `cargo
 // test` rebuild those crates.
 #[doc(hidden)]

@@ -7,7 +7,7 @@
 use proptest::prelude::*;
 use rehearsal_core::ids::{CallId, Caller, ConnectionId};
 
-use super::story::{MANIFEST, HistoryBuilder, packer};
+use super::story::{HistoryBuilder, MANIFEST, packer};
 use super::{Evidence, check_history};
 use crate::check::Rule;
 use crate::history::{Attribution, Entry, Event, ExitCause, Text};
@@ -108,7 +108,12 @@ impl Job {
         format!("{which}-copy-of-{}", self.name)
     }
 
-    fn delivery(&mut self, history: HistoryBuilder, outcome: Outcome, which: &str) -> HistoryBuilder {
+    fn delivery(
+        &mut self,
+        history: HistoryBuilder,
+        outcome: Outcome,
+        which: &str,
+    ) -> HistoryBuilder {
         let (name, id) = (self.name.clone(), self.message_id(which));
         let crash = |history: HistoryBuilder| history.exited(ExitCause::Requested, &[&name]);
         let history = history.delivered(&name, &id);

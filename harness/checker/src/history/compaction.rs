@@ -147,7 +147,8 @@ impl Compactor {
                 let Some(open) = self.calls.get_mut(call) else {
                     return;
                 };
-                if *ok && *deliverable && open.at > self.last_exhausted && open.replied_at.is_none() {
+                if *ok && *deliverable && open.at > self.last_exhausted && open.replied_at.is_none()
+                {
                     (open.replied_at, open.wrote) = (Some(entry.seq), *wrote);
                 } else {
                     self.calls.remove(call);
@@ -256,7 +257,11 @@ mod tests {
     }
 
     /// Rewrites the last call so that it is about M1 and has this caller and dependency.
-    fn with_last_call(history: &HistoryBuilder, new_caller: &Caller, new_dependency: &str) -> HistoryBuilder {
+    fn with_last_call(
+        history: &HistoryBuilder,
+        new_caller: &Caller,
+        new_dependency: &str,
+    ) -> HistoryBuilder {
         let mut events = history.events().to_vec();
         if let Some(Event::Called {
             caller,
@@ -328,7 +333,9 @@ mod tests {
             connection: ConnectionId(number),
             reason: String::new(),
         };
-        let history = HistoryBuilder::new().then(connected(1)).then(disconnected(1));
+        let history = HistoryBuilder::new()
+            .then(connected(1))
+            .then(disconnected(1));
         let history = history.then(connected(2)).then(connected(3));
         assert_eq!(kept(&history.then(disconnected(2))), [1, 2, 3, 5]);
     }
@@ -354,7 +361,9 @@ mod tests {
 
     /// Builds a history in which a process receives M1 and then runs a database query for M1.
     fn used_by_owner() -> HistoryBuilder {
-        let history = HistoryBuilder::new().sent("M1", "copy").delivered("M1", "copy");
+        let history = HistoryBuilder::new()
+            .sent("M1", "copy")
+            .delivered("M1", "copy");
         let history = called(called(history.reached("tried", "M1")));
         let history = with_last_call(&history, &Caller::Process(packer(1)), "database");
         answered(history, false, true)
@@ -391,7 +400,9 @@ mod tests {
             instance: 2,
             ..packer(1)
         };
-        let again = HistoryBuilder::new().with_last_call_id(100).delivered("M1", "copy");
+        let again = HistoryBuilder::new()
+            .with_last_call_id(100)
+            .delivered("M1", "copy");
         let mut delivered = again.events().last().unwrap().clone();
         if let Event::Delivered { caller, .. } = &mut delivered {
             *caller = Caller::Process(other);

@@ -23,14 +23,20 @@ pub(super) enum Change {
 pub(super) type CrashedRoles = FxHashMap<MessageName, String>;
 
 /// Processes a new `entry`. If it names the message of an earlier entry, updates the earlier entry.
-pub(super) fn apply(entries: &mut [Entry], entry: &Entry, crashed_roles: &mut CrashedRoles) -> Change {
+pub(super) fn apply(
+    entries: &mut [Entry],
+    entry: &Entry,
+    crashed_roles: &mut CrashedRoles,
+) -> Change {
     if let Event::Declared {
         message,
         kills: Some(role),
         ..
     } = &entry.event
     {
-        crashed_roles.entry(message.clone()).or_insert_with(|| role.clone());
+        crashed_roles
+            .entry(message.clone())
+            .or_insert_with(|| role.clone());
     }
     let Event::Attributed {
         entry: seq,
@@ -43,7 +49,11 @@ pub(super) fn apply(entries: &mut [Entry], entry: &Entry, crashed_roles: &mut Cr
     let Some(earlier) = entries.get_mut(index).filter(|earlier| earlier.seq == *seq) else {
         return Change::Nothing;
     };
-    attribute(earlier, message, crashed_roles.get(message).map(String::as_str))
+    attribute(
+        earlier,
+        message,
+        crashed_roles.get(message).map(String::as_str),
+    )
 }
 
 /// Returns the index of the first entry at or after `seq`. The entry `seq` itself may have been
@@ -138,7 +148,8 @@ mod tests {
         let history = HistoryBuilder::new().accepted("M1").then(unattributed);
         let at = history.entries().len() as u64;
         let hits = |history: &HistoryBuilder| {
-            Tally::from_entries(&attributed_entries(history)).hit_count(&"M1".into(), &"tried".into())
+            Tally::from_entries(&attributed_entries(history))
+                .hit_count(&"M1".into(), &"tried".into())
         };
         assert_eq!(hits(&history), 0);
         assert_eq!(hits(&history.then(attribution(at))), 1);
@@ -146,7 +157,9 @@ mod tests {
 
     #[test]
     fn attribution_sets_message_of_stage_hit() {
-        let history = HistoryBuilder::new().accepted("M1").reached_unattributed("shipped");
+        let history = HistoryBuilder::new()
+            .accepted("M1")
+            .reached_unattributed("shipped");
         let at = history.entries().len() as u64;
         let entries = attributed_entries(&history.then(attribution(at)));
         let index = usize::try_from(at - 1).unwrap();

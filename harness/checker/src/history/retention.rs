@@ -64,7 +64,9 @@ impl RetentionTracker {
                 ..
             } => {
                 let deliveries = self.deliveries.entry(message.clone()).or_default();
-                if deliveries.len() < MAX_DELIVERIES && deliveries.iter().all(|it| it.seq != entry.seq) {
+                if deliveries.len() < MAX_DELIVERIES
+                    && deliveries.iter().all(|it| it.seq != entry.seq)
+                {
                     deliveries.push(Delivery {
                         seq: entry.seq,
                         queue: queue.clone(),
@@ -94,7 +96,9 @@ impl RetentionTracker {
     fn for_message(&self, message: &MessageName) -> Retention {
         let deliveries = self.deliveries.get(message).map_or(&[][..], Vec::as_slice);
         let is_redelivery = |(index, delivery): (usize, &Delivery)| {
-            deliveries[..index].iter().any(|it| it.queue == delivery.queue)
+            deliveries[..index]
+                .iter()
+                .any(|it| it.queue == delivery.queue)
         };
         if self.has_multi_job_messages
             || deliveries.len() == MAX_DELIVERIES

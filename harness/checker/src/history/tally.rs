@@ -259,7 +259,9 @@ mod tests {
             id: id.into(),
             message: "M1".into(),
         };
-        let seen = HistoryBuilder::new().then(alias("first")).then(alias("second"));
+        let seen = HistoryBuilder::new()
+            .then(alias("first"))
+            .then(alias("second"));
         let job = |history: &HistoryBuilder| tally_of(history).job(&"M1".into()).cloned();
         assert_eq!(job(&seen).as_deref(), Some("first"));
         assert_eq!(job(&seen.accepted("M1")).as_deref(), Some("job-of-M1"));

@@ -309,8 +309,12 @@ fn describe_process(event: &Event, context: &Context<'_>) -> Option<LineBuilder>
                 format!(" from fault {}", context.fault(fault))
             });
             let importance = if fault.is_some() { Critical } else { Noise };
-            LineBuilder::new(LineKind::Signal, importance, format!("got {signal}{fault_suffix}"))
-                .by_process(incarnation)
+            LineBuilder::new(
+                LineKind::Signal,
+                importance,
+                format!("got {signal}{fault_suffix}"),
+            )
+            .by_process(incarnation)
         }
         Event::Exited {
             incarnation,
@@ -337,9 +341,13 @@ fn describe_process(event: &Event, context: &Context<'_>) -> Option<LineBuilder>
             } else {
                 format!(" with {} in flight", join_names(in_flight))
             };
-            LineBuilder::new(LineKind::Exited, importance, format!("{status}{cause_suffix}{held}"))
-                .by_process(incarnation)
-                .with_messages(in_flight)
+            LineBuilder::new(
+                LineKind::Exited,
+                importance,
+                format!("{status}{cause_suffix}{held}"),
+            )
+            .by_process(incarnation)
+            .with_messages(in_flight)
         }
         Event::OutputTail {
             incarnation, lines, ..
@@ -523,7 +531,11 @@ fn describe_call(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
                 format!(" (fault {})", context.fault(fault))
             });
             for_call(
-                LineBuilder::new(LineKind::Injected, Critical, format!("{side}: {text}{fault_suffix}")),
+                LineBuilder::new(
+                    LineKind::Injected,
+                    Critical,
+                    format!("{side}: {text}{fault_suffix}"),
+                ),
                 *call,
             )
         }
@@ -595,7 +607,8 @@ fn one_line(text: &str) -> String {
 /// Describes messages that are sent to a queue.
 fn describe_send(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
     use Importance::{Noise, Notable};
-    let with_caller = |builder: LineBuilder, call: CallId| builder.by_caller(context.call_info(call).0);
+    let with_caller =
+        |builder: LineBuilder, call: CallId| builder.by_caller(context.call_info(call).0);
     Some(match event {
         Event::Sent {
             call,
@@ -631,7 +644,8 @@ fn describe_send(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
 /// Describes deliveries and how they end.
 fn describe_delivery(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
     use Importance::Notable;
-    let with_caller = |builder: LineBuilder, call: CallId| builder.by_caller(context.call_info(call).0);
+    let with_caller =
+        |builder: LineBuilder, call: CallId| builder.by_caller(context.call_info(call).0);
     Some(match event {
         Event::Delivered {
             caller,
@@ -748,7 +762,8 @@ fn describe_client(event: &Event) -> Option<LineBuilder> {
         .with_actor("client")
         .with_messages([message]),
         Event::Alias { id, message } => {
-            LineBuilder::new(LineKind::Detail, Noise, format!("learned ID {id}")).with_messages([message])
+            LineBuilder::new(LineKind::Detail, Noise, format!("learned ID {id}"))
+                .with_messages([message])
         }
         _ => return None,
     })
@@ -817,7 +832,8 @@ fn describe_scenario(event: &Event) -> LineBuilder {
         Event::Step { text } => LineBuilder::new(LineKind::Step, Notable, text),
         Event::Operator { command, code, .. } => {
             let code = code.map_or_else(String::new, |code| format!(" → {code}"));
-            LineBuilder::new(LineKind::Scenario, Normal, format!("{command}{code}")).with_actor("operator")
+            LineBuilder::new(LineKind::Scenario, Normal, format!("{command}{code}"))
+                .with_actor("operator")
         }
         Event::Consumption { mode, .. } => LineBuilder::new(
             LineKind::Scenario,

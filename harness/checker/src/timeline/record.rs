@@ -400,7 +400,7 @@ fn logs(evidence: Evidence<'_>) -> Vec<Log> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, HistoryBuilder};
+    use crate::check::story::{HistoryBuilder, MANIFEST};
 
     #[test]
     fn draws_cited_and_first_messages_of_large_run() {

@@ -144,8 +144,8 @@ pub(super) fn dependency_lane(
     dependency: &DependencyName,
 ) -> usize {
     let declared = evidence.manifest.dependencies.get(dependency);
-    let is_queue =
-        declared.is_some_and(|declared| declared.protocol.receive_mode() == Some(ReceiveMode::Polled));
+    let is_queue = declared
+        .is_some_and(|declared| declared.protocol.receive_mode() == Some(ReceiveMode::Polled));
     let kind = if is_queue {
         LaneKind::Queue
     } else {
@@ -311,11 +311,7 @@ impl SpanBuilder<'_, '_> {
 
     fn on_fault_event(&mut self, entry: &Entry) {
         match &entry.event {
-            Event::Called {
-                call,
-                caller,
-                ..
-            } => {
+            Event::Called { call, caller, .. } => {
                 if let Some(slot) = self.callers.get_mut(call) {
                     *slot = caller.incarnation().cloned();
                 }

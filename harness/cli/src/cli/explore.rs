@@ -15,13 +15,13 @@ use rehearsal_core::normalized::SqlDetail;
 use rehearsal_gherkin as gherkin;
 use rehearsal_gherkin::report::command_line;
 use rehearsal_gherkin::{
-    Exit, Interrupt, Plan, Project as _, RunEvent, RunInfo, RunOptions, Selection, PathFilter, Shard,
-    new_run_id,
+    Exit, Interrupt, PathFilter, Plan, Project as _, RunEvent, RunInfo, RunOptions, Selection,
+    Shard, new_run_id,
 };
 use rehearsal_manifest::Manifest;
 
 use self::scope::{ScopeArguments, build_request};
-use super::options::{AcceptedFiles, AcceptArguments, SystemArguments, report_regressions};
+use super::options::{AcceptArguments, AcceptedFiles, SystemArguments, report_regressions};
 use super::{Application, CommandError, Console, VerboseArgument, with_environment};
 use crate::explore::gate::{self, TestCategory};
 use crate::explore::{
@@ -113,10 +113,10 @@ fn to_command_error(error: &ExploreError, sql: SqlDetail) -> CommandError {
         }
     };
     let help = match error {
-        ExploreError::BaselineFailed { .. } => {
-            Some("make the system pass without faults first, because `explore` uses that run as the \
-             expected result")
-        }
+        ExploreError::BaselineFailed { .. } => Some(
+            "make the system pass without faults first, because `explore` uses that run as the \
+             expected result",
+        ),
         ExploreError::NothingToCompare => Some(
             "define a terminal state under `terminal` (`rehearse record` suggests one), or \
              remove entries from `explore.ignore`",
@@ -344,7 +344,13 @@ pub(super) fn merge(
         report.overview(merged.outcomes.len(), duration),
         report.limitations()
     ));
-    conclude(gate, &ScopeArguments::read(runs[0])?, &report, None, console)
+    conclude(
+        gate,
+        &ScopeArguments::read(runs[0])?,
+        &report,
+        None,
+        console,
+    )
 }
 
 /// Describes the effective options at the start of a run.

@@ -54,9 +54,11 @@ pub(super) fn merge(
     }
     let (runs, results_page) = (shards.directories(), arguments.results_page.as_deref());
     match shards.command() {
-        Command::Run | Command::Explore if results_page.is_some() => Err(CommandError::invalid(
-            miette::miette!("`--results-page` can only be used when merging the results of `mutate`"),
-        )),
+        Command::Run | Command::Explore if results_page.is_some() => {
+            Err(CommandError::invalid(miette::miette!(
+                "`--results-page` can only be used when merging the results of `mutate`"
+            )))
+        }
         Command::Run => merge_runs(&runs, system, gate, console),
         Command::Explore => explore::merge(
             &runs,
@@ -103,7 +105,8 @@ fn merge_runs(
                 && let (Some(name), Ok(target)) = (dir.file_name(), dir.canonicalize())
                 && !run.directory.join(name).exists()
             {
-                std::os::unix::fs::symlink(target, run.directory.join(name)).map_err(to_write_error)?;
+                std::os::unix::fs::symlink(target, run.directory.join(name))
+                    .map_err(to_write_error)?;
             }
             if outcome.ran && outcome.verdict != Exit::Passed {
                 let (verdict, location) = (outcome.verdict, info.location());

@@ -12,11 +12,12 @@ use clap::{Args, ValueEnum};
 use rehearsal::internal::suite::Suite;
 use rehearsal_gherkin::report::terminal::results::plural;
 use rehearsal_gherkin::{
-    Exit, Plan, Project as _, RunOptions, Scenario, Selection, SelectionError, PathFilter, Shard,
+    Exit, PathFilter, Plan, Project as _, RunOptions, Scenario, Selection, SelectionError, Shard,
 };
 
 use super::options::{
-    DEFAULT_FILE, AcceptedFiles, AcceptArguments, SystemArguments, accepted_file, report_regressions,
+    AcceptArguments, AcceptedFiles, DEFAULT_FILE, SystemArguments, accepted_file,
+    report_regressions,
 };
 use super::{Application, CommandError, Console, FEATURES, ManifestArgument};
 use crate::accepted::write_file;
@@ -255,7 +256,8 @@ pub(super) fn mutate<A: Application>(
         .system
         .new_run(&suite.manifest().name, arguments.seed);
     let results_page = arguments.results_page.as_deref();
-    let updater = AcceptedResultsUpdater::new(&arguments.gate, manifest, results_page, &info.system)?;
+    let updater =
+        AcceptedResultsUpdater::new(&arguments.gate, manifest, results_page, &info.system)?;
     let mut scenarios = selection(arguments)?
         .select()
         .map_err(CommandError::invalid)?;
@@ -302,13 +304,7 @@ pub(super) fn mutate<A: Application>(
     };
     report(&results, &info.directory, console)?;
     let work = scenarios.iter().map(|scenario| fingerprint(scenario));
-    let work = work.chain(
-        mutation_run
-            .all_keys
-            .iter()
-            .chain(&request.names)
-            .cloned(),
-    );
+    let work = work.chain(mutation_run.all_keys.iter().chain(&request.names).cloned());
     let shard = ShardFile::new(Command::Mutate, &info.system, arguments.shard, work);
     shard
         .write(&info.directory)
@@ -338,7 +334,8 @@ pub(super) fn merge(
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     let results = Results::merge(runs).map_err(CommandError::invalid)?;
-    let updater = AcceptedResultsUpdater::new(gate, &system.manifest, results_page, &results.system)?;
+    let updater =
+        AcceptedResultsUpdater::new(gate, &system.manifest, results_page, &results.system)?;
     let directory = system
         .reports()
         .join(rehearsal_gherkin::new_run_id().as_str());

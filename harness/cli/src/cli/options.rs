@@ -7,7 +7,7 @@ use rehearsal_gherkin::{Exit, RunInfo, new_run_id};
 use rehearsal_process::DriverKind;
 
 use super::{CommandError, Console, ManifestArgument, REPORTS};
-use crate::accepted::{Accepted, Regression, EntryKind};
+use crate::accepted::{Accepted, EntryKind, Regression};
 
 /// The placeholder value of `--check`, `--accept` or `--current` when no file is given.
 pub(super) const DEFAULT_FILE: &str = "<default>";

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use clap::Args;
 use rehearsal_gherkin::Exit;
 use rehearsal_gherkin::report;
-use rehearsal_gherkin::report::{Destination, RecordedResults, ReportRequest, RerunCommand, Stream};
+use rehearsal_gherkin::report::{
+    Destination, RecordedResults, ReportRequest, RerunCommand, Stream,
+};
 
 use super::{CommandError, Console};
 

@@ -93,7 +93,10 @@ pub(super) fn parse_report_requests(texts: &[String]) -> Result<Vec<ReportReques
 }
 
 /// Rejects report paths that are duplicated or unusable.
-fn check_report_paths(report_requests: &[ReportRequest], reports: &Path) -> Result<(), CommandError> {
+fn check_report_paths(
+    report_requests: &[ReportRequest],
+    reports: &Path,
+) -> Result<(), CommandError> {
     for (index, request) in report_requests.iter().enumerate() {
         if report_requests[..index]
             .iter()

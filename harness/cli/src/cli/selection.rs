@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use clap::{Args, CommandFactory as _};
 use regex::Regex;
-use rehearsal_gherkin::{Exit, Order, Scenario, Selection, SelectionError, PathFilter};
+use rehearsal_gherkin::{Exit, Order, PathFilter, Scenario, Selection, SelectionError};
 
 use super::{CommandError, Console, FEATURES, ManifestArgument};
 use crate::mutate::fingerprint;

@@ -67,7 +67,8 @@ impl Baseline {
             // If no row contains a message ID, use all rows, because `for_trial` may later decide
             // to compare the whole table.
             let row_values = |durable| values(&rows(durable, table, whole || one.is_empty()));
-            let is_compared = |column: &str| !baseline.ignored.contains(&format!("{table}.{column}"));
+            let is_compared =
+                |column: &str| !baseline.ignored.contains(&format!("{table}.{column}"));
             let mask = Mask::common(&row_values(&first), &row_values(second), &is_compared);
             baseline.columns.insert(table.clone(), mask);
         }
@@ -119,7 +120,9 @@ impl Baseline {
         let written = WriteCounts::from_calls(calls.iter());
         let mut differences = self.differences(actual, &[]);
         differences.retain(|difference| match &difference.store {
-            Store::Table(table) if self.compares_whole_table(table) => written.repeats(&self.write_counts, table),
+            Store::Table(table) if self.compares_whole_table(table) => {
+                written.repeats(&self.write_counts, table)
+            }
             store => self
                 .expected(store)
                 .iter()

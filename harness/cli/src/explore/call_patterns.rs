@@ -143,7 +143,8 @@ pub(super) fn aggregate_tables(trials: [&Trial; 2]) -> (BTreeSet<String>, BTreeS
             .collect();
         let [one, other] =
             trials.map(|trial| Mask::Exact.lines(&values(&rows(&trial.durable, table, true))));
-        !write_phases.contains(&Phase::Idle) && (!write_phases.contains(&Phase::Starting) || one == other)
+        !write_phases.contains(&Phase::Idle)
+            && (!write_phases.contains(&Phase::Starting) || one == other)
     })
 }
 

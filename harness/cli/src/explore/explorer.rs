@@ -60,7 +60,12 @@ impl Explorer {
         names.map(MessageName::new).collect()
     }
 
-    fn trial_config(&self, name: &str, sequence_offset: i64, point: Option<&TestCase>) -> TrialConfig {
+    fn trial_config(
+        &self,
+        name: &str,
+        sequence_offset: i64,
+        point: Option<&TestCase>,
+    ) -> TrialConfig {
         TrialConfig {
             info: RehearsalInfo {
                 run: self.request.run.clone(),

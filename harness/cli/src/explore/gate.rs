@@ -11,7 +11,7 @@ use super::fault_kind::FaultKind;
 use super::mark::Mark;
 use super::point::{Plan, TestCase};
 use super::results::Outcome;
-use crate::accepted::{Accepted, Entry, Regression, EntryKind};
+use crate::accepted::{Accepted, Entry, EntryKind, Regression};
 
 /// The category of a test in the accepted-results file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -110,8 +110,9 @@ mod tests {
     }
 
     fn list(points: &[(&TestCase, Mark)]) -> Accepted<TestCategory> {
-        let entry =
-            |&(it, mark): &(&TestCase, Mark)| (it.key(), Entry::new(TestCategory::from_point(it), mark));
+        let entry = |&(it, mark): &(&TestCase, Mark)| {
+            (it.key(), Entry::new(TestCategory::from_point(it), mark))
+        };
         points.iter().map(entry).collect()
     }
 

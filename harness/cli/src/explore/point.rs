@@ -18,7 +18,9 @@ use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::{CallPattern, Protocol};
 use serde::{Deserialize, Serialize};
 
-use self::calls::{process_calls, for_nonfatal_faults, in_flight_groups, merged_groups, unmerged_groups};
+use self::calls::{
+    for_nonfatal_faults, in_flight_groups, merged_groups, process_calls, unmerged_groups,
+};
 use super::call_patterns::QueueCalls;
 use super::fault_kind::FaultKind;
 use super::pairs;
@@ -215,8 +217,11 @@ impl Plan {
                     .config
                     .has_visibility(queue)
             });
-            plan.order
-                .extend(unmerged_groups(&calls).into_iter().map(|group| group.crash_point));
+            plan.order.extend(
+                unmerged_groups(&calls)
+                    .into_iter()
+                    .map(|group| group.crash_point),
+            );
             for fault in options.fault_kinds {
                 let groups = match (fault.stops_process(), options.unmerged) {
                     _ if fault.redelivers() && !can_redeliver => Vec::new(),

@@ -396,7 +396,10 @@ fn guess_queue_value(draft: &mut Draft, upper: &str, words: &[&str]) -> Option<S
         .filter(|word| !filler.contains(word))
         .collect();
     let rest = rest.join("_");
-    let known = queues.iter().find(|queue| to_variable_name(queue) == rest).cloned();
+    let known = queues
+        .iter()
+        .find(|queue| to_variable_name(queue) == rest)
+        .cloned();
     let queue = match known {
         Some(queue) => queue,
         None if !mentions_queue => return None,

@@ -304,7 +304,8 @@ fn listen_placeholder(variable: &str, value: &str, ports: &[String]) -> Option<&
     };
     let is_own = ["", "0.0.0.0", "127.0.0.1", "localhost"].contains(&host);
     let has_listen_name = has_suffix(&["LISTEN", "BIND", "ADDR", "ADDRESS"]);
-    (is_own && (has_listen_name || ports.iter().any(|exposed| exposed == port))).then_some("${listen}")
+    (is_own && (has_listen_name || ports.iter().any(|exposed| exposed == port)))
+        .then_some("${listen}")
 }
 
 fn build_command(build: &Build, image: &str) -> Vec<String> {
@@ -395,7 +396,9 @@ fn classify_service(service: &Service) -> ServiceUsage {
         .to_lowercase();
     let image_starts_with = |words: &[&str]| words.iter().any(|word| stem.starts_with(word));
     if service.build.is_some() {
-    } else if let Some(protocol) = protocol::all().find(|protocol| image_starts_with(protocol.images())) {
+    } else if let Some(protocol) =
+        protocol::all().find(|protocol| image_starts_with(protocol.images()))
+    {
         return ServiceUsage::Dependency(DependencyKind::from_protocol(protocol));
     } else if image_starts_with(&["kafka", "cp-kafka", "redpanda"]) {
         return ServiceUsage::Unsupported("Kafka");

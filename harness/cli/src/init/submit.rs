@@ -120,7 +120,9 @@ fn ambiguous(listeners: &[&String]) -> InitError {
 }
 
 fn request(process: &str, method: &str, path: &str, body: Option<Value>) -> String {
-    let body = body.map_or_else(String::new, |body| format!(", body: {}", to_flow_yaml(&body)));
+    let body = body.map_or_else(String::new, |body| {
+        format!(", body: {}", to_flow_yaml(&body))
+    });
     format!(
         "{{ process: {process}, request: {}, headers: {{ Idempotency-Key: \"${{message.key}}\" }}{body} }}",
         quoted(&format!("{method} {path}")),

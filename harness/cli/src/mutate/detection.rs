@@ -134,7 +134,10 @@ mod tests {
         let mismatch = Evidence::new(Exit::Failed, "the totals differ");
         let violation = Evidence::new(Exit::Failed, "twice").with_rule("once");
         assert_eq!(outcome_with(&[timeout()]).mark(), Mark::TimedOut);
-        assert_eq!(outcome_with(&[timeout(), mismatch.clone()]).mark(), Mark::Caught);
+        assert_eq!(
+            outcome_with(&[timeout(), mismatch.clone()]).mark(),
+            Mark::Caught
+        );
         let all = outcome_with(&[timeout(), mismatch, violation]);
         assert_eq!(all.mark(), Mark::CaughtByRule);
         assert!(matches!(all.detection, Some(Detection::Rule { rule, .. }) if rule == "once"));
@@ -146,8 +149,14 @@ mod tests {
         let inconclusive = Evidence::new(Exit::Inconclusive, "not confirmed");
         assert_eq!(outcome_with(&[inconclusive]).mark(), Mark::Missed);
         let harness_error = Evidence::new(Exit::HarnessError, "no disk");
-        assert_eq!(outcome_with(std::slice::from_ref(&harness_error)).mark(), Mark::Missed);
-        assert_eq!(outcome_with(&[harness_error]).control_mark(), Mark::Untested);
+        assert_eq!(
+            outcome_with(std::slice::from_ref(&harness_error)).mark(),
+            Mark::Missed
+        );
+        assert_eq!(
+            outcome_with(&[harness_error]).control_mark(),
+            Mark::Untested
+        );
         assert_eq!(outcome_with(&[]).control_mark(), Mark::Vacuous);
         assert_eq!(outcome_with(&[timeout()]).control_mark(), Mark::Effective);
     }

@@ -141,7 +141,12 @@ fn scenario_table(page: &mut String, results: &Results, scenario_names: &BTreeMa
     *page += "</table>";
 }
 
-fn matrix(page: &mut String, results: &Results, kind: MutantKind, scenario_names: &BTreeMap<&str, &str>) {
+fn matrix(
+    page: &mut String,
+    results: &Results,
+    kind: MutantKind,
+    scenario_names: &BTreeMap<&str, &str>,
+) {
     let mutants: Vec<&MutantResult> = results_of_kind(results, kind).collect();
     if mutants.is_empty() {
         return;

@@ -178,7 +178,11 @@ fn sites(manifest: &Manifest, entries: &[Entry]) -> CallSites {
 }
 
 /// Returns the mutations that would break a correct system if applied to this call.
-fn mutations(manifest: &Manifest, normalized: &NormalizedCall, site: &CallSite) -> Vec<MutationText> {
+fn mutations(
+    manifest: &Manifest,
+    normalized: &NormalizedCall,
+    site: &CallSite,
+) -> Vec<MutationText> {
     let dependency = manifest.dependencies.get(&normalized.dependency);
     let possible = dependency.map_or(&[][..], |one| one.protocol.mutations(&normalized.signature));
     let mutation_texts = possible.iter().filter_map(|mutation| {
@@ -217,7 +221,7 @@ pub(super) fn entries(history: &Path) -> Option<Vec<Entry>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rehearsal_checker::check::story::{MANIFEST, HistoryBuilder, packer};
+    use rehearsal_checker::check::story::{HistoryBuilder, MANIFEST, packer};
     use rehearsal_core::normalized::Signature;
 
     fn database_call(operation: Signature) -> NormalizedCall {

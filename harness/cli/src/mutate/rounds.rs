@@ -42,7 +42,9 @@ pub(super) fn test_all(
     state.run_all()?;
     for (index, mutant) in mutants.iter().enumerate() {
         if try_other_scenarios || mutant.targeted.is_empty() {
-            state.schedule.add(index, mutant.fallback_scenarios.iter().copied());
+            state
+                .schedule
+                .add(index, mutant.fallback_scenarios.iter().copied());
         }
     }
     state.run_all()?;
@@ -65,7 +67,9 @@ impl Rounds<'_, '_> {
     fn run_all(&mut self) -> Result<(), MutateError> {
         while !self.runner.interrupt.is_raised() {
             let results = &self.results;
-            let mut round = self.schedule.next_round(|index| !results[index].is_settled());
+            let mut round = self
+                .schedule
+                .next_round(|index| !results[index].is_settled());
             if round.is_empty() {
                 break;
             }
@@ -154,7 +158,8 @@ impl Rounds<'_, '_> {
                 // The scenario that was used to generate this mutant is known to make the call. If
                 // the mutation was not applied there, it cannot be applied in any scenario.
                 let Mutant { kind, targeted, .. } = &mutants[mutant];
-                let is_discovery_run = *kind == MutantKind::Protocol && targeted.contains(&batch.scenario);
+                let is_discovery_run =
+                    *kind == MutantKind::Protocol && targeted.contains(&batch.scenario);
                 if is_discovery_run && run.mark == Mark::Untested {
                     self.results[mutant]
                         .mark_untested("this mutation cannot be applied to this call");

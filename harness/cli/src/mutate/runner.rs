@@ -13,8 +13,8 @@ use rehearsal::internal::suite::Suite;
 use rehearsal_core::private_dir::create_output_dir;
 use rehearsal_gherkin as gherkin;
 use rehearsal_gherkin::{
-    CompiledLibrary, Exit, Interrupt, Limits, Plan, Project as _, RunEvent, RunInfo, RunOptions,
-    Scenario, ScenarioOutcome, Selection, PathFilter, new_run_id,
+    CompiledLibrary, Exit, Interrupt, Limits, PathFilter, Plan, Project as _, RunEvent, RunInfo,
+    RunOptions, Scenario, ScenarioOutcome, Selection, new_run_id,
 };
 use rehearsal_manifest::{Command, Manifest, Template};
 

@@ -40,7 +40,9 @@ impl Summary<'_> {
         ]);
         for kind in MutantKind::ALL {
             let count = |marks: &[Mark]| {
-                let matching = self.results_of_kind(kind).filter(|one| marks.contains(&one.mark));
+                let matching = self
+                    .results_of_kind(kind)
+                    .filter(|one| marks.contains(&one.mark));
                 matching.count()
             };
             let all = self.results_of_kind(kind).count();

@@ -42,7 +42,9 @@ fn mutant(name: &str, is_checked_by_rule: bool, scenarios: &[Arc<Scenario>]) -> 
     Mutant {
         name: format!("{name} is 1 too high"),
         description: format!("the system reports a value for `{name}` that is 1 too high"),
-        targeted: fallback_scenarios.drain(..fallback_scenarios.len().min(1)).collect(),
+        targeted: fallback_scenarios
+            .drain(..fallback_scenarios.len().min(1))
+            .collect(),
         fallback_scenarios,
         build_change: Some(BuildChange::Total(name.to_owned())),
         ..Mutant::new(MutantKind::Total)

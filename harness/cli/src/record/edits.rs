@@ -252,7 +252,11 @@ pub(super) fn add_stages(
     (added, true)
 }
 
-fn add_stage_entries(editor: &mut Editor, proposed: &stages::Stages, added: &mut Vec<String>) -> bool {
+fn add_stage_entries(
+    editor: &mut Editor,
+    proposed: &stages::Stages,
+    added: &mut Vec<String>,
+) -> bool {
     if proposed.entries.is_empty() {
         return false;
     }

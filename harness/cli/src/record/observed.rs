@@ -111,7 +111,10 @@ impl ObservedRun {
                     continue;
                 };
                 let owners = self.ids_in_message(message);
-                let owners = owners.into_iter().map(|id_match| id_match.message).collect();
+                let owners = owners
+                    .into_iter()
+                    .map(|id_match| id_match.message)
+                    .collect();
                 receipts.insert(receipt.to_owned(), owners);
             }
         }

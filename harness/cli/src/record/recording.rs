@@ -156,7 +156,8 @@ impl Recording {
         self.editor = without_terminal;
         self.added
             .retain(|line| !line.starts_with("terminal") && !line.starts_with("totals"));
-        let added = edits::add_stages_with_suggestion(&mut self.editor, manifest, runs, &Self::messages());
+        let added =
+            edits::add_stages_with_suggestion(&mut self.editor, manifest, runs, &Self::messages());
         self.added.extend(added);
         Step::Done
     }

@@ -103,7 +103,11 @@ fn covering_selectors(mut payloads: Vec<Vec<IdMatch>>) -> Option<Proposal> {
     let mut selectors: Vec<IdMatch> = Vec::new();
     while !payloads.is_empty() {
         let best = best(payloads.iter().flatten())?;
-        payloads.retain(|id_matches| !id_matches.iter().any(|id_match| id_match.selector == best.selector));
+        payloads.retain(|id_matches| {
+            !id_matches
+                .iter()
+                .any(|id_match| id_match.selector == best.selector)
+        });
         selectors.push(best);
     }
     let first = selectors.first()?;
@@ -216,7 +220,12 @@ fn list_binds(
     let entries: Vec<String> = binds
         .iter()
         .filter(|(_, matched)| matched.len() == messages.len())
-        .map(|((name, bind), _)| format!("{{ statement: {}, bind: {bind} }}", names::yaml_string(name)))
+        .map(|((name, bind), _)| {
+            format!(
+                "{{ statement: {}, bind: {bind} }}",
+                names::yaml_string(name)
+            )
+        })
         .collect();
     (!entries.is_empty()).then(|| format!("[{}]", entries.join(", ")))
 }

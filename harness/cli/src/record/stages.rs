@@ -155,7 +155,8 @@ fn has_durable_effect(recorded: &RecordedCall) -> bool {
             "DeleteMessageBatch",
         ];
         return reply.error.is_none()
-            && (queue_actions.contains(&request.action.as_str()) || delivered(recorded).next().is_some());
+            && (queue_actions.contains(&request.action.as_str())
+                || delivered(recorded).next().is_some());
     }
     if let (Some(request), Some(reply)) = (request.get::<HttpRequest>(), reply.get::<HttpReply>()) {
         return (200..300).contains(&reply.status) && !http::is_read_only(&request.method);

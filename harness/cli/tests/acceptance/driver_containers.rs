@@ -231,7 +231,9 @@ async fn kills_process_over_memory_limit() {
         memory: Some(16 << 20),
         ..shell(script, fixture.directory.path())
     };
-    let child = with_timeout(placement.start(spec, &settings)).await.unwrap();
+    let child = with_timeout(placement.start(spec, &settings))
+        .await
+        .unwrap();
     let outcome = with_timeout(child.exited()).await;
     assert!(
         outcome.is_signal(Signal::SIGKILL),

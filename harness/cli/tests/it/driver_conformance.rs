@@ -136,7 +136,11 @@ async fn memory(fixture: Fixture) {
             .await
             .unwrap();
         let outcome = with_timeout(child.exited()).await;
-        assert_eq!(outcome != ExitOutcome::Code(7), should_die, "{name} {outcome}");
+        assert_eq!(
+            outcome != ExitOutcome::Code(7),
+            should_die,
+            "{name} {outcome}"
+        );
     }
     let child = fixture.start(&placement, "free-1#1", &script(26)).await;
     assert_eq!(with_timeout(child.exited()).await, ExitOutcome::Code(7));
@@ -274,8 +278,7 @@ async fn restarts(fixture: Fixture) {
             &format!("probe-1#{number}"),
             "echo up $NUMBER; exec sleep 1000",
         );
-        spec
-            .environment
+        spec.environment
             .insert("NUMBER".into(), number.to_string().into());
         spec.logs = log.clone();
         let child = with_timeout(placement.start(spec, &ContainerSettings::default()))
@@ -341,8 +344,7 @@ async fn environments(fixture: Fixture) {
     let script =
         "echo listen=$LISTEN run=$REHEARSE_RUN_ID proxy=$HTTP_PROXY$http_proxy cargo=$CARGO";
     let mut spec = fixture.shell("probe-1#1", script);
-    spec
-        .environment
+    spec.environment
         .insert("LISTEN".into(), "127.0.0.1:1".into());
     let child = with_timeout(placement.start(spec, &ContainerSettings::default()))
         .await
@@ -461,8 +463,7 @@ impl Fixture {
         ]
         .map(Into::into)
         .to_vec();
-        spec
-            .environment
+        spec.environment
             .insert("HELPER_COMMAND".into(), command.join(" ").into());
         with_timeout(placement.start(spec, &ContainerSettings::default()))
             .await

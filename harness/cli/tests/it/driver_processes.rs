@@ -272,8 +272,7 @@ async fn reports_missing_program() {
 async fn passes_only_allowed_and_configured_variables() {
     let fixture = fixture("environment");
     let mut spec = shell("env; echo done", fixture.path());
-    spec
-        .environment
+    spec.environment
         .insert("LISTEN".into(), "127.0.0.1:1".into());
     let child = Child::start(spec, fixture.run.registry()).await.unwrap();
     with_timeout(child.exited()).await;

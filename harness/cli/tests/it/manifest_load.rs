@@ -8,8 +8,8 @@ use rehearsal_core::ids::{DependencyName, RoleName, StageName};
 use rehearsal_manifest::protocol::http::{HttpConfig, ReplyBody, Route};
 use rehearsal_manifest::protocol::sqs::SqsConfig;
 use rehearsal_manifest::{
-    StageTrigger, CaptureSource, CorrelationRule, Manifest, ManifestErrorKind, Observation, Pattern,
-    Pipeline, Ready, Restart, Selector, Submit, Template, render_json,
+    CaptureSource, CorrelationRule, Manifest, ManifestErrorKind, Observation, Pattern, Pipeline,
+    Ready, Restart, Selector, StageTrigger, Submit, Template, render_json,
 };
 use serde_json::json;
 

@@ -71,7 +71,8 @@ pub(crate) fn chromium() -> Option<&'static str> {
         result.is_ok_and(|output| output.status.success())
     });
     if found.is_none() {
-        Requirement::Chromium.report_missing(format!("none of {} was found", candidates.join(", ")));
+        Requirement::Chromium
+            .report_missing(format!("none of {} was found", candidates.join(", ")));
     }
     found
 }

@@ -100,7 +100,9 @@ impl StatementKind {
             Some("PREPARE") if parser.skip("transaction") => {
                 Self::PrepareTransaction(parser.content())
             }
-            Some("PREPARE") => Self::Prepare { name: parser.name() },
+            Some("PREPARE") => Self::Prepare {
+                name: parser.name(),
+            },
             Some("EXECUTE") => Self::Execute {
                 name: parser.name(),
                 arguments: parser.arguments(),

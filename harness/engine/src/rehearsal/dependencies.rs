@@ -84,7 +84,11 @@ impl Dependencies {
     }
 
     /// Returns a dependency's placeholder values for a client that connects to the given address.
-    pub(super) fn values(&self, name: &DependencyName, address: SocketAddr) -> Vec<(String, String)> {
+    pub(super) fn values(
+        &self,
+        name: &DependencyName,
+        address: SocketAddr,
+    ) -> Vec<(String, String)> {
         let values = self.provided[name].values(name, address);
         self.encryption.adjust_placeholders(name, values)
     }

@@ -30,7 +30,7 @@ use super::coordinator::{CONSUMER_IDLE_AFTER, Coordinator, TIMER_IDLE_AFTER};
 use super::dependencies::Dependencies;
 use super::error::RehearsalError;
 use super::idle_report::IdleReport;
-use super::not_idle::{NotIdle, IdleError, ProgressStatus, Reason};
+use super::not_idle::{IdleError, NotIdle, ProgressStatus, Reason};
 use super::observer::Observer;
 use super::plan::Plan;
 use super::process_error::ProcessError;

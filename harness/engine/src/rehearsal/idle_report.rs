@@ -156,7 +156,8 @@ fn describe_details(manifest: &Manifest, index: &HistoryIndex<'_>, reason: &Reas
         }
         Reason::NotPolled { consumer, .. } => {
             let consumption = manifest.consumption.as_ref();
-            let consumer_config = consumption.filter(|consumption| consumption.role == consumer.role);
+            let consumer_config =
+                consumption.filter(|consumption| consumption.role == consumer.role);
             let Some(consumption) = consumer_config else {
                 return String::new();
             };
@@ -226,7 +227,7 @@ fn visibility_window(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rehearsal_checker::check::story::{MANIFEST, HistoryBuilder, packer};
+    use rehearsal_checker::check::story::{HistoryBuilder, MANIFEST, packer};
     use rehearsal_checker::history::Event;
 
     fn in_flight(receipt: &str) -> Reason {

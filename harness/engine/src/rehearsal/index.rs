@@ -93,7 +93,9 @@ impl<'e> HistoryIndex<'e> {
                     ..
                 } if manifest.is_terminal(stage) => {
                     let role = (!manifest.subscribers.is_empty()).then_some(&incarnation.role);
-                    index.finish_positions.insert((message.as_str(), role), position);
+                    index
+                        .finish_positions
+                        .insert((message.as_str(), role), position);
                 }
                 _ => {}
             }

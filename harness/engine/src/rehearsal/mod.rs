@@ -80,7 +80,7 @@ pub use dependencies::DependencyError;
 pub use durable::{DurableState, Row, Write};
 pub use environment::{Environment, EnvironmentError, EnvironmentOptions};
 
-pub use not_idle::{Blame, ExplainedReason, NotIdle, IdleError, ProgressStatus, Reason};
+pub use not_idle::{Blame, ExplainedReason, IdleError, NotIdle, ProgressStatus, Reason};
 pub use observer::RejectionCause;
 pub use operator::{OperatorError, OperatorOutput};
 pub use overrides::Overrides;

@@ -11,7 +11,7 @@ use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_manifest::built_in_totals::{EXTERNAL_REPETITIONS, EXTERNAL_REQUESTS};
 use rehearsal_manifest::protocol::CallPattern;
 use rehearsal_manifest::similar_calls_hint;
-use rehearsal_manifest::{StageTrigger, Manifest};
+use rehearsal_manifest::{Manifest, StageTrigger};
 use rehearsal_process::Logs;
 
 use super::coordinator::Coordinator;
@@ -134,7 +134,9 @@ impl Observer {
         match name {
             EXTERNAL_REQUESTS => return Some(count_in_accounts(|account| account.writes.len())),
             EXTERNAL_REPETITIONS => {
-                return Some(count_in_accounts(|account| account.deduplicated_writes.len()));
+                return Some(count_in_accounts(|account| {
+                    account.deduplicated_writes.len()
+                }));
             }
             _ => {}
         }
@@ -315,7 +317,8 @@ impl Observer {
                 let calls_made = tally
                     .call_groups()
                     .filter(|calls_made| stage.roles.contains(&calls_made.caller.role));
-                let similar = similar_calls_hint(stage, calls_made.map(|calls_made| calls_made.normalized))?;
+                let similar =
+                    similar_calls_hint(stage, calls_made.map(|calls_made| calls_made.normalized))?;
                 let StageTrigger::Call { pattern, .. } = &stage.trigger else {
                     return None;
                 };
@@ -340,7 +343,9 @@ impl Observer {
                 normalized_if_matches(*calls_made, (role, instance))
                     .is_some_and(|normalized| pattern.matches(normalized))
             });
-            let mut times: Vec<u64> = matching.flat_map(|calls_made| calls_made.at_us.all()).collect();
+            let mut times: Vec<u64> = matching
+                .flat_map(|calls_made| calls_made.at_us.all())
+                .collect();
             times.sort_unstable();
             times
         })

@@ -137,8 +137,7 @@ impl Operator {
         let spec = wiring.render_command(&self.manifest, &incarnation, &command, logs.clone())?;
         let command_line = std::iter::once(spec.program.display().to_string())
             .chain(
-                spec
-                    .arguments
+                spec.arguments
                     .iter()
                     .map(|word| word.to_string_lossy().into_owned()),
             )

@@ -5,7 +5,7 @@
 
 use nix::sys::signal::Signal;
 use rehearsal_manifest::protocol::DeadLetter;
-use rehearsal_manifest::{StageTrigger, Manifest, Pattern, Template};
+use rehearsal_manifest::{Manifest, Pattern, StageTrigger, Template};
 
 use super::plan::Plan;
 use crate::fault::{Effect, Fault, Point, Times};

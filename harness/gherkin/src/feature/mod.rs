@@ -14,7 +14,7 @@ use cucumber::gherkin::{self, StepType};
 
 use self::problem::Problem;
 use crate::StepKind;
-use crate::scenario::{DocString, LineRanges, Feature, FeatureText, Scenario, StepText, Table};
+use crate::scenario::{DocString, Feature, FeatureText, LineRanges, Scenario, StepText, Table};
 
 /// Parses and lints a feature file.
 ///
@@ -119,10 +119,7 @@ impl Expander<'_> {
                     ..line_ranges.clone()
                 };
                 scenarios.push(expand(
-                    &ExampleRow {
-                        header,
-                        cells: row,
-                    },
+                    &ExampleRow { header, cells: row },
                     tags.clone(),
                     line,
                     line_ranges,

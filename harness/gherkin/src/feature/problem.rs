@@ -128,7 +128,11 @@ impl ProblemKind {
                 nearest,
                 known,
             },
-            ValueError::Format(expected_format) => Self::InvalidValue { kind, text, expected_format },
+            ValueError::Format(expected_format) => Self::InvalidValue {
+                kind,
+                text,
+                expected_format,
+            },
         }
     }
 
@@ -200,7 +204,9 @@ impl ProblemKind {
                     None => known_names,
                 }
             }
-            Self::InvalidValue { expected_format, .. } => format!("expected {expected_format}"),
+            Self::InvalidValue {
+                expected_format, ..
+            } => format!("expected {expected_format}"),
             Self::Check { help, .. } => help.clone()?,
         })
     }

@@ -161,8 +161,7 @@ impl Selection {
                 other => paths.push(other.clone()),
             }
         }
-        if let ([], [PathFilter::List(path), ..]) = (paths.as_slice(), self.paths.as_slice())
-        {
+        if let ([], [PathFilter::List(path), ..]) = (paths.as_slice(), self.paths.as_slice()) {
             return Err(SelectionError::EmptyRerunList { path: path.clone() });
         }
         let mut cache = FeatureCache::default();

@@ -146,7 +146,10 @@ impl Matcher {
     }
 }
 
-fn parse_parameters(expression: &str, parameter_types: &Parameters) -> Result<Vec<Parameter>, String> {
+fn parse_parameters(
+    expression: &str,
+    parameter_types: &Parameters,
+) -> Result<Vec<Parameter>, String> {
     let parsed = Expression::parse(expression).map_err(|error| error.to_string())?;
     let mut parameters = Vec::new();
     for part in parsed.iter() {

@@ -222,12 +222,13 @@ impl<W> CompiledLibrary<W> {
             return Vec::new();
         };
         let mut matchers = self.matchers.iter().filter(|matcher| matcher.step == index);
-        let matched = matchers.find_map(
-            |matcher| match matcher.values(&step.text, &matcher.strict) {
-                MatchResult::Valid(arguments) => Some((matcher, arguments)),
-                _ => None,
-            },
-        );
+        let matched =
+            matchers.find_map(
+                |matcher| match matcher.values(&step.text, &matcher.strict) {
+                    MatchResult::Valid(arguments) => Some((matcher, arguments)),
+                    _ => None,
+                },
+            );
         let Some((matcher, arguments)) = matched else {
             return Vec::new();
         };
@@ -293,7 +294,8 @@ impl<W> CompiledLibrary<W> {
         let is_better_match = |(similarity, candidate): &(f64, &str)| {
             *similarity >= MIN_PREFERRED_SIMILARITY && *candidate != candidate_expression
         };
-        if invalid.is_value_too_long() || is_catch_all && similar().first().is_some_and(is_better_match)
+        if invalid.is_value_too_long()
+            || is_catch_all && similar().first().is_some_and(is_better_match)
         {
             return undefined();
         }
@@ -383,7 +385,8 @@ impl<W> CompiledLibrary<W> {
             let mut own_matchers = self.matchers.iter().filter(|matcher| matcher.step == index);
             if own_matchers.clone().next().is_some()
                 && !matching.clone().any(|matcher| matcher.step == index)
-                && !own_matchers.any(|matcher| matcher.lenient.compile().is_ok_and(|it| it.is_match(text)))
+                && !own_matchers
+                    .any(|matcher| matcher.lenient.compile().is_ok_and(|it| it.is_match(text)))
             {
                 errors.push(DefinitionError::ExampleMismatch {
                     expression: step.expression.clone(),

@@ -45,7 +45,9 @@ pub(crate) fn nearest<'v, W>(
     let mut scored: Vec<(f64, &str)> = steps
         .iter()
         .map(|step| {
-            let score = |pattern| weights.similarity(&tokenize_expression(pattern), &step.synonyms, &actual);
+            let score = |pattern| {
+                weights.similarity(&tokenize_expression(pattern), &step.synonyms, &actual)
+            };
             let expressions = std::iter::once(&step.expression).chain(&step.aliases);
             let best = expressions
                 .map(|pattern| score(pattern))
@@ -159,15 +161,18 @@ impl Weights {
         // words, because users often omit details.
         let missing = (missing - synonym_weight).max(0.0) / 2.0;
         let total = 2.0 * shared + missing + weight(extra);
-        if total > 0.0 { 2.0 * shared / total } else { 0.0 }
+        if total > 0.0 {
+            2.0 * shared / total
+        } else {
+            0.0
+        }
     }
 }
 
 fn tokens_match(pattern: &Token, actual: &Token) -> bool {
     match (pattern, actual) {
         (Token::Word(pattern), Token::Word(actual)) => {
-            pattern == actual
-                || pattern.len() > 3 && strsim::jaro_winkler(pattern, actual) > 0.92
+            pattern == actual || pattern.len() > 3 && strsim::jaro_winkler(pattern, actual) > 0.92
         }
         (Token::Value(pattern), Token::Value(actual)) => {
             pattern.iter().any(|kind| actual.contains(kind))

@@ -77,7 +77,9 @@ impl Pruner {
         let (sender, _) = self.worker.get_or_insert_with(|| {
             let (sender, scenario_dirs) = channel::<PathBuf>();
             let prune_all = move || {
-                let results = scenario_dirs.into_iter().map(|scenario_dir| prune(&scenario_dir, keep));
+                let results = scenario_dirs
+                    .into_iter()
+                    .map(|scenario_dir| prune(&scenario_dir, keep));
                 results.fold(Ok(()), io::Result::and)
             };
             (sender, std::thread::spawn(prune_all))

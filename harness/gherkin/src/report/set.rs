@@ -45,7 +45,11 @@ impl ReportOptions {
 }
 
 /// Creates the standard reports in a run directory.
-pub fn standard_reports(directory: &std::path::Path, rerun: &RerunCommand, with_summary: bool) -> Reports {
+pub fn standard_reports(
+    directory: &std::path::Path,
+    rerun: &RerunCommand,
+    with_summary: bool,
+) -> Reports {
     let mut reports = Reports::new();
     if with_summary {
         let path = directory.join("summary.json");

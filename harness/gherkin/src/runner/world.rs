@@ -38,7 +38,10 @@ pub trait World: Sized + 'static {
     }
 
     /// Runs the final checks after the last step. The result can only make the verdict worse.
-    fn run_final_checks(&mut self, outcome: &ScenarioOutcome) -> impl Future<Output = Vec<Evidence>> {
+    fn run_final_checks(
+        &mut self,
+        outcome: &ScenarioOutcome,
+    ) -> impl Future<Output = Vec<Evidence>> {
         let _ = outcome;
         std::future::ready(Vec::new())
     }

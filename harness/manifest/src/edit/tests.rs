@@ -5,7 +5,9 @@ use super::*;
 fn insert(text: &str, path: &[&str], key: &str, value: &str) -> String {
     let mut editor = Editor::new(text);
     let new_value = NewValue::Line(value.to_owned());
-    editor.insert(path, key, &new_value, &["why".to_owned()]).unwrap();
+    editor
+        .insert(path, key, &new_value, &["why".to_owned()])
+        .unwrap();
     assert!(editor.has(&[path, &[key]].concat()));
     editor.text
 }
@@ -93,7 +95,10 @@ fn failed_edit_leaves_text_unchanged() {
     ] {
         let mut editor = Editor::new(text);
         let new_value = NewValue::Line("1".to_owned());
-        assert!(editor.insert(&["a"], "k", &new_value, &[]).is_err(), "{text}");
+        assert!(
+            editor.insert(&["a"], "k", &new_value, &[]).is_err(),
+            "{text}"
+        );
         assert_eq!(editor.text(), text);
     }
 }

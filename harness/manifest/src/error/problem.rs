@@ -281,7 +281,9 @@ pub enum ManifestErrorKind {
     #[error("no route of `{dependency}` contains the path segment `{{{segment}}}`")]
     #[diagnostic(help("add the segment to a route, as in `on: GET /items/{}`", format_args!("{{{segment}}}")))]
     UnknownSegment { dependency: String, segment: String },
-    #[error("cannot reply with `body: message`: requests to this route do not say which message they are for")]
+    #[error(
+        "cannot reply with `body: message`: requests to this route do not say which message they are for"
+    )]
     #[diagnostic(help(
         "{}",
         "add `{message}` or `{job}` to the path, or add `job` to the route"
@@ -340,7 +342,9 @@ pub enum ManifestErrorKind {
         captured: Vec<String>,
     },
     #[error("total `{total}` has no `observed` key")]
-    #[diagnostic(help("add `observed` to this total, or choose a total that already has that key"))]
+    #[diagnostic(help(
+        "add `observed` to this total, or choose a total that already has that key"
+    ))]
     NotObserved { total: String },
     #[error(
         "stage `{stage}` cannot be terminal because it is reached before its call takes effect"

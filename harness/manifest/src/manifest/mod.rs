@@ -38,7 +38,7 @@ use crate::sections::processes::Process;
 use crate::sections::profiles::Profile;
 use crate::sections::secrets::Secrets;
 use crate::sections::settings::Setting;
-use crate::sections::stages::{StageTrigger, Stage};
+use crate::sections::stages::{Stage, StageTrigger};
 use crate::sections::subscribers::Subscriber;
 use crate::sections::totals::{Order, StageCount, Terminal, Total};
 use crate::yaml::source::Source;

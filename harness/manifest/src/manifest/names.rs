@@ -121,7 +121,9 @@ fn dependency_names(node: &Node) -> DependencyNames<'_> {
             };
             names.routes.push(on);
             let is_read_only = on.split_whitespace().next().is_some_and(http::is_read_only);
-            if flag(RouteKeys::WRITE).unwrap_or(!is_read_only && flag(RouteKeys::STORE) != Some(true)) {
+            if flag(RouteKeys::WRITE)
+                .unwrap_or(!is_read_only && flag(RouteKeys::STORE) != Some(true))
+            {
                 names.writes.push(on);
             }
         }

@@ -60,12 +60,8 @@ pub(crate) fn is_encrypted(url: &str) -> bool {
             .query_pairs()
             .map(|(name, value)| parse_tls_request(&name, &value));
         SCHEMES.contains(&url.scheme())
-            || requests.any(|request| {
-                matches!(
-                    request,
-                    Some(TlsRequest::Tls | TlsRequest::TrustFile)
-                )
-            })
+            || requests
+                .any(|request| matches!(request, Some(TlsRequest::Tls | TlsRequest::TrustFile)))
     })
 }
 
@@ -91,7 +87,9 @@ pub(crate) fn check_text(cx: &mut Context<'_>, span: Span, written: &str, templa
     for (name, value) in parameters(written) {
         let target = find_database(cx, |it| referenced.contains(&it));
         let target = target.or_else(|| find_database(cx, |_| name == "sslmode"));
-        if let Some(error) = target.and_then(|database_entry| check_support(database_entry, &name, &value)) {
+        if let Some(error) =
+            target.and_then(|database_entry| check_support(database_entry, &name, &value))
+        {
             report_tls_error::<()>(cx, span, format!("{name}={value}"), error);
             return;
         }
@@ -108,7 +106,9 @@ pub(crate) fn check_variable(
 ) -> Option<()> {
     let value = value.to_string();
     let target = find_database(cx, |_| VARIABLES.contains(&name));
-    match target.and_then(|database_entry| check_support(database_entry, &name["PG".len()..], &value)) {
+    match target
+        .and_then(|database_entry| check_support(database_entry, &name["PG".len()..], &value))
+    {
         Some(error) => report_tls_error(cx, span, format!("{name}={value}"), error),
         None => Some(()),
     }
@@ -116,11 +116,16 @@ pub(crate) fn check_variable(
 
 /// Finds a PostgreSQL dependency whose name satisfies `is_candidate`. Returns its name and whether
 /// it has TLS enabled. If several match, one with TLS is preferred.
-fn find_database<'n>(cx: &Context<'n>, is_candidate: impl Fn(&str) -> bool) -> Option<(&'n str, bool)> {
+fn find_database<'n>(
+    cx: &Context<'n>,
+    is_candidate: impl Fn(&str) -> bool,
+) -> Option<(&'n str, bool)> {
     let all = cx.names.dependencies.iter();
-    all.filter(|(name, it)| it.protocol == Some(crate::protocol::postgres::POSTGRES) && is_candidate(name))
-        .map(|(name, it)| (*name, it.tls))
-        .min_by_key(|(_, tls)| !tls)
+    all.filter(|(name, it)| {
+        it.protocol == Some(crate::protocol::postgres::POSTGRES) && is_candidate(name)
+    })
+    .map(|(name, it)| (*name, it.tls))
+    .min_by_key(|(_, tls)| !tls)
 }
 
 /// Returns the reason why a database's proxies cannot support a parameter, if there is one.

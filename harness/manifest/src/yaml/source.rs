@@ -160,7 +160,10 @@ impl<'t> Source<'t> {
         // Also mask passwords in URLs with a misspelled `://`.
         for (at, _) in self.text.match_indices('@') {
             let terminators = |c: char| c.is_whitespace() || "\"'".contains(c);
-            let word = self.text[..at].rsplit(terminators).next().unwrap_or_default();
+            let word = self.text[..at]
+                .rsplit(terminators)
+                .next()
+                .unwrap_or_default();
             if word.contains("://") {
                 continue;
             }

@@ -173,8 +173,13 @@ impl Lease for Database {
                 ConnectionLog::None | ConnectionLog::Ports(_) => return Ok(None),
             };
             let connections = LoggedConnection::parse_log(&read_log(&log)?, &self.name).into_iter();
-            let external_connections = connections.filter(|it| it.application.as_deref() != Some(application_name()));
-            Ok(Some(external_connections.map(|connection| connection.port).collect()))
+            let external_connections =
+                connections.filter(|it| it.application.as_deref() != Some(application_name()));
+            Ok(Some(
+                external_connections
+                    .map(|connection| connection.port)
+                    .collect(),
+            ))
         })
     }
 

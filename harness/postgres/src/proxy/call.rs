@@ -169,7 +169,11 @@ impl ProtocolRequest for PgRequest {
     }
 
     fn payload(&self) -> Payload {
-        let statements: Vec<&str> = self.statements.iter().map(|statement| &*statement.sql).collect();
+        let statements: Vec<&str> = self
+            .statements
+            .iter()
+            .map(|statement| &*statement.sql)
+            .collect();
         let bound = |statement: &Statement| {
             let binds = statement.binds.iter().map(|bind| match bind {
                 Bind::Null => "null".to_owned(),
@@ -215,7 +219,10 @@ impl ProtocolRequest for PgRequest {
     }
 
     fn searchable_texts(&self) -> Vec<Bytes> {
-        let binds = self.statements.iter().flat_map(|statement| &statement.binds);
+        let binds = self
+            .statements
+            .iter()
+            .flat_map(|statement| &statement.binds);
         let binds = binds.filter_map(|bind| match bind {
             Bind::Text(text) => Some(text.clone()),
             _ => None,
@@ -354,8 +361,13 @@ impl ProtocolResponse for PgReply {
     /// Returns whether a committed statement may have modified rows without reporting a count, for
     /// example in a `WITH` clause.
     fn may_have_written(&self) -> bool {
-        let uncounted = self.durable.iter().filter(|statement| statement.row_count.is_none());
-        uncounted.into_iter().any(|statement| changes_rows(&statement.sql))
+        let uncounted = self
+            .durable
+            .iter()
+            .filter(|statement| statement.row_count.is_none());
+        uncounted
+            .into_iter()
+            .any(|statement| changes_rows(&statement.sql))
     }
 
     fn durable_statement(&self, index: usize) -> Option<&dyn DurableStatement> {

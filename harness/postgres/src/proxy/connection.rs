@@ -903,7 +903,9 @@ impl PgConnection {
     /// Closes the client and server connections. Returns the reason that they ended.
     pub(super) async fn close(mut self, end: CloseReason) -> String {
         let end = match end {
-            CloseReason::Upstream(_) | CloseReason::Discarded(_) if self.context.proxy.gate.is_closed() => {
+            CloseReason::Upstream(_) | CloseReason::Discarded(_)
+                if self.context.proxy.gate.is_closed() =>
+            {
                 CloseReason::GateClosed
             }
             end => end,

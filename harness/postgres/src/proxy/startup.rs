@@ -12,7 +12,7 @@ use rehearsal_proxy::intercept::socket::{BufferedSocket, close_reason};
 use rehearsal_proxy::intercept::{ConnectionContext, ProxyContext};
 use rehearsal_proxy::tls::Stream;
 
-use super::connection::{PgConnection, CloseReason, reject};
+use super::connection::{CloseReason, PgConnection, reject};
 use super::frame::{Body, MalformedPg, lossy};
 use super::round_trip::RowHandling;
 use super::shared::DatabaseState;

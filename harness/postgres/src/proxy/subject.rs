@@ -105,7 +105,9 @@ impl Correlate for PgRequest {
     fn matches(&self, context: CallContext<'_>, pattern: &Pattern) -> bool {
         let has = |statement: &Statement, text| statement.sql.find(text).is_some();
         match pattern {
-            Pattern::Statement(text) => self.statements.iter().any(|statement| has(statement, text)),
+            Pattern::Statement(text) => {
+                self.statements.iter().any(|statement| has(statement, text))
+            }
             Pattern::Transaction(text) => {
                 self.commits && transaction_statements(self).any(|statement| has(statement, text))
             }
@@ -194,8 +196,12 @@ fn transaction_subjects(
     if matching.is_empty() {
         return None;
     }
-    let inherited: Arc<[IdCandidate]> =
-        ids(context.manifest, context.dependency, statements.iter().copied()).into();
+    let inherited: Arc<[IdCandidate]> = ids(
+        context.manifest,
+        context.dependency,
+        statements.iter().copied(),
+    )
+    .into();
     let common = common_captures(stage, &matching);
     let mut found = Vec::new();
     for (statement, effect) in matching.iter().zip(effects) {

@@ -110,7 +110,9 @@ impl Engine {
         name: &str,
         request: ContainerRequest<GenericImage>,
     ) -> Result<String, EngineError> {
-        KEEP_ALIVE_CONTAINER.get_or_try_init(|| self.pin_api_version()).await?;
+        KEEP_ALIVE_CONTAINER
+            .get_or_try_init(|| self.pin_api_version())
+            .await?;
         let container = self.run(action, name, request).await?;
         let id = container.id().to_owned();
         // Dropping the handle would remove the container, and would panic outside a runtime. The

@@ -33,9 +33,10 @@ impl Network {
                 gateway: Some(gateway.to_string()),
                 ..IpamConfig::default()
             };
-            let created = engine
-                .docker()
-                .create_network(request(engine, &name, purpose, Some(range)));
+            let created =
+                engine
+                    .docker()
+                    .create_network(request(engine, &name, purpose, Some(range)));
             match created.await {
                 Ok(_) => {
                     let network = Self {

@@ -59,7 +59,11 @@ struct Endpoint {
 }
 
 impl PausePool {
-    pub(super) fn new(engine: Engine, network: Network, purpose: &str) -> Result<Self, EngineError> {
+    pub(super) fn new(
+        engine: Engine,
+        network: Network,
+        purpose: &str,
+    ) -> Result<Self, EngineError> {
         let addresses = AddressPool::new(&network.subnet, network.gateway);
         let addresses = addresses.ok_or_else(|| {
             let (subnet, gateway) = (&network.subnet, network.gateway);
@@ -104,13 +108,19 @@ impl PausePool {
     }
 
     async fn create(&self) -> Result<Endpoint, EngineError> {
-        let PoolInner { network, purpose, .. } = &*self.0;
+        let PoolInner {
+            network, purpose, ..
+        } = &*self.0;
         let number = self.0.created.fetch_add(1, Ordering::Relaxed) + 1;
         let address = self.addresses().allocate().ok_or_else(|| {
             start_error(&format!("all addresses in {} are in use", network.subnet))
         })?;
         let endpoint = Endpoint {
-            container: self.0.engine.labels.name(&format!("{purpose}-pause-{number}")),
+            container: self
+                .0
+                .engine
+                .labels
+                .name(&format!("{purpose}-pause-{number}")),
             address,
             port: AtomicU16::new(FIRST_PORT),
         };

@@ -17,7 +17,7 @@ use testcontainers::bollard::{Docker, errors::Error as ApiError};
 
 use super::engine::blocking;
 use super::error::{has_status, is_missing};
-use super::label::{Filter, STATE_ROOT, RUN, filter, has_run_prefix};
+use super::label::{Filter, RUN, STATE_ROOT, filter, has_run_prefix};
 
 /// The time to wait for the next resource to be removed.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -42,8 +42,9 @@ impl Removed {
 /// Removes all resources of a run.
 pub(crate) fn remove_all(host: &str, run: &str, state_root: &str) -> Removed {
     let result = blocking(host, async |docker| {
-        let is_owned =
-            |resource: &Resource| resource.run() == Some(run) && resource.has_state_root(state_root);
+        let is_owned = |resource: &Resource| {
+            resource.run() == Some(run) && resource.has_state_root(state_root)
+        };
         remove(docker, run, &is_owned).await
     });
     result.unwrap_or_else(|reason| Removed::failed(&reason))
@@ -56,7 +57,11 @@ pub(crate) fn remove_all(host: &str, run: &str, state_root: &str) -> Removed {
 /// They are not removed automatically.
 pub(crate) fn unrecorded(host: &str, state_root: &Path) -> Vec<String> {
     let result = blocking(host, async |docker| {
-        find(docker, &filter(STATE_ROOT, Some(&state_root.to_string_lossy()))).await
+        find(
+            docker,
+            &filter(STATE_ROOT, Some(&state_root.to_string_lossy())),
+        )
+        .await
     });
     let found = result.ok().and_then(Result::ok).unwrap_or_default();
     let unknown = |resource: &Resource| {

@@ -134,8 +134,8 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
     }
 
     /// Returns whether a proxy sent this request as a copy of an earlier one. See
-    /// [`Repeater::Proxy`].
-    fn is_repetition(&self) -> bool {
+    /// [`Replayer::Proxy`].
+    fn is_replay(&self) -> bool {
         false
     }
 

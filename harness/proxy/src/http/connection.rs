@@ -173,7 +173,9 @@ impl<D: Dialect> Connection<D> {
                 return end;
             }
             if rest.is_some() {
-                return ConnectionEnd::with_close("the reply arrived before the request was complete");
+                return ConnectionEnd::with_close(
+                    "the reply arrived before the request was complete",
+                );
             }
         }
     }
@@ -547,7 +549,9 @@ impl<D: Dialect> Connection<D> {
         }
         match (wants_keep_alive, response.keep_alive) {
             (true, true) => Continue(()),
-            (false, _) => Break(ConnectionEnd::with_close("the client sent `Connection: close`")),
+            (false, _) => Break(ConnectionEnd::with_close(
+                "the client sent `Connection: close`",
+            )),
             (true, false) => Break(ConnectionEnd::with_close(
                 "the dependency closed the connection after its reply",
             )),
@@ -673,7 +677,9 @@ impl<D: Dialect> Connection<D> {
         }
         match (request.keep_alive(), keep_alive) {
             (_, true) => Continue(()),
-            (false, _) => Break(ConnectionEnd::with_close("the client sent `Connection: close`")),
+            (false, _) => Break(ConnectionEnd::with_close(
+                "the client sent `Connection: close`",
+            )),
             (true, false) => Break(ConnectionEnd::with_close(
                 "the dependency closed the connection after its reply",
             )),
@@ -742,6 +748,9 @@ impl ConnectionEnd {
     }
 
     pub(crate) fn discarded(mode: CloseMode) -> Self {
-        Self::new(ClientClose::Disconnect(mode), "a fault closed the connection")
+        Self::new(
+            ClientClose::Disconnect(mode),
+            "a fault closed the connection",
+        )
     }
 }

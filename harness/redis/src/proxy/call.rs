@@ -109,7 +109,11 @@ pub(super) fn fake_success_reply(request: &RedisRequest) -> Result<RedisReply, S
         ("XACK", _) => count_after(2),
         ("LREM" | "EXPIRE" | "PEXPIRE" | "ZADD", _) => RespValue::Integer(1),
         ("SET", 2) => RespValue::Status(Bytes::from_static(b"OK")),
-        (name, _) => return Err(format!("fake success replies are not supported for `{name}`")),
+        (name, _) => {
+            return Err(format!(
+                "fake success replies are not supported for `{name}`"
+            ));
+        }
     };
     Ok(RedisReply {
         results: vec![result],

@@ -144,7 +144,9 @@ impl Command {
     fn max_count(&self) -> u32 {
         let position_after = |option: &str| self.option(option).map(|at| at + 1);
         let count = match self.name.as_str() {
-            "XREADGROUP" | "XAUTOCLAIM" | "LMPOP" | "BLMPOP" | "ZMPOP" | "BZMPOP" => position_after("COUNT"),
+            "XREADGROUP" | "XAUTOCLAIM" | "LMPOP" | "BLMPOP" | "ZMPOP" | "BZMPOP" => {
+                position_after("COUNT")
+            }
             "LPOP" | "RPOP" | "SPOP" | "ZPOPMIN" | "ZPOPMAX" => Some(1),
             _ if self.name.starts_with("ZRANGE") => position_after("LIMIT").map(|at| at + 1),
             _ => None,

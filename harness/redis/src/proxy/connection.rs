@@ -157,7 +157,8 @@ impl RedisConnection {
                     }
                     Some(Handling::PassThrough(command)) => {
                         let replaced = self.with_password(&command);
-                        self.forward(replaced.as_deref().unwrap_or(&request_bytes)).await?;
+                        self.forward(replaced.as_deref().unwrap_or(&request_bytes))
+                            .await?;
                         let (frame, value) = self.read_reply().await?;
                         self.session.on_reply(&command, &request_bytes, &value);
                         if command.name == "RESET" {
@@ -223,7 +224,11 @@ impl RedisConnection {
         Some(encode_command(&args))
     }
 
-    async fn call(&mut self, request_bytes: &Bytes, request: RedisRequest) -> Result<(), CloseReason> {
+    async fn call(
+        &mut self,
+        request_bytes: &Bytes,
+        request: RedisRequest,
+    ) -> Result<(), CloseReason> {
         let transaction = request.transaction;
         let call = Arc::new(Call {
             id: self.interceptor().next_call_id(),

@@ -174,7 +174,10 @@ async fn pipeline_is_forwarded_as_separate_calls() {
     let proxied_reply = exchange(&mut fixture.client().await, sent, "$1\r\nz\r\n").await;
     fixture.query_directly("FLUSHALL").await;
     let mut direct = TcpStream::connect(fixture.server).await.unwrap();
-    assert_eq!(proxied_reply, exchange(&mut direct, sent, "$1\r\nz\r\n").await);
+    assert_eq!(
+        proxied_reply,
+        exchange(&mut direct, sent, "$1\r\nz\r\n").await
+    );
     let seen = fixture.events();
     let expected = [
         "before LPUSH jobs",

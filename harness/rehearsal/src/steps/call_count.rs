@@ -7,7 +7,7 @@ use rehearsal_core::ids::{DependencyName, StageName};
 use rehearsal_gherkin::{Arguments, ProcessRef, Row, StepDefinition, StepError, Table};
 use rehearsal_manifest::protocol::CallPattern;
 use rehearsal_manifest::protocol::sqs::SQS;
-use rehearsal_manifest::{StageTrigger, Manifest};
+use rehearsal_manifest::{Manifest, StageTrigger};
 
 use super::call_fault::check_supported;
 use super::count::Count;

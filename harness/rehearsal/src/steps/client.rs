@@ -256,7 +256,13 @@ mod tests {
     use rehearsal_checker::history::{Attribution, Text};
     use rehearsal_core::ids::ConnectionId;
 
-    fn with_call(story: HistoryBuilder, call: u64, caller: Caller, request: &str, response: &str) -> HistoryBuilder {
+    fn with_call(
+        story: HistoryBuilder,
+        call: u64,
+        caller: Caller,
+        request: &str,
+        response: &str,
+    ) -> HistoryBuilder {
         story
             .then(Event::Called {
                 kind: None,

@@ -11,7 +11,7 @@ use rehearsal_core::message_filter::MessageFilter;
 use rehearsal_engine::fault::{Effect, Fault, HoldCondition, Point, Times};
 use rehearsal_gherkin::{ProcessRef, StepDefinition, StepError, StepKind};
 use rehearsal_manifest::protocol::{Capability, Protocol, Unsupported};
-use rehearsal_manifest::{StageTrigger, Manifest, Pattern, nearest};
+use rehearsal_manifest::{Manifest, Pattern, StageTrigger, nearest};
 
 use super::parameters::Frequency;
 use super::{ScenarioWorld, Step, StepResult};

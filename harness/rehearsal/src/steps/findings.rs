@@ -210,7 +210,10 @@ mod tests {
 
     #[test]
     fn excerpt_marks_cited_entries() {
-        let story = HistoryBuilder::new().shipped("M1").reached("shipped", "M1").idle();
+        let story = HistoryBuilder::new()
+            .shipped("M1")
+            .reached("shipped", "M1")
+            .idle();
         let result = story.check();
         let outcome = ScenarioOutcome::skipped();
         let evidence = collect_evidence(&result, &outcome);

@@ -126,7 +126,10 @@ mod tests {
             message: None,
             seconds: 0,
         };
-        assert_eq!(find_reused_receipt(&HistoryBuilder::new().entries()), (0, None));
+        assert_eq!(
+            find_reused_receipt(&HistoryBuilder::new().entries()),
+            (0, None)
+        );
         let story = HistoryBuilder::new().then(released("one"));
         assert_eq!(find_reused_receipt(&story.entries()), (1, None));
         let story = story.then(released("one"));

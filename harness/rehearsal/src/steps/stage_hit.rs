@@ -183,7 +183,9 @@ mod tests {
             let result = after.get(&MessageName::from("M1")).copied();
             result.unwrap_or(After::EarlierNotReached)
         };
-        let story = HistoryBuilder::new().reached("tried", "M1").reached("shipped", "M2");
+        let story = HistoryBuilder::new()
+            .reached("tried", "M1")
+            .reached("shipped", "M2");
         assert_eq!(after(&story), After::EarlierNotReached);
         let story = story.reached("shipped", "M1").reached("tried", "M2");
         assert_eq!(after(&story), After::LaterNotReached);

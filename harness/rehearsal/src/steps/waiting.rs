@@ -45,17 +45,23 @@ pub(super) fn live_steps() -> Vec<Step> {
     vec![
         StepDefinition::then("{messages} has/have not reached {stage} yet")
             .also(StepKind::When)
-            .doc("Checks immediately that none of the messages has reached the stage. If any of the \
-             messages has not been submitted, the scenario is inconclusive.")
+            .doc(
+                "Checks immediately that none of the messages has reached the stage. If any of the \
+             messages has not been submitted, the scenario is inconclusive.",
+            )
             .example("Then M1 has not reached deleted yet")
-            .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName| {
-                world.check_submitted(&messages).await?;
-                for message in &messages {
-                    let reached = world.running().await?.stage_hits(message, &stage);
-                    ensure(reached == 0, || format!("{message} has already reached {stage}"))?;
-                }
-                Ok(())
-            }),
+            .run(
+                async |world: &mut ScenarioWorld, messages: Messages, stage: StageName| {
+                    world.check_submitted(&messages).await?;
+                    for message in &messages {
+                        let reached = world.running().await?.stage_hits(message, &stage);
+                        ensure(reached == 0, || {
+                            format!("{message} has already reached {stage}")
+                        })?;
+                    }
+                    Ok(())
+                },
+            ),
     ]
 }
 

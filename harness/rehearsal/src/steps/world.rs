@@ -18,7 +18,7 @@ use rehearsal_core::excerpt::TIMELINE_FILE;
 use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
 use rehearsal_engine::fault::{Effect, Fault};
 use rehearsal_engine::rehearsal::{
-    Blame, ClientResponse, Environment, ExpectedExit, OperatorOutput, IdleError, Plan, Rehearsal,
+    Blame, ClientResponse, Environment, ExpectedExit, IdleError, OperatorOutput, Plan, Rehearsal,
     RehearsalInfo, Snapshot,
 };
 use rehearsal_gherkin::{
@@ -125,7 +125,10 @@ impl ScenarioWorld {
         &self,
         counted: &[DependencyName],
     ) -> Result<(), StepError> {
-        let Some(name) = counted.iter().find(|name| self.refused_dependencies.contains(*name)) else {
+        let Some(name) = counted
+            .iter()
+            .find(|name| self.refused_dependencies.contains(*name))
+        else {
             return Ok(());
         };
         let message =
@@ -450,7 +453,8 @@ impl ScenarioWorld {
         }
         if !close_result.evidence.is_empty() || outcome.verdict != Exit::Passed {
             for message in rehearsal.unreached_stages() {
-                close_result = close_result.with_evidence(Evidence::new(Exit::Inconclusive, message));
+                close_result =
+                    close_result.with_evidence(Evidence::new(Exit::Inconclusive, message));
             }
         }
         let excerpt = rehearsal
@@ -576,7 +580,9 @@ impl World for ScenarioWorld {
             };
         };
         let step_evidence = outcome.evidence.iter();
-        let reasons = step_evidence.map(|evidence| evidence.message.clone()).collect();
+        let reasons = step_evidence
+            .map(|evidence| evidence.message.clone())
+            .collect();
         let harness_error = rehearsal.history().write_error();
         let concluded = match &harness_error {
             Some(_) => Exit::HarnessError,

@@ -16,8 +16,8 @@ use rehearsal_gherkin::report::{
     Annotations, Ci, Keep, Report as _, ReportOptions, RerunCommand, Stream, test_name,
 };
 use rehearsal_gherkin::{
-    Exit, Interrupt, Plan, Project, RunEvent, RunInfo, RunOptions, RunResult, Scenario, Selection,
-    PathFilter, new_run_id,
+    Exit, Interrupt, PathFilter, Plan, Project, RunEvent, RunInfo, RunOptions, RunResult, Scenario,
+    Selection, new_run_id,
 };
 
 use self::arguments::TestOptions;
@@ -170,8 +170,8 @@ fn try_run<P: Project>(
         .step_library()
         .compile()
         .map_err(|errors| (Exit::HarnessError, miette::miette!("{errors}")))?;
-    let plan = Plan::new(&running, &library, target.seed)
-        .map_err(|problems| invalid(problems.into()))?;
+    let plan =
+        Plan::new(&running, &library, target.seed).map_err(|problems| invalid(problems.into()))?;
     for warning in plan.warnings() {
         writeln!(err, "{}", rehearsal_core::warning::format(warning)).map_err(write_error)?;
     }

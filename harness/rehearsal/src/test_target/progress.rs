@@ -118,7 +118,8 @@ impl<'a> Progress<'a> {
             writeln!(self.out, "\nfailures:\n")?;
             for (number, outcome) in &self.failures {
                 let painter = Painter { color: false };
-                let text = format_scenario(&self.infos[*number], outcome, painter, &self.rerun_command);
+                let text =
+                    format_scenario(&self.infos[*number], outcome, painter, &self.rerun_command);
                 let text = SqlDetail::Short.format_text(&text);
                 writeln!(
                     self.out,

@@ -278,7 +278,11 @@ pub(super) fn prepare_for_queue(
         };
     };
     if let Some(delay) = outgoing.delay.take_if(|delay| *delay > 0) {
-        return Err(ApiError::invalid_value(delay, "DelaySeconds", wrong_queue_type));
+        return Err(ApiError::invalid_value(
+            delay,
+            "DelaySeconds",
+            wrong_queue_type,
+        ));
     }
     // A zero delay is treated as unset.
     outgoing.delay = None;

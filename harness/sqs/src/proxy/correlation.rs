@@ -95,8 +95,9 @@ impl Correlate for SqsRequest {
     fn normalize(&self, context: CallContext<'_>) -> Signature {
         let in_manifest = |actual: &String| {
             let mut queues = context.queues.iter();
-            let named = queues
-                .find(|((dependency, _), name)| dependency == context.dependency && *name == actual);
+            let named = queues.find(|((dependency, _), name)| {
+                dependency == context.dependency && *name == actual
+            });
             named.map_or(actual, |((_, name), _)| name).clone()
         };
         Signature::Action {
@@ -228,7 +229,9 @@ fn ids_in_message(
             let attributes = attributes.into_iter().flatten();
             let texts = attributes.filter_map(|(_, value)| value.get("StringValue")?.as_str());
             let texts_to_search = lookup::message_body(message).into_iter().chain(texts);
-            texts_to_search.map(|text| IdCandidate::text(text.as_bytes())).collect()
+            texts_to_search
+                .map(|text| IdCandidate::text(text.as_bytes()))
+                .collect()
         }
         _ => Vec::new(),
     }

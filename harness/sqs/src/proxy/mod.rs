@@ -31,7 +31,7 @@ use serde_json::Value;
 
 pub use self::call::{Deletion, SqsReply, SqsRequest};
 pub use self::names::{QueueNames, Undeclared};
-use self::rewrite::{Recipient, Origin, Rewriter, may_name_queues};
+use self::rewrite::{Origin, Recipient, Rewriter, may_name_queues};
 pub use self::signer::Signer;
 use rehearsal_core::redact::redactor;
 pub use rehearsal_manifest::protocol::sqs::{FIFO_QUEUE, FIFO_SUFFIX, Queue, SQS, SqsConfig};

@@ -26,7 +26,11 @@ pub(super) fn fake_success_reply(request: &SqsRequest) -> Result<Reply, String> 
             });
             json!({ "Successful": result.collect::<Vec<_>>(), "Failed": [] })
         }
-        other => return Err(format!("fake success replies are not supported for `{other}`")),
+        other => {
+            return Err(format!(
+                "fake success replies are not supported for `{other}`"
+            ));
+        }
     };
     Ok(Reply::new(SqsReply {
         status: 200,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
 use rehearsal_core::text::plural;
-use rehearsal_manifest::{StageTrigger, Pattern};
+use rehearsal_manifest::{Pattern, StageTrigger};
 use rustc_hash::FxHashSet;
 
 use super::{format_entries, format_messages};
@@ -137,14 +137,15 @@ impl<'e> UndeliveredHits<'e> {
 /// with the known job IDs, so an unrelated value can match by accident.
 fn stages_without_delivery(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let manifest = evidence.manifest;
-    let dependency_without_selector = |stage: &StageName| match manifest.stages.get(stage).map(|it| &it.trigger) {
-        Some(StageTrigger::Call {
-            dependency,
-            pattern: Pattern::Statement(_) | Pattern::Transaction(_),
-            ..
-        }) => (!manifest.messages.correlate.contains_key(dependency)).then_some(dependency),
-        _ => None,
-    };
+    let dependency_without_selector =
+        |stage: &StageName| match manifest.stages.get(stage).map(|it| &it.trigger) {
+            Some(StageTrigger::Call {
+                dependency,
+                pattern: Pattern::Statement(_) | Pattern::Transaction(_),
+                ..
+            }) => (!manifest.messages.correlate.contains_key(dependency)).then_some(dependency),
+            _ => None,
+        };
     if manifest
         .stages
         .keys()

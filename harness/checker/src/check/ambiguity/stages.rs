@@ -9,7 +9,7 @@ use rehearsal_core::text::plural;
 use rehearsal_manifest::protocol::CallPattern;
 use rehearsal_manifest::protocol::redis::KeyPattern;
 use rehearsal_manifest::similar_calls_hint;
-use rehearsal_manifest::{StageTrigger, Pattern, Stage, Terminal};
+use rehearsal_manifest::{Pattern, Stage, StageTrigger, Terminal};
 use rustc_hash::FxHashSet;
 
 use super::{format_entries, format_messages};

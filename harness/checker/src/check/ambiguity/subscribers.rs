@@ -172,7 +172,8 @@ impl Job<'_> {
             let between = one.at.min(other.at)..one.at.max(other.at);
             let message_ids = self.account.sent.keys();
             let mut receives = message_ids.flat_map(|message_id| self.hops.receives(message_id));
-            one.sender.is_some_and(|process| process.incarnation().is_some())
+            one.sender
+                .is_some_and(|process| process.incarnation().is_some())
                 && self.account.generation_at(one.at) == self.account.generation_at(other.at)
                 && !receives.any(|it| Some(&it.receiver) == one.sender && between.contains(&it.at))
         };
@@ -247,7 +248,8 @@ impl Job<'_> {
             let later = self.hops.sends(self.message).iter();
             let later = later.filter(|it| it.call != send.call && it.at > send.at);
             let mut senders = later.filter_map(|it| it.sender?.incarnation());
-            stages.any(|stage| stage.roles.contains(role)) || senders.any(|process| process.role == *role)
+            stages.any(|stage| stage.roles.contains(role))
+                || senders.any(|process| process.role == *role)
         })
     }
 }

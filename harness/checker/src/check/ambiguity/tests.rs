@@ -158,19 +158,22 @@ fn unused_job_ids_are_ambiguous() {
 #[test]
 fn write_without_job_is_ambiguous() {
     let with_write = |job: Option<&str>| {
-        HistoryBuilder::new().shipped("M1").idle().then(Event::Performed {
-            route: None,
-            dependency: "carrier".into(),
-            request: "POST /parcels".into(),
-            write: true,
-            repeated: false,
-            message: None,
-            job: job.map(Into::into),
-            others: Vec::new().into(),
-            group: None,
-            bare: false,
-            status: 202,
-        })
+        HistoryBuilder::new()
+            .shipped("M1")
+            .idle()
+            .then(Event::Performed {
+                route: None,
+                dependency: "carrier".into(),
+                request: "POST /parcels".into(),
+                write: true,
+                repeated: false,
+                message: None,
+                job: job.map(Into::into),
+                others: Vec::new().into(),
+                group: None,
+                bare: false,
+                status: 202,
+            })
     };
     insta::assert_snapshot!(assert_ambiguous(&with_write(None), FindingKind::WriteWithoutJob), @"cannot determine the job of 1 external write (history: 14); set `job` or `group` on the \
      route, count the writes with a `global: true` stage, or set `write: false`");
@@ -270,7 +273,10 @@ fn detects_misspelled_stage() {
 #[test]
 fn detects_undeclared_terminal_call() {
     let reporting = |reported| {
-        let second = HistoryBuilder::new().shipped("M2").accepted("M1").sent("M1", "copy");
+        let second = HistoryBuilder::new()
+            .shipped("M2")
+            .accepted("M1")
+            .sent("M1", "copy");
         let gone = second.delivered("M1", "copy").deleted("M1", "copy").idle();
         let seen = gone.counted("shipments", None, CountSource::Observed, 1);
         seen.counted("shipments", None, CountSource::Reported, reported)

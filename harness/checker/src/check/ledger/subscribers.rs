@@ -345,7 +345,12 @@ impl<'a> Splitter<'a> {
     ///
     /// The messages are considered in this order: messages that this call deletes, in-flight
     /// messages, unfinished messages, and all others.
-    fn subscriber_of_call(&mut self, at: u64, process: &Incarnation, call: CallId) -> SubscriberIndex {
+    fn subscriber_of_call(
+        &mut self,
+        at: u64,
+        process: &Incarnation,
+        call: CallId,
+    ) -> SubscriberIndex {
         let held_messages = self.received_by.get(process)?;
         let is_open = |held: &Held<'_>| {
             let mut parts = self.split.parts.iter();

@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::check::check_history;
-use crate::check::story::{MANIFEST, HistoryBuilder, job, packer};
+use crate::check::story::{HistoryBuilder, MANIFEST, job, packer};
 
 fn evidence(entries: &[Entry]) -> Evidence<'_> {
     Evidence {
@@ -203,7 +203,11 @@ fn delete(history: HistoryBuilder, receipt: &str) -> HistoryBuilder {
 }
 
 /// Appends a delete with this receipt. `kept` says whether the queue kept the message.
-fn delete_with_outcome(history: HistoryBuilder, receipt: &str, kept: Option<bool>) -> HistoryBuilder {
+fn delete_with_outcome(
+    history: HistoryBuilder,
+    receipt: &str,
+    kept: Option<bool>,
+) -> HistoryBuilder {
     let with_call = history.called(&crate::check::story::packer(1), "DeleteMessage orders");
     let call = with_call.last_call();
     with_call.then(Event::Deleted {

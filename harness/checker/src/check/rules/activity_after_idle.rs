@@ -75,7 +75,10 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
 }
 
 fn is_deleted_by(account: &Account, role: &RoleName) -> bool {
-    let mut deleters = account.deletions.iter().filter_map(|it| it.deleter.as_ref());
+    let mut deleters = account
+        .deletions
+        .iter()
+        .filter_map(|it| it.deleter.as_ref());
     deleters.any(|deleters| deleters.role == *role)
 }
 
@@ -89,7 +92,10 @@ mod tests {
     use crate::check::story::HistoryBuilder;
 
     fn observing_story() -> HistoryBuilder {
-        HistoryBuilder::new().shipped("M1").idle().then(Event::Observing)
+        HistoryBuilder::new()
+            .shipped("M1")
+            .idle()
+            .then(Event::Observing)
     }
 
     #[test]
@@ -125,7 +131,10 @@ mod tests {
 
     #[test]
     fn ignores_activity_before_observation_period() {
-        let before = HistoryBuilder::new().shipped("M1").idle().reached("weighing", "M1");
+        let before = HistoryBuilder::new()
+            .shipped("M1")
+            .idle()
+            .reached("weighing", "M1");
         assert!(!before.violated_rules().contains(&Rule::ActivityAfterIdle));
     }
 }

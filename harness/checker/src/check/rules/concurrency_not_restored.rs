@@ -132,7 +132,8 @@ mod tests {
 
     #[test]
     fn ignores_exited_consumers() {
-        let history = with_poll(HistoryBuilder::new(), &packer(1), 1).exited(ExitCause::Requested, &[]);
+        let history =
+            with_poll(HistoryBuilder::new(), &packer(1), 1).exited(ExitCause::Requested, &[]);
         assert_eq!(violation_count(&ended_in(history, "open", 5)), 0);
     }
 }

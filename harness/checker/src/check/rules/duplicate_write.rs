@@ -137,7 +137,7 @@ fn routes(evidence: Evidence<'_>) -> FxHashMap<u64, &str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, HistoryBuilder};
+    use crate::check::story::{HistoryBuilder, MANIFEST};
 
     #[test]
     fn requires_write_on_each_route() {

@@ -19,7 +19,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let dead_letters = snapshot
         .get(DEAD_LETTERS)
         .and_then(|values| values.get(&CountSource::Reported));
-    let Some((dead_letters, counted_at)) = dead_letters.and_then(|values| values.get("")).copied() else {
+    let Some((dead_letters, counted_at)) = dead_letters.and_then(|values| values.get("")).copied()
+    else {
         return Vec::new();
     };
     let is_finished = |view: &SubscriberAccount<'_>| {
@@ -80,7 +81,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, HistoryBuilder};
+    use crate::check::story::{HistoryBuilder, MANIFEST};
 
     fn violation_texts(history: &HistoryBuilder) -> Vec<String> {
         let entries = history.entries();

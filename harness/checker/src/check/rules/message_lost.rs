@@ -123,7 +123,8 @@ impl<'e> Cutoffs<'e> {
         let last = account.deletions.iter().map(|deletion| deletion.at).max();
         let all_exited = account.deletions.iter().all(|deletion| {
             let deleter = deletion.deleter.as_ref();
-            deleter.and_then(|deleter| self.exits.get(deleter))
+            deleter
+                .and_then(|deleter| self.exits.get(deleter))
                 .is_some_and(|exited| *exited > deletion.at)
         });
         all_exited || last.is_none_or(|last| last < self.idle)
@@ -177,7 +178,7 @@ fn vanished(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, HistoryBuilder};
+    use crate::check::story::{HistoryBuilder, MANIFEST};
 
     /// Returns the violation texts for a manifest in which the `weighing` stage parks a job.
     fn violation_texts(history: &HistoryBuilder) -> Vec<String> {
@@ -197,7 +198,10 @@ mod tests {
 
     #[test]
     fn accepts_parked_message() {
-        let history = HistoryBuilder::new().accepted("M1").reached("weighing", "M1").idle();
+        let history = HistoryBuilder::new()
+            .accepted("M1")
+            .reached("weighing", "M1")
+            .idle();
         assert!(violation_texts(&history).is_empty());
         let sent = HistoryBuilder::new()
             .accepted("M1")
@@ -238,7 +242,10 @@ mod tests {
 
     #[test]
     fn rejects_unsent_message_without_parking_stage() {
-        let history = HistoryBuilder::new().accepted("M1").reached("weighing", "M1").idle();
+        let history = HistoryBuilder::new()
+            .accepted("M1")
+            .reached("weighing", "M1")
+            .idle();
         assert_eq!(history.violated_rules(), [Rule::MessageLost]);
     }
 

@@ -87,8 +87,8 @@ macro_rules! rules {
                 }
             }
 
-            fn checked(self) -> Checked {
-                use Checked::{Always, Configured, Elsewhere};
+            fn checked(self) -> CheckMode {
+                use CheckMode::{Always, Configured, Elsewhere};
                 match self {
                     $(Self::$rule => $checked,)*
                 }
@@ -139,7 +139,9 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger, level: Level) -> Ve
         .iter()
         .filter_map(|rule| match rule.checked() {
             CheckMode::Always(check) => (level == Level::Fail).then_some(check),
-            CheckMode::Configured(level_of, check) => (level == level_of(findings)).then_some(check),
+            CheckMode::Configured(level_of, check) => {
+                (level == level_of(findings)).then_some(check)
+            }
             CheckMode::Elsewhere => None,
         })
         .flat_map(|check| check(evidence, ledger))

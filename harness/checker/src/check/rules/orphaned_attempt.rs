@@ -33,7 +33,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, HistoryBuilder};
+    use crate::check::story::{HistoryBuilder, MANIFEST};
     use crate::history::CountSource;
 
     fn violation_count(history: &HistoryBuilder) -> usize {
@@ -47,9 +47,10 @@ mod tests {
 
     #[test]
     fn rejects_orphaned_attempt() {
-        let history = HistoryBuilder::new()
-            .idle()
-            .counted(ORPHANED_ATTEMPTS, None, CountSource::Reported, 1);
+        let history =
+            HistoryBuilder::new()
+                .idle()
+                .counted(ORPHANED_ATTEMPTS, None, CountSource::Reported, 1);
         assert_eq!(violation_count(&history), 1);
     }
 

@@ -186,7 +186,13 @@ impl<'e> Tracker<'e> {
 
     /// Records that a process used `message`. This updates every queue message that the process
     /// holds for `message`.
-    fn record_use(&mut self, message: &MessageName, process: &Incarnation, at: u64, sets_timeout: bool) {
+    fn record_use(
+        &mut self,
+        message: &MessageName,
+        process: &Incarnation,
+        at: u64,
+        sets_timeout: bool,
+    ) {
         for id in self
             .ids_by_message
             .get(message.as_str())

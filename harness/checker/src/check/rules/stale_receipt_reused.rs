@@ -111,7 +111,11 @@ mod tests {
         HistoryBuilder::from_events(events).with_last_call_id(with_call.last_call().0)
     }
 
-    fn extend_twice(history: HistoryBuilder, process: &Incarnation, receipt: &str) -> HistoryBuilder {
+    fn extend_twice(
+        history: HistoryBuilder,
+        process: &Incarnation,
+        receipt: &str,
+    ) -> HistoryBuilder {
         extend(extend(history, process, receipt), process, receipt)
     }
 

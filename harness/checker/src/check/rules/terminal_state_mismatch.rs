@@ -60,7 +60,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, HistoryBuilder};
+    use crate::check::story::{HistoryBuilder, MANIFEST};
     use rehearsal_manifest::Expectation;
 
     fn violation_texts(expected_value: Option<&str>, value: Option<&str>) -> Vec<String> {
@@ -73,12 +73,15 @@ mod tests {
         terminal
             .expect("the test manifest has this terminal state")
             .expectation = Some(expectation);
-        let history = HistoryBuilder::new().shipped("M1").idle().then(Event::Observed {
-            message: "M1".into(),
-            terminal: "shipped".to_owned(),
-            observation: "state".to_owned(),
-            value: value.map(str::to_owned),
-        });
+        let history = HistoryBuilder::new()
+            .shipped("M1")
+            .idle()
+            .then(Event::Observed {
+                message: "M1".into(),
+                terminal: "shipped".to_owned(),
+                observation: "state".to_owned(),
+                value: value.map(str::to_owned),
+            });
         let entries = history.entries();
         let evidence = Evidence {
             manifest: &manifest,

@@ -3,7 +3,7 @@
 use rehearsal_core::ids::{CallId, Incarnation};
 use rehearsal_manifest::{Consumption, Manifest, SqlQuery, Template};
 
-use crate::check::story::{MANIFEST, HistoryBuilder};
+use crate::check::story::{HistoryBuilder, MANIFEST};
 use crate::history::Event;
 
 /// Returns the test manifest with a `consumption` section. The stage `tried` pauses consumption,
@@ -28,7 +28,11 @@ pub(super) fn consumption_manifest() -> Manifest {
     manifest
 }
 
-pub(super) fn with_poll(history: HistoryBuilder, process: &Incarnation, max_messages: u32) -> HistoryBuilder {
+pub(super) fn with_poll(
+    history: HistoryBuilder,
+    process: &Incarnation,
+    max_messages: u32,
+) -> HistoryBuilder {
     history.then(Event::Receiving {
         call: CallId(99),
         incarnation: process.clone(),

@@ -108,7 +108,12 @@ mod message_loss {
 
     #[test]
     fn accepts_message_waiting_in_queue() {
-        accepts(&HistoryBuilder::new().accepted("M1").sent("M1", "copy").idle());
+        accepts(
+            &HistoryBuilder::new()
+                .accepted("M1")
+                .sent("M1", "copy")
+                .idle(),
+        );
     }
 
     #[test]
@@ -137,7 +142,10 @@ mod message_loss {
     #[test]
     fn rejects_unsent_message_once_idle() {
         accepts(&HistoryBuilder::new().accepted("M1"));
-        rejects(&HistoryBuilder::new().accepted("M1").idle(), Rule::MessageLost);
+        rejects(
+            &HistoryBuilder::new().accepted("M1").idle(),
+            Rule::MessageLost,
+        );
     }
 
     #[test]
@@ -189,7 +197,9 @@ mod terminal_states {
     #[test]
     fn rejects_two_different_states() {
         rejects(
-            &HistoryBuilder::new().shipped("M1").reached("put-aside", "M1"),
+            &HistoryBuilder::new()
+                .shipped("M1")
+                .reached("put-aside", "M1"),
             Rule::DuplicateTerminalState,
         );
     }
@@ -397,7 +407,11 @@ mod job_ids {
         };
         let early = with_job_id(HistoryBuilder::new(), "M1", job("M1")).reached("tried", "M1");
         assert_eq!(violations(&early).len(), 1);
-        let late = with_job_id(HistoryBuilder::new().reached("tried", "M1"), "M1", job("M1"));
+        let late = with_job_id(
+            HistoryBuilder::new().reached("tried", "M1"),
+            "M1",
+            job("M1"),
+        );
         assert_eq!(violations(&late).len(), 0);
         // The stage was reached for an unknown message, which may have been M1.
         let open = HistoryBuilder::new().reached_unattributed("tried");

@@ -7,7 +7,7 @@
 use rehearsal_core::call::Side;
 use rehearsal_core::ids::{CallId, DependencyName, Incarnation, MessageName, StageName};
 use rehearsal_manifest::protocol::http;
-use rehearsal_manifest::{StageTrigger, Manifest, Pattern, RowChange, StageCount};
+use rehearsal_manifest::{Manifest, Pattern, RowChange, StageCount, StageTrigger};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::check::{Evidence, Ledger, Rule, Violation};
@@ -153,7 +153,9 @@ fn latest<'t, 'e>(
 ) -> Option<&'t mut Ownership<'e>> {
     let periods = ownerships.get_mut(message)?;
     let started = periods.partition_point(|one| one.from < seq);
-    periods[..started].iter_mut().rfind(|one| one.owner == process)
+    periods[..started]
+        .iter_mut()
+        .rfind(|one| one.owner == process)
 }
 
 /// Returns the calls that send, receive, delete or extend messages. Such calls do not count as

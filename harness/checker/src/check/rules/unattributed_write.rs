@@ -51,7 +51,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, HistoryBuilder};
+    use crate::check::story::{HistoryBuilder, MANIFEST};
 
     /// Counts the violations for one write with a job and one without.
     fn violation_count(is_bare: bool) -> usize {

@@ -54,7 +54,10 @@ mod tests {
 
     #[test]
     fn rejects_unexpected_stop() {
-        assert_eq!(violation_count(&HistoryBuilder::new().reached("put-aside", "M1")), 1);
+        assert_eq!(
+            violation_count(&HistoryBuilder::new().reached("put-aside", "M1")),
+            1
+        );
     }
 
     #[test]

@@ -100,7 +100,7 @@ fn is_same(one: &Blob, other: &Blob) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, HistoryBuilder, packer};
+    use crate::check::story::{HistoryBuilder, MANIFEST, packer};
     use crate::history::Attribution;
     use rehearsal_core::call::Extent;
     use rehearsal_core::ids::{CallId, Caller, ConnectionId};

@@ -76,14 +76,16 @@ impl<'e> Durable<'e> {
         let (mut by_message, mut unattributed) = (FxHashMap::default(), None);
         for entry in evidence.entries {
             match &entry.event {
-                Event::Stage { stage, message, .. } if Some(stage) == durable_stage => match message {
-                    Some(message) => {
-                        by_message.entry(message).or_insert(entry.seq);
+                Event::Stage { stage, message, .. } if Some(stage) == durable_stage => {
+                    match message {
+                        Some(message) => {
+                            by_message.entry(message).or_insert(entry.seq);
+                        }
+                        None => {
+                            unattributed.get_or_insert(entry.seq);
+                        }
                     }
-                    None => {
-                        unattributed.get_or_insert(entry.seq);
-                    }
-                },
+                }
                 _ => {}
             }
         }

@@ -31,7 +31,9 @@ pub(super) fn process_calls(
     survey: &[SurveyedCall],
     target: &MessageName,
 ) -> Vec<Call> {
-    let own = survey.iter().filter(|surveyed| surveyed.incarnation.role == *role);
+    let own = survey
+        .iter()
+        .filter(|surveyed| surveyed.incarnation.role == *role);
     let surveyed_calls: Vec<&SurveyedCall> = own.collect();
     let target_calls = processing_calls(&surveyed_calls, target);
     let mut idle: BTreeSet<&NormalizedCall> = BTreeSet::new();
@@ -55,13 +57,25 @@ pub(super) fn process_calls(
             .filter(|other| other.normalized == surveyed.normalized)
             .count()
             > 1;
-        let crash_point =
-            |side: Side| crash_point(role, side, &name, index, &surveyed_calls, target, &target_calls);
+        let crash_point = |side: Side| {
+            crash_point(
+                role,
+                side,
+                &name,
+                index,
+                &surveyed_calls,
+                target,
+                &target_calls,
+            )
+        };
         calls.push(Call {
             id: surveyed.call,
             incarnation: surveyed.incarnation.clone(),
             before: crash_point(Side::Before),
-            after: surveyed.after.as_ref().and_then(|_| crash_point(Side::After)),
+            after: surveyed
+                .after
+                .as_ref()
+                .and_then(|_| crash_point(Side::After)),
             durable: surveyed.durable,
             is_processing,
             is_repeated,
@@ -89,14 +103,16 @@ fn processing_calls(surveyed_calls: &[&SurveyedCall], target: &MessageName) -> B
         let between = span.is_some_and(|(first, last)| (*first..=*last).contains(&index));
         messages.contains(target) || (between && messages.is_empty())
     };
-    let idle =
-        (0..surveyed_calls.len()).filter(|index| !is_processing(*index) && surveyed_calls[*index].messages().is_empty());
+    let idle = (0..surveyed_calls.len())
+        .filter(|index| !is_processing(*index) && surveyed_calls[*index].messages().is_empty());
     let background_calls: BTreeSet<&NormalizedCall> = idle
         .map(|index| surveyed_calls[index])
         .filter(|surveyed| surveyed.durable)
         .map(|surveyed| &surveyed.normalized)
         .collect();
-    let is_background_call = |surveyed: &SurveyedCall| !surveyed.has_id && background_calls.contains(&surveyed.normalized);
+    let is_background_call = |surveyed: &SurveyedCall| {
+        !surveyed.has_id && background_calls.contains(&surveyed.normalized)
+    };
     (0..surveyed_calls.len())
         .filter(|index| is_processing(*index) && !is_background_call(surveyed_calls[*index]))
         .collect()
@@ -109,9 +125,9 @@ fn shortest_pattern(normalized: &NormalizedCall, surveyed_calls: &[&SurveyedCall
     let is_unique = |name: &String| {
         CallPattern::parse(name).is_ok_and(|pattern| {
             pattern.matches(normalized)
-                && surveyed_calls
-                    .iter()
-                    .all(|surveyed| surveyed.normalized == *normalized || !pattern.matches(&surveyed.normalized))
+                && surveyed_calls.iter().all(|surveyed| {
+                    surveyed.normalized == *normalized || !pattern.matches(&surveyed.normalized)
+                })
         })
     };
     names.into_iter().find(is_unique).unwrap_or(full_name)
@@ -144,8 +160,9 @@ fn crash_point(
     };
     // If some matching calls contain no message ID, the fault cannot be limited to one message.
     let anonymous = matching().any(|(_, messages)| messages.is_empty());
-    let counted =
-        matching().filter(|(other_index, messages)| *other_index <= index && (anonymous || messages.contains(target)));
+    let counted = matching().filter(|(other_index, messages)| {
+        *other_index <= index && (anonymous || messages.contains(target))
+    });
     let mut nth = u32::try_from(counted.count()).ok()?;
     let message = (!anonymous).then(|| target.clone());
     // The number of polls varies between runs, so only the first poll is a reliable target.

@@ -272,7 +272,10 @@ impl Coordinator {
                 return RequestAction::Respond(unknown_stage(&reason));
             }
         }
-        if let Some(disposition) = self.hold_and_apply_faults(call, Side::Before, matched).await {
+        if let Some(disposition) = self
+            .hold_and_apply_faults(call, Side::Before, matched)
+            .await
+        {
             let decision = disposition.injection.decision;
             let description = inject::describe(&decision);
             let handling = match decision {
@@ -353,7 +356,12 @@ impl Coordinator {
 
     /// Records the stages that a call reached and applies the faults that it triggers. The call is
     /// marked as held until this function returns or the caller exits.
-    async fn hold_and_apply_faults(&self, call: &Call, side: Side, matched: Matched) -> Option<Disposition> {
+    async fn hold_and_apply_faults(
+        &self,
+        call: &Call,
+        side: Side,
+        matched: Matched,
+    ) -> Option<Disposition> {
         if matched.hits.is_empty() && matched.targets.is_empty() {
             return None;
         }
@@ -526,7 +534,11 @@ impl Interceptor for Coordinator {
         let mut orphans = Vec::new();
         for effect in effects {
             let confirmed = call.confirm_effect(self.0.shared.manifest(), effect);
-            orphans.extend(self.0.queue_events.apply_queue_effect(call, confirmed, true));
+            orphans.extend(
+                self.0
+                    .queue_events
+                    .apply_queue_effect(call, confirmed, true),
+            );
         }
         self.0.redelivery.requeue(orphans);
         self.0.shared.history().wake_watchers();

@@ -114,8 +114,7 @@ impl Outages {
             let outages = state.faults.outages();
             outages
                 .filter(|(armed, _)| {
-                    armed.refuses_connections()
-                        && state.journal.fault_counts(armed.id).pending > 0
+                    armed.refuses_connections() && state.journal.fault_counts(armed.id).pending > 0
                 })
                 .map(|(armed, calls)| (armed.id, calls.clone()))
                 .collect()

@@ -159,7 +159,10 @@ impl StageRecorder {
         }
         if let Some(unresolved) = pending {
             let more = self.reserve_entries(call, stage, incarnation, subject, &unresolved);
-            let first = unresolved.guessed.then(|| entries.first().copied()).flatten();
+            let first = unresolved
+                .guessed
+                .then(|| entries.first().copied())
+                .flatten();
             let hit_messages = recorded.iter().filter_map(|it| it.message.clone());
             let hit_messages: BTreeSet<MessageName> = hit_messages.collect();
             let kind = RecordKind::StageHit {
@@ -170,7 +173,9 @@ impl StageRecorder {
                 reported: hit_messages.first().cloned().or(presumed),
             };
             let entries = first.into_iter().chain(more);
-            let number = self.messages.defer(unresolved, &hit_messages, entries, kind);
+            let number = self
+                .messages
+                .defer(unresolved, &hit_messages, entries, kind);
             for it in &mut recorded {
                 it.deferred = Some(number);
             }

@@ -13,7 +13,7 @@ use rehearsal_core::call::Side;
 use rehearsal_core::ids::{Caller, FaultId, MessageName, RoleName, StageName};
 use rehearsal_core::message_filter::MessageFilter;
 use rehearsal_core::normalized::NormalizedCall;
-use rehearsal_manifest::{StageTrigger, Stage};
+use rehearsal_manifest::{Stage, StageTrigger};
 use rehearsal_proxy::call::Subject;
 use rehearsal_proxy::intercept::{Call, Reply};
 
@@ -59,8 +59,7 @@ impl Triggers {
         let side = reply.map_or(Side::Before, |_| Side::After);
         let awaited = Awaited::new(&mut self.shared.state(), &call.caller, side);
         let is_awaited = |stage: &StageName| awaited.any_stage || awaited.stages.contains(stage);
-        let is_bound_here =
-            |stage: &Stage| matches!(&stage.trigger, StageTrigger::Call { side: at, .. } if *at == side);
+        let is_bound_here = |stage: &Stage| matches!(&stage.trigger, StageTrigger::Call { side: at, .. } if *at == side);
         let is_relevant =
             |name: &StageName, stage: &Stage| is_bound_here(stage) || is_awaited(name);
         let mut hits = stage::hits(manifest, call, reply, queues, is_relevant);

@@ -57,14 +57,13 @@ pub(super) async fn run_command(
         memory: None,
         namespace: false,
     };
-    let child =
-        Child::start(spec, registry)
-            .await
-            .map_err(|source| EnvironmentError::Command {
-                section,
-                manifest: manifest_path.clone(),
-                source,
-            })?;
+    let child = Child::start(spec, registry)
+        .await
+        .map_err(|source| EnvironmentError::Command {
+            section,
+            manifest: manifest_path.clone(),
+            source,
+        })?;
     let timeout = manifest.limits.build;
     let Ok(outcome) = tokio::time::timeout(timeout, child.exited()).await else {
         child.kill().await;

@@ -201,8 +201,10 @@ impl Environment {
                 .await;
             let relay = relay.map_err(ProvideError::TlsSetup)?;
             let at = relay.as_ref().map_or(template.address(), Proxy::address);
-            values
-                .extend(encryption.adjust_placeholders(name, placeholders(name, at, template.placeholders(at))));
+            values.extend(
+                encryption
+                    .adjust_placeholders(name, placeholders(name, at, template.placeholders(at))),
+            );
             relays.extend(relay);
         }
         for command in &self.manifest.prepare {
@@ -283,7 +285,10 @@ impl Environment {
             manifest: Arc::clone(&context.manifest),
             encryption: Arc::clone(&self.servers.encryption),
         };
-        if let Err(error) = self.provision_each(&provision_request, &mut dependencies).await {
+        if let Err(error) = self
+            .provision_each(&provision_request, &mut dependencies)
+            .await
+        {
             dependencies.release().await;
             return Err(error);
         }
@@ -307,7 +312,9 @@ impl Environment {
                 let log = format!("prepare-{}.log", provision_request.number);
                 self.prepare(Some(&*template), &log).await?;
             }
-            self.servers.lease(name, provision_request, provided).await?;
+            self.servers
+                .lease(name, provision_request, provided)
+                .await?;
         }
         Ok(())
     }
@@ -345,7 +352,9 @@ impl Environment {
             .filter(|(name, _)| !reached.contains(*name))
             .map(|(name, stage)| match &stage.trigger {
                 StageTrigger::Call { pattern, .. } => format!("`{name}` ({})", pattern.describe()),
-                StageTrigger::Checkpoint(checkpoint) => format!("`{name}` (checkpoint `{checkpoint}`)"),
+                StageTrigger::Checkpoint(checkpoint) => {
+                    format!("`{name}` (checkpoint `{checkpoint}`)")
+                }
             })
             .collect()
     }

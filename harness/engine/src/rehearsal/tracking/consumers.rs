@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rehearsal_core::ids::{DependencyName, RoleName};
 use rehearsal_core::text::short_list;
 use rehearsal_manifest::protocol::ReceiveMode;
-use rehearsal_manifest::{StageTrigger, Manifest, Pattern};
+use rehearsal_manifest::{Manifest, Pattern, StageTrigger};
 
 use super::QueueNames;
 

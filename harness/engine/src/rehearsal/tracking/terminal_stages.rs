@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use rehearsal_core::ids::{MessageName, StageName};
 use rehearsal_core::sql::{Found, Sql};
-use rehearsal_manifest::{StageTrigger, Manifest, Pattern, Stage};
+use rehearsal_manifest::{Manifest, Pattern, Stage, StageTrigger};
 use rehearsal_proxy::call::{DurableStatement, Effect, Subject};
 use rehearsal_proxy::intercept::{Call, Reply};
 
@@ -141,7 +141,8 @@ impl TerminalStages {
         }
         let subscriber_of = |terminal: &StageName| self.manifest.subscriber_for_stage(terminal);
         let own = subscriber_of(stage);
-        let unfinished = self.not_yet_reached(&candidates, |terminal| subscriber_of(terminal) == own);
+        let unfinished =
+            self.not_yet_reached(&candidates, |terminal| subscriber_of(terminal) == own);
         if !fits(unfinished.len()) {
             self.journal.record_ambiguous_once(&format!(
                 "cannot tell which messages reached the stage `{stage}`: a statement lists {} \

@@ -67,9 +67,7 @@ fn filters_by_tag_name_and_shard() {
 #[test]
 fn deduplicates_scenarios() {
     let twice = selected(|selection, file| {
-        selection
-            .paths
-            .push(format!("{file}:4").parse().unwrap());
+        selection.paths.push(format!("{file}:4").parse().unwrap());
     });
     assert_eq!(twice.unwrap().len(), 4);
 }

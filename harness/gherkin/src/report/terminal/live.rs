@@ -82,7 +82,12 @@ impl Live {
         }
     }
 
-    pub(super) fn on_run_started(&mut self, scenarios: &[Arc<ScenarioInfo>], jobs: usize, timings: Timings) {
+    pub(super) fn on_run_started(
+        &mut self,
+        scenarios: &[Arc<ScenarioInfo>],
+        jobs: usize,
+        timings: Timings,
+    ) {
         self.expected_durations = scenarios
             .iter()
             .map(|scenario| timings.get(scenario))

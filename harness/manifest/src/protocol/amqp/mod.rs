@@ -9,8 +9,8 @@ use self::method::{ACK, PUBLISH};
 use crate::Noun;
 use crate::protocol::config::SERVER_PROVIDE_VALUES;
 use crate::protocol::{
-    CallPatternError, Capability, ManifestSyntax, Protocol, ProtocolMutation, QueueOperation, ReceiveMode,
-    Unsupported, ProtocolTerms,
+    CallPatternError, Capability, ManifestSyntax, Protocol, ProtocolMutation, ProtocolTerms,
+    QueueOperation, ReceiveMode, Unsupported,
 };
 use rehearsal_core::normalized::{Signature, SignaturePattern};
 

@@ -5,7 +5,9 @@ mod config;
 pub(crate) use self::config::is_write_by_default;
 pub use self::config::{HttpConfig, ReplyBody, Route, RouteReply};
 use crate::SelectorTarget;
-use crate::protocol::{CallPatternError, Capability, ManifestSyntax, Protocol, ProtocolMutation, ProtocolTerms};
+use crate::protocol::{
+    CallPatternError, Capability, ManifestSyntax, Protocol, ProtocolMutation, ProtocolTerms,
+};
 use rehearsal_core::normalized::{Signature, SignaturePattern, path};
 
 pub const HTTP: &dyn Protocol = &Http;

@@ -5,8 +5,8 @@ mod config;
 pub use self::config::{PgConfig, TableQueue};
 use crate::protocol::config::SERVER_PROVIDE_VALUES;
 use crate::protocol::{
-    CallPatternError, Capability, ManifestSyntax, Protocol, ProtocolMutation, ReceiveMode, Unsupported,
-    ProtocolTerms,
+    CallPatternError, Capability, ManifestSyntax, Protocol, ProtocolMutation, ProtocolTerms,
+    ReceiveMode, Unsupported,
 };
 use rehearsal_core::normalized::{Signature, SignaturePattern};
 

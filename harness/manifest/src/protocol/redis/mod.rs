@@ -13,7 +13,7 @@ pub use self::queue::{KeyKind, RedisQueue};
 use crate::SelectorTarget;
 use crate::protocol::config::SERVER_PROVIDE_VALUES;
 use crate::protocol::{
-    CallPatternError, ManifestSyntax, Protocol, ProtocolMutation, ReceiveMode, ProtocolTerms,
+    CallPatternError, ManifestSyntax, Protocol, ProtocolMutation, ProtocolTerms, ReceiveMode,
 };
 pub use crate::values::key_pattern::KeyPattern;
 use rehearsal_core::normalized::{Signature, SignaturePattern};

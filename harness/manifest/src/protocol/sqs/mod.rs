@@ -5,8 +5,8 @@ mod config;
 pub use self::config::{FIFO_QUEUE, FIFO_SUFFIX, QUEUE_ATTRIBUTES, Queue, SqsConfig};
 use crate::protocol::config::SERVER_PROVIDE_VALUES;
 use crate::protocol::{
-    CallPatternError, Capability, ManifestSyntax, Protocol, ProtocolMutation, QueueOperation, ReceiveMode,
-    ProtocolTerms,
+    CallPatternError, Capability, ManifestSyntax, Protocol, ProtocolMutation, ProtocolTerms,
+    QueueOperation, ReceiveMode,
 };
 use rehearsal_core::normalized::{Signature, SignaturePattern};
 

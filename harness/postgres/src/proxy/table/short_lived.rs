@@ -46,7 +46,8 @@ impl ShortLivedRows {
         let indexes = self.indexes.entry(second.key()).or_default();
         let found = indexes.iter().copied().find(|at| {
             let first = &self.mentions[*at];
-            first.is_from_consumer != second.is_from_consumer && first.concurrent.contains(&second.call.id)
+            first.is_from_consumer != second.is_from_consumer
+                && first.concurrent.contains(&second.call.id)
         });
         let Some(at) = found else {
             indexes.insert(self.mentions.len());

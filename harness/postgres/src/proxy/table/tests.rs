@@ -208,7 +208,8 @@ fn later_id_column_overrides_earlier_values() {
 fn ignores_statements_on_other_tables() {
     let queue = queue();
     assert!(
-        evidence_from("update jobs set state = 'done' where id = 17", &[]).mentions_row(&queue, "17")
+        evidence_from("update jobs set state = 'done' where id = 17", &[])
+            .mentions_row(&queue, "17")
     );
     assert!(evidence_from("select finish_job(17, 'done')", &[]).mentions_row(&queue, "17"));
     assert!(!evidence_from("update parcels set weight = 17", &[]).mentions_row(&queue, "17"));

@@ -26,7 +26,13 @@ pub(super) fn float8(value: f64) -> String {
 
 /// Formats a float with the fewest digits that preserve its value. Like the server, it uses
 /// scientific notation if the exponent is outside `-4..max_exponent`.
-fn format_shortest(nan: bool, infinite: bool, negative: bool, scientific: &str, max_exponent: i32) -> String {
+fn format_shortest(
+    nan: bool,
+    infinite: bool,
+    negative: bool,
+    scientific: &str,
+    max_exponent: i32,
+) -> String {
     if nan {
         return "NaN".to_owned();
     }

@@ -34,7 +34,9 @@ pub enum RouteError {
         source: UnknownPlaceholder,
     },
     /// The idempotency key header resolves to an invalid name.
-    #[error("`{request_line}`: invalid idempotency key header `{header_name}`: expected an HTTP header name")]
+    #[error(
+        "`{request_line}`: invalid idempotency key header `{header_name}`: expected an HTTP header name"
+    )]
     KeyHeader {
         /// The route's method and path.
         request_line: String,
@@ -53,7 +55,12 @@ impl StubRoute {
         let header_name = match &route.key_header {
             Some(header) => match header.render(settings) {
                 Ok(header_name) => header_name,
-                Err(source) => return Err(RouteError::Placeholder { request_line: request_line(), source }),
+                Err(source) => {
+                    return Err(RouteError::Placeholder {
+                        request_line: request_line(),
+                        source,
+                    });
+                }
             },
             None => String::new(),
         };

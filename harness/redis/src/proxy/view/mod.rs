@@ -260,7 +260,8 @@ impl QueueView {
         call: CallId,
         text: &Bytes,
     ) -> Option<Vec<QueueEffect>> {
-        let is_match = |overtaken: &OvertakenMove| overtaken.call == call && overtaken.text == *text;
+        let is_match =
+            |overtaken: &OvertakenMove| overtaken.call == call && overtaken.text == *text;
         let position = state.overtaken.iter().position(is_match)?;
         Some(match state.overtaken.remove(position).effect {
             MoveEffect::Returned => Vec::new(),
@@ -603,7 +604,8 @@ impl QueueView {
                     None => {
                         let kept = to.clone().filter(|to| {
                             let at = self.queues_processing_at(to);
-                            at.iter().any(|owner_queue| owner_queue.key() == queue.key())
+                            at.iter()
+                                .any(|owner_queue| owner_queue.key() == queue.key())
                         });
                         state.pop(queue, &text, origin, kept)
                     }
@@ -1310,8 +1312,10 @@ impl ViewState {
 
     /// Returns the element that is stored in the processing key `key` under this member name.
     fn processing(&self, key: &Bytes, member_name: &Bytes) -> Option<u64> {
-        self.elements
-            .first([IndexKey::ProcessingWithName(key.clone(), member_name.clone())])
+        self.elements.first([IndexKey::ProcessingWithName(
+            key.clone(),
+            member_name.clone(),
+        )])
     }
 
     /// Removes an element from the processing key `key`. An element can be stored under several
@@ -1327,7 +1331,9 @@ impl ViewState {
             let Location::Processing(locations) = &mut element.location else {
                 return false;
             };
-            locations.retain(|(at, name)| at != key || member_name.is_some_and(|member_name| member_name != name));
+            locations.retain(|(at, name)| {
+                at != key || member_name.is_some_and(|member_name| member_name != name)
+            });
             locations.is_empty()
         });
         if is_in_no_key {

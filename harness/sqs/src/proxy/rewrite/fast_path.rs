@@ -90,7 +90,7 @@ mod tests {
     use proptest::prelude::*;
     use proptest::sample::select;
 
-    use super::super::{Recipient, Origin, Rewriter};
+    use super::super::{Origin, Recipient, Rewriter};
     use super::*;
     use crate::proxy::QueueNames;
 

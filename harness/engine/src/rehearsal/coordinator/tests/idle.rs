@@ -82,12 +82,19 @@ fn undeclared_consumer() -> Fixture {
 async fn infers_undeclared_consumer() {
     let fixture = undeclared_consumer();
     assert_eq!(
-        fixture.coordinator.pending_work().queues_without_consumer().len(),
+        fixture
+            .coordinator
+            .pending_work()
+            .queues_without_consumer()
+            .len(),
         1
     );
     let call = fixture.receive(&fixture.packer);
     let _ = fixture.before(&call).await;
-    assert_eq!(fixture.coordinator.pending_work().queues_without_consumer(), []);
+    assert_eq!(
+        fixture.coordinator.pending_work().queues_without_consumer(),
+        []
+    );
     let call = fixture.insert("tries", "job-M1");
     let _ = fixture.complete_call(&call).await;
     assert!(must_poll(&fixture, &packer(1)));
