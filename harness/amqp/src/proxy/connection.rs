@@ -935,7 +935,7 @@ impl AmqpConnection {
                 receipt.and_then(|receipt| self.view.queues().release(&receipt));
             }
             Decision::After(ReplyAction::Deliver) => {
-                self.output.extend_from_slice(&delivery.command.bytes)
+                self.output.extend_from_slice(&delivery.command.bytes);
             }
             Decision::Before(_) => {
                 let effects = match &delivery.receipt {

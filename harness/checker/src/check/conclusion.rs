@@ -72,14 +72,14 @@ fn recount_totals(evidence: Evidence<'_>) -> Vec<Finding> {
             entries: &evidence.entries[..before],
             ..evidence
         };
-        let counted = count(earlier, counter)
+        let sum = count(earlier, counter)
             .get(label)
             .copied()
             .unwrap_or_default();
-        if counted != value {
+        if sum != value {
             let text = format!(
                 "entry {seq} records {value} for `{total}`, but the earlier entries add up to \
-                 {counted}; the history was modified, or it was recorded with a different \
+                 {sum}; the history was modified, or it was recorded with a different \
                  manifest"
             );
             errors.push(Finding::new(FindingKind::HistoryAltered, text, vec![seq]));

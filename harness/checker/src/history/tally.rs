@@ -107,7 +107,7 @@ impl Tally {
     pub(super) fn apply(&mut self, entry: &Entry) {
         match &entry.event {
             Event::Stage { stage, message, .. } => {
-                self.record_hit(entry.seq, stage, message.as_ref())
+                self.record_hit(entry.seq, stage, message.as_ref());
             }
             Event::VisibilityChanged {
                 message: Some(message),

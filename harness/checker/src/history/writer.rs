@@ -247,10 +247,10 @@ impl History {
         match late_attribution::apply(entries, &entry, &mut tally.crashed_roles) {
             late_attribution::Change::Nothing => {}
             late_attribution::Change::Attributed(seq) => {
-                tally.apply(&entries[late_attribution::index_of(entries, seq)])
+                tally.apply(&entries[late_attribution::index_of(entries, seq)]);
             }
             late_attribution::Change::Reattributed(seq, old_message) => {
-                tally.reattribute(entries, seq, &old_message)
+                tally.reattribute(entries, seq, &old_message);
             }
         }
         tally.apply(&entry);

@@ -315,12 +315,12 @@ fn point_event(
     lanes: &mut Lanes,
     positions: &HashMap<MessageName, usize>,
 ) -> PointEvent {
-    let lane = match event {
+    let lane_index = match event {
         Event::Armed {
             outage: Some(dependency),
             ..
-        } => spans::dependency_lane(evidence, lanes, dependency),
-        Event::Performed { dependency, .. } => spans::dependency_lane(evidence, lanes, dependency),
+        }
+        | Event::Performed { dependency, .. } => spans::dependency_lane(evidence, lanes, dependency),
         _ => match &line.process {
             Some(process) => lanes.index_of(LaneKind::Process, &process.to_string()),
             None if line.actor == "client" || line.actor == "operator" => {
@@ -334,7 +334,7 @@ fn point_event(
     PointEvent(
         line.seq,
         line.at_us,
-        lane,
+        lane: lane_index,
         line.kind,
         is_critical,
         line.text.clone(),

@@ -59,7 +59,7 @@ impl Category {
 pub(super) struct MutateArguments {
     /// Scenarios to use [default: features/ next to the manifest]
     ///
-    /// Each value is a feature file, a directory or FILE:LINE. Use @LIST to read the values from
+    /// Each value is a feature file, a directory or `FILE:LINE`. Use @LIST to read the values from
     /// the file LIST, one per line.
     #[arg(value_name = "SELECTION")]
     paths: Vec<String>,

@@ -15,7 +15,7 @@ use crate::shards::{Command, ShardFile};
 pub(super) struct SelectionArguments {
     /// Scenarios to select [default: features/ next to the manifest]
     ///
-    /// Each value is a feature file, a directory or FILE:LINE. Use @LIST to read the values from
+    /// Each value is a feature file, a directory or `FILE:LINE`. Use @LIST to read the values from
     /// the file LIST, one per line.
     #[arg(value_name = "SELECTION")]
     paths: Vec<String>,

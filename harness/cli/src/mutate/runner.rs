@@ -151,7 +151,7 @@ impl Runner<'_> {
         }
         match build_change {
             Some(BuildChange::Code { build, prepare }) => {
-                apply_code_mutant(&mut manifest, &build, &prepare)
+                apply_code_mutant(&mut manifest, &build, &prepare);
             }
             Some(BuildChange::Total(name)) => total::increment(&mut manifest, &name),
             None => {}

@@ -138,7 +138,7 @@ impl MainScanner {
                 };
             }
             Position::Prefix if token.is("with") && self.depth == 0 => {
-                self.state = Position::WithList
+                self.state = Position::WithList;
             }
             Position::Prefix | Position::Main => {}
             Position::WithList => {

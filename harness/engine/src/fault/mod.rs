@@ -109,7 +109,7 @@ impl fmt::Display for Fault {
             Point::Network(_) => write!(f, "{point} {effect}")?,
             Point::Call { .. } => write!(f, "{effect} {point} of {messages}, {times}")?,
             Point::Submission if *messages == MessageFilter::Any => {
-                write!(f, "{effect} at {point}, {times}")?
+                write!(f, "{effect} at {point}, {times}")?;
             }
             _ => write!(f, "{effect} at {point} of {messages}, {times}")?,
         }

@@ -99,14 +99,15 @@ impl IdleWaiter {
         // A process that is still starting gets more time.
         let max_start_deadline = started + step.max(timeout);
         let mut deadline = started + timeout;
-        let mut effect = self.coordinator.pending_work().last_effect();
+        let last_effect = || self.coordinator.pending_work().last_effect();
+        let mut effect = last_effect();
         let mut watch = self.coordinator.history().watch();
         let mut progress = Progress::new();
         let mut released = BTreeSet::new();
         let mut settling = SettleTimer::new(self.manifest.settle, effect, started);
         loop {
             watch.mark_unchanged();
-            let latest_effect = self.coordinator.pending_work().last_effect();
+            let latest_effect = last_effect();
             if latest_effect > effect {
                 effect = latest_effect;
                 deadline = (Instant::now() + timeout).min(max_deadline);
@@ -126,10 +127,7 @@ impl IdleWaiter {
                     None => return Err(error),
                 },
             };
-            reasons.extend(settling.check(
-                self.coordinator.pending_work().last_effect(),
-                Instant::now(),
-            ));
+            reasons.extend(settling.check(last_effect(), Instant::now()));
             self.coordinator
                 .history()
                 .read(|entries| progress.read(entries));
@@ -143,7 +141,7 @@ impl IdleWaiter {
             // has passed, ignore the calls that had no effect.
             let is_unchanged = self.coordinator.history().last() == before
                 || (timed_out
-                    && self.coordinator.pending_work().last_effect() == latest_effect
+                    && last_effect() == latest_effect
                     && self.observer.unchanged_since(before));
             if reasons.is_empty() && is_unchanged {
                 // Keep waiting if a message may be in transit. For example, an API may reply before

@@ -133,9 +133,7 @@ impl fmt::Display for Reason {
                     f.write_str(" since it started")
                 }
             }
-            Self::Writing { caller } => {
-                write!(f, "{caller} has uncommitted writes")
-            }
+            Self::Writing { caller } => write!(f, "{caller} has uncommitted writes"),
             Self::NotTicked {
                 incarnation,
                 call,
@@ -175,17 +173,15 @@ impl fmt::Display for Reason {
                  consumer; add it to a process's `consumes`, or set `consumed: false` on the \
                  queue"
             ),
-            Self::Settling { duration: timeout } => write!(
+            Self::Settling { duration } => write!(
                 f,
                 "the system last worked on a message less than {} ago (`settle` in the manifest)",
-                format_seconds(*timeout)
+                format_seconds(*duration)
             ),
-            Self::BacklogUnavailable { role } => {
-                write!(
-                    f,
-                    "cannot read the `backlog` from `{role}`: its HTTP endpoint is not reachable"
-                )
-            }
+            Self::BacklogUnavailable { role } => write!(
+                f,
+                "cannot read the `backlog` from `{role}`: its HTTP endpoint is not reachable"
+            ),
             Self::Backlog { role, waiting } => write!(f, "the {role} has a backlog of {waiting}"),
         }
     }

@@ -616,7 +616,7 @@ impl Processes {
             }
         }
         let history = self.0.coordinator.history();
-        let used: BTreeSet<String> = history.read(|entries| {
+        let connected: BTreeSet<String> = history.read(|entries| {
             let connected = entries.iter().filter_map(|entry| match &entry.event {
                 Event::Connected {
                     caller, dependency, ..
@@ -627,7 +627,7 @@ impl Processes {
         });
         let dependencies = self.0.coordinator.manifest().dependencies.keys();
         let unused: Vec<String> = dependencies
-            .filter(|name| !used.contains(name.as_str()))
+            .filter(|name| !connected.contains(name.as_str()))
             .filter_map(|name| {
                 let names = uses.get(name.as_str())?;
                 Some(format!("`{name}` ({})", names.join(", ")))

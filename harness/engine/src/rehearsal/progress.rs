@@ -27,7 +27,7 @@ pub(super) struct Progress {
     seen: HashSet<u64>,
     backlogs: BTreeMap<RoleName, i64>,
     /// The time of the latest progress. `seq` is its history entry.
-    last_progress: Instant,
+    advanced_at: Instant,
     seq: u64,
     /// The number of deliveries since the latest progress, by message or queue message ID.
     redeliveries: BTreeMap<String, usize>,
@@ -55,7 +55,7 @@ impl Progress {
             read: 0,
             seen: HashSet::new(),
             backlogs: BTreeMap::new(),
-            last_progress: Instant::now(),
+            advanced_at: Instant::now(),
             seq: 0,
             redeliveries: BTreeMap::new(),
             starts: BTreeMap::new(),
@@ -114,14 +114,14 @@ impl Progress {
     }
 
     fn mark_progress(&mut self, seq: u64) {
-        self.last_progress = Instant::now();
+        self.advanced_at = Instant::now();
         self.seq = seq;
         self.redeliveries.clear();
     }
 
     /// Returns whether the system made progress in the second half of the time limit.
     pub(super) fn status(&self, timeout: Duration) -> ProgressStatus {
-        let since = self.last_progress.elapsed();
+        let since = self.advanced_at.elapsed();
         if since < MIN_STUCK_TIME.max(timeout / 2) {
             return ProgressStatus::Progressing { seq: self.seq };
         }
@@ -219,7 +219,7 @@ mod tests {
             story = story.delivered("M1", "copy").reached("tried", "M1");
         }
         let mut progress = read(&story);
-        progress.last_progress = Instant::now()
+        progress.advanced_at = Instant::now()
             .checked_sub(Duration::from_secs(40))
             .expect("the machine has been up long enough");
         let ProgressStatus::Stuck {
@@ -244,12 +244,12 @@ mod tests {
         let mut progress = Progress::new();
         let publisher = RoleName::from("publisher");
         progress.record_backlog(&publisher, 3);
-        let last_progress = progress.last_progress;
+        let advanced_at = progress.advanced_at;
         progress.record_backlog(&publisher, 3);
         progress.record_backlog(&publisher, 4);
-        assert_eq!(progress.last_progress, last_progress);
+        assert_eq!(progress.advanced_at, advanced_at);
         progress.record_backlog(&publisher, 2);
-        assert_ne!(progress.last_progress, last_progress);
+        assert_ne!(progress.advanced_at, advanced_at);
     }
 
     #[test]

@@ -74,10 +74,10 @@ impl QueueAdmin {
             .dependencies
             .redrive(&dependency, queue, |step| match step {
                 RedriveStep::Sent { queue, from, to } => {
-                    messages.record_redrive_sent(queue, from, to)
+                    messages.record_redrive_sent(queue, from, to);
                 }
                 RedriveStep::Deleted { from, to, receipt } => {
-                    messages.record_redrive_deleted(from, to, receipt)
+                    messages.record_redrive_deleted(from, to, receipt);
                 }
             });
         Ok(moved.await?)

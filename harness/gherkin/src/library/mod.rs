@@ -222,14 +222,14 @@ impl<W> CompiledLibrary<W> {
             return Vec::new();
         };
         let mut matchers = self.matchers.iter().filter(|matcher| matcher.step == index);
-        let matched =
+        let found =
             matchers.find_map(
                 |matcher| match matcher.values(&step.text, &matcher.strict) {
                     MatchResult::Valid(arguments) => Some((matcher, arguments)),
                     _ => None,
                 },
             );
-        let Some((matcher, arguments)) = matched else {
+        let Some((matcher, arguments)) = found else {
             return Vec::new();
         };
         let values = matcher.parameters.iter().zip(arguments.values());

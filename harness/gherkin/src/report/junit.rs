@@ -9,7 +9,7 @@ use super::terminal::table;
 use super::{Destination, Report, ReportError};
 use crate::{Evidence, Exit, RunEvent, RunResult, ScenarioInfo, ScenarioOutcome};
 
-/// The JUnit report.
+/// Writes `junit.xml`.
 pub struct Junit {
     destination: Destination,
     rerun: RerunCommand,
@@ -37,20 +37,20 @@ impl Junit {
                 self.status(NonSuccessKind::Error, scenario, outcome, cause)
             }
         };
-        let mut case = TestCase::new(scenario.name.as_str(), status);
-        case.set_classname(scenario.path.as_str());
-        case.set_time(outcome.duration);
-        case.add_property(("location", scenario.location().as_str()));
+        let mut test_case = TestCase::new(scenario.name.as_str(), status);
+        test_case.set_classname(scenario.path.as_str());
+        test_case.set_time(outcome.duration);
+        test_case.add_property(("location", scenario.location().as_str()));
         for total in &outcome.totals {
-            case.add_property((total.name.as_str(), total.value.as_str()));
+            test_case.add_property((total.name.as_str(), total.value.as_str()));
         }
         for warning in &outcome.warnings {
-            case.add_property(("warning", warning.message.as_str()));
+            test_case.add_property(("warning", warning.message.as_str()));
         }
         if let Some(history) = &outcome.history {
-            case.add_property(("history", history.display().to_string().as_str()));
+            test_case.add_property(("history", history.display().to_string().as_str()));
         }
-        case
+        test_case
     }
 
     fn status(

@@ -58,7 +58,7 @@ pub(crate) fn for_type(expected: Expected, found: ValueKind) -> String {
     }
 }
 
-pub(crate) fn duration_reason(error: &DurationError) -> &'static str {
+pub(crate) fn duration_reason(error: DurationError) -> &'static str {
     match error {
         DurationError::NoUnit | DurationError::UnknownUnit => {
             "expected a unit such as `ms`, `s` or `m`"

@@ -163,7 +163,7 @@ pub enum ManifestErrorKind {
     #[error("the {noun} name `{name}` is reserved")]
     #[diagnostic(help("choose another name"))]
     ReservedName { name: String, noun: Noun },
-    #[error("invalid duration `{written}`: {}", help::duration_reason(.error))]
+    #[error("invalid duration `{written}`: {}", help::duration_reason(*.error))]
     #[diagnostic(help("use a value such as `150ms`, `2s`, `15m` or `1h`"))]
     Duration {
         written: String,

@@ -696,7 +696,7 @@ impl PgConnection {
             }
             RollbackStrategy::Savepoint => {
                 self.run_command(&format!("SAVEPOINT {ROLLBACK_NAME}"))
-                    .await?
+                    .await?;
             }
             RollbackStrategy::OwnTransaction => self.run_command("BEGIN").await?,
         }

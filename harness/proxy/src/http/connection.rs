@@ -213,7 +213,7 @@ impl<D: Dialect> Connection<D> {
             // A streamed body cannot be sent twice.
             Some(RequestAction::ForwardTwice) => forward_twice = rest.is_none(),
             Some(RequestAction::ForwardAndReplay(delay)) => {
-                self.spawn_replay(&call, request, delay)
+                self.spawn_replay(&call, request, delay);
             }
             Some(
                 RequestAction::RollBack

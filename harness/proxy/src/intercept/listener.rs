@@ -236,7 +236,7 @@ where
     /// process can take it.
     async fn refuse(&self, listener: TcpListener, address: SocketAddr) -> Option<TcpListener> {
         drain(listener.into_std().ok()?, |client| {
-            self.spawn_connection(client)
+            self.spawn_connection(client);
         })
         .await;
         let bound = loop {

@@ -250,7 +250,7 @@ impl RedisConnection {
             }
             RequestAction::ForwardTwice => {
                 self.send_first_of_duplicate(&call, request_bytes, transaction)
-                    .await?
+                    .await?;
             }
             RequestAction::Disconnect(mode) => return Err(CloseReason::Discarded(mode)),
             RequestAction::Respond(ref reply) if let Some(reply) = reply.get::<RedisReply>() => {
@@ -295,8 +295,8 @@ impl RedisConnection {
         self.script = None;
         decision.await;
         if transaction {
-            let (replay, reply_count) = self.session.replay_transaction();
-            self.forward(&replay).await?;
+            let (commands, reply_count) = self.session.replay_transaction();
+            self.forward(&commands).await?;
             for _ in 0..reply_count {
                 self.read_reply().await?;
             }

@@ -136,6 +136,21 @@ pub(super) fn other_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
                     check_has_stages(manifest, &role)
                 },
             ),
+        definition(CHILD, KILLED)
+            .with_synonyms("prefork fork subprocess")
+            .doc(
+                "Sends SIGKILL only to the child process that reaches the stage, like an \
+             out-of-memory kill in a prefork pool. If the main process reaches the stage \
+             instead, the scenario is inconclusive.",
+            )
+            .example("Given a child of the worker is killed at processing of M3 once")
+            .read_and_run(manifest, at_stage(|()| Effect::KillChild), arm),
+    ]
+}
+
+/// Returns the steps that end a fault.
+pub(super) fn recoveries() -> Vec<Step> {
+    vec![
         StepDefinition::when("the held {process} resumes")
             .alias("the held {process} is released")
             .fault_follow_up()
@@ -166,15 +181,6 @@ pub(super) fn other_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
                 world.running().await?.disarm_all();
                 Ok(())
             }),
-        definition(CHILD, KILLED)
-            .with_synonyms("prefork fork subprocess")
-            .doc(
-                "Sends SIGKILL only to the child process that reaches the stage, like an \
-             out-of-memory kill in a prefork pool. If the main process reaches the stage \
-             instead, the scenario is inconclusive.",
-            )
-            .example("Given a child of the worker is killed at processing of M3 once")
-            .read_and_run(manifest, at_stage(|()| Effect::KillChild), arm),
     ]
 }
 

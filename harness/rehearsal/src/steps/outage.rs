@@ -26,7 +26,7 @@ pub(super) const STOPS_SERVER: [&str; 3] = [
 ];
 const RESTARTS: &str = "the {dependency} is restarted";
 
-/// Returns the outages that a proxy simulates.
+/// Returns the outages in which a proxy blocks traffic.
 pub(super) fn proxy_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         definition(
@@ -78,6 +78,12 @@ pub(super) fn proxy_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
         .with_synonyms("readonly failover replica")
         .example("When the database is read-only")
         .read_and_run(manifest, outage_parser(|()| Effect::ReadOnly), start_outage),
+    ]
+}
+
+/// Returns the outages in which a proxy replaces or withholds replies.
+pub(super) fn reply_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
+    vec![
         definition(
             "responds/replies/fails with {int}",
             "Responds to every call with this HTTP status instead of forwarding it.",

@@ -95,7 +95,7 @@ fn received_after(entries: &[Entry], role: &RoleName, signal_name: &str) -> (usi
 fn find_reused_receipt(entries: &[Entry]) -> (usize, Option<(u64, u64)>) {
     let mut closed: std::collections::BTreeMap<&str, u64> = std::collections::BTreeMap::new();
     for entry in entries {
-        let (receipt, closes) = match &entry.event {
+        let (receipt, is_final) = match &entry.event {
             Event::Deleted { receipt, .. } => (receipt, true),
             Event::VisibilityChanged {
                 receipt, seconds, ..
@@ -105,7 +105,7 @@ fn find_reused_receipt(entries: &[Entry]) -> (usize, Option<(u64, u64)>) {
         if let Some(at) = closed.get(receipt.as_str()) {
             return (closed.len(), Some((*at, entry.seq)));
         }
-        if closes {
+        if is_final {
             closed.insert(receipt, entry.seq);
         }
     }

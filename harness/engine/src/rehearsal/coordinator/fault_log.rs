@@ -86,7 +86,7 @@ impl FaultLog {
     ) {
         match confirmation {
             Confirmation::Immediate(evidence) => {
-                self.confirm(fault, format!("{evidence} ({})", call.id))
+                self.confirm(fault, format!("{evidence} ({})", call.id));
             }
             Confirmation::BothCopies => self
                 .shared

@@ -196,11 +196,11 @@ impl StageRecorder {
         let Some(job) = creates.and_then(|name| subject.captured.get(name)) else {
             return;
         };
-        let mut state = self.shared.state();
-        if state.correlator.message_of(job).is_some() {
+        let mut guard = self.shared.state();
+        if guard.correlator.message_of(job).is_some() {
             return;
         }
-        let message = state.journal.read(|model| model.next_created_name(parent));
+        let message = guard.journal.read(|model| model.next_created_name(parent));
         self.shared.history().append(Event::Created {
             message: message.clone(),
             parent: parent.cloned(),
@@ -208,8 +208,8 @@ impl StageRecorder {
             stage: stage.clone(),
             call: call.id,
         });
-        state.correlator.learn(job, &message);
-        self.messages.resolve(&mut state);
+        guard.correlator.learn(job, &message);
+        self.messages.resolve(&mut guard);
     }
 
     /// Appends placeholder entries in case the hit later turns out to belong to more messages.

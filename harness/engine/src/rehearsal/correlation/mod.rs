@@ -584,7 +584,7 @@ impl Correlator {
         match (self.deferred.get_mut(number), messages) {
             (Some(pending), None) => pending.undecided.extend(undecided),
             (_, messages) => {
-                self.record_late_hits(faults, &messages.unwrap_or_default(), undecided)
+                self.record_late_hits(faults, &messages.unwrap_or_default(), undecided);
             }
         }
     }

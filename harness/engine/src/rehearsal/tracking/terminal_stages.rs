@@ -240,10 +240,10 @@ impl TerminalStages {
             let Some(deletion) = deletion_of(stage) else {
                 continue;
             };
-            let deletes = |statement: &&dyn DurableStatement| {
+            let is_delete = |statement: &&dyn DurableStatement| {
                 statement.rows_written() != Some(0) && statement.sql().find(&deletion).is_some()
             };
-            for statement in reply.durable_statements().filter(deletes) {
+            for statement in reply.durable_statements().filter(is_delete) {
                 let ids = statement.values();
                 let deleted = {
                     let messages = messages_of(&ids);

@@ -319,7 +319,7 @@ mod tests {
                     b'A' => {
                         row = row
                             .checked_sub(count)
-                            .expect("the cursor stays on the screen")
+                            .expect("the cursor stays on the screen");
                     }
                     b'B' => row += count,
                     b'K' if &sequence[..end] == "2" => lines[row].clear(),

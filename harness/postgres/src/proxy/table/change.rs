@@ -114,7 +114,7 @@ pub(super) fn apply(
     };
     match (&tracked.state, current.in_flight) {
         (RowState::Waiting, true) => {
-            effects.push(tracked.deliver(name, actor.caller, RowState::InFlight))
+            effects.push(tracked.deliver(name, actor.caller, RowState::InFlight));
         }
         (RowState::InFlight | RowState::Locked(..), false) => effects.push(tracked.release()),
         (RowState::Locked(..), true) => tracked.state = RowState::InFlight,

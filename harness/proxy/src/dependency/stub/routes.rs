@@ -118,7 +118,7 @@ impl RouteOutcome {
 }
 
 pub(super) struct Routes {
-    routes: Vec<StubRoute>,
+    declared: Vec<StubRoute>,
     contents: Arc<dyn ContentSource>,
     keys: IdempotencyKeys,
     store: Store,
@@ -139,7 +139,7 @@ impl Routes {
             stub_route.route.store |= is_stored;
         }
         Self {
-            routes,
+            declared: routes,
             contents,
             keys: IdempotencyKeys::default(),
             store: Store::default(),
@@ -147,7 +147,7 @@ impl Routes {
     }
 
     pub(super) fn outcome(&self, request: &HttpRequest) -> RouteOutcome {
-        let matched = self.routes.iter().find_map(|stub_route| {
+        let matched = self.declared.iter().find_map(|stub_route| {
             let route = &stub_route.route;
             let method = route.method == "*" || route.method == request.method;
             method.then(|| {
@@ -182,7 +182,7 @@ impl Routes {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.routes.is_empty()
+        self.declared.is_empty()
     }
 
     pub(super) fn forget_keys(&self, predicate: impl Fn(&str) -> bool) -> usize {
@@ -264,7 +264,7 @@ impl Routes {
         // If the system under test can write to this path, a job has no content until the system
         // stores some.
         let is_written_by_system = message.is_none()
-            && self.routes.iter().any(|StubRoute { route: other, .. }| {
+            && self.declared.iter().any(|StubRoute { route: other, .. }| {
                 matches!(other.method.as_str(), "PUT" | "POST" | "PATCH" | "*")
                     && store::share_keys(&other.path, &route.path)
             });
@@ -313,7 +313,7 @@ impl Routes {
 
     fn no_route_response(&self, request: &HttpRequest) -> ResponseMessage {
         let known: Vec<String> = self
-            .routes
+            .declared
             .iter()
             .map(|StubRoute { route, .. }| route.request_line())
             .collect();

@@ -76,7 +76,7 @@ impl<'b> Visitor<'b> for SimpleRequest<'b> {
                     self.others.insert(name.to_owned(), members.next_value()?);
                 }
                 Some(QueueReference::Url) if self.url.is_none() => {
-                    self.url = Some(members.next_value()?)
+                    self.url = Some(members.next_value()?);
                 }
                 Some(_) => return Err(Error::custom("the body refers to a queue in another way")),
             }
