@@ -320,7 +320,9 @@ fn point_event(
             outage: Some(dependency),
             ..
         }
-        | Event::Performed { dependency, .. } => spans::dependency_lane(evidence, lanes, dependency),
+        | Event::Performed { dependency, .. } => {
+            spans::dependency_lane(evidence, lanes, dependency)
+        }
         _ => match &line.process {
             Some(process) => lanes.index_of(LaneKind::Process, &process.to_string()),
             None if line.actor == "client" || line.actor == "operator" => {
@@ -334,7 +336,7 @@ fn point_event(
     PointEvent(
         line.seq,
         line.at_us,
-        lane: lane_index,
+        lane_index,
         line.kind,
         is_critical,
         line.text.clone(),
