@@ -160,6 +160,8 @@ pub struct Deliveries {
     /// When and why each process exited. A process's deliveries stay unsettled until all its
     /// connections are closed.
     exits: BTreeMap<Incarnation, (u64, ExitCause)>,
+    /// The sequence number at which each process first exited or had a child process killed.
+    first_exits: BTreeMap<Incarnation, u64>,
     /// The processes that are suspended permanently.
     left_suspended: BTreeSet<Incarnation>,
 }
@@ -214,6 +216,10 @@ impl Deliveries {
             } => {
                 self.left_suspended.remove(incarnation);
                 self.exits.insert(incarnation.clone(), (at, *cause));
+                self.first_exits.entry(incarnation.clone()).or_insert(at);
+            }
+            Event::ChildKilled { incarnation, .. } => {
+                self.first_exits.entry(incarnation.clone()).or_insert(at);
             }
             Event::Drained { incarnation } => {
                 for receipt in self.by_owner.get(incarnation).clone() {
@@ -562,6 +568,11 @@ impl Deliveries {
         let exit = owner.and_then(|it| self.exits.get(it)).map(|(at, _)| *at);
         let end_seqs = ends.map(|end| end.at).chain(reuses).chain(exit);
         end_seqs.filter(|at| *at > record.at).min()
+    }
+
+    /// Returns whether `owner` or one of its child processes exited before the entry `seq`.
+    pub(crate) fn exited_before(&self, owner: &Incarnation, seq: u64) -> bool {
+        self.first_exits.get(owner).is_some_and(|at| *at < seq)
     }
 
     /// Returns the process that had a queue message in flight when the harness shut the system

@@ -4,23 +4,22 @@
 //! To save time, the harness makes such messages visible immediately. This rule computes how long
 //! they would otherwise have stayed invisible.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use rehearsal_core::ids::{CallId, Incarnation};
+use rehearsal_core::ids::CallId;
 use rustc_hash::FxHashMap;
 
 use crate::check::{Evidence, Ledger, Rule, Violation};
 use crate::history::Event;
 
-pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
+pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
+    let deliveries = ledger.deliveries();
     // `receives` has the visibility timeout that each receive call requested. `extended` has the
     // timeouts that faults set instead.
     let mut receives: FxHashMap<CallId, u64> = FxHashMap::default();
     let mut extended: FxHashMap<CallId, u64> = FxHashMap::default();
     // For each receipt: the time at which the timeout was set, and the timeout in seconds.
     let mut timeouts: FxHashMap<&str, (u64, u64)> = FxHashMap::default();
-    let mut exited: BTreeSet<&Incarnation> = BTreeSet::new();
     let mut violations = Vec::new();
     for entry in evidence.entries {
         match &entry.event {
@@ -49,16 +48,13 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
                 let seconds = extended.get(call).copied().unwrap_or(requested);
                 timeouts.insert(receipt, (entry.at_us, seconds));
             }
-            Event::Exited { incarnation, .. } | Event::ChildKilled { incarnation, .. } => {
-                exited.insert(incarnation);
-            }
             Event::Expired {
                 receipt,
                 message_id,
                 message,
                 owner,
                 allowed: Some(allowed),
-            } if exited.contains(owner) => {
+            } if deliveries.exited_before(owner, entry.seq) => {
                 let Some((requested, seconds)) = timeouts.get(receipt.as_str()) else {
                     continue;
                 };
@@ -129,6 +125,21 @@ mod tests {
     fn accepts_queue_timeout_or_live_owner() {
         assert!(with_timeout(30, true).violated_rules().is_empty());
         assert!(with_timeout(36_000, false).violated_rules().is_empty());
+    }
+
+    #[test]
+    fn counts_killed_child_only_before_expiry() {
+        let killed = Event::ChildKilled {
+            incarnation: packer(1),
+            pid: 7,
+        };
+        let history = with_timeout(36_000, false);
+        let mut events = history.events().to_vec();
+        events.insert(events.len() - 1, killed.clone());
+        assert!(history.then(killed).violated_rules().is_empty());
+        // A later exit must not hide the earlier kill.
+        let history = HistoryBuilder::from_events(events).exited(ExitCause::Requested, &["M1"]);
+        assert_eq!(history.violated_rules(), [Rule::VisibilityTooLong]);
     }
 
     #[test]
