@@ -31,7 +31,7 @@ async fn runs_inside_tokio_runtime() {
 }
 
 #[test]
-#[should_panic(expected = "expected the verdict Passed, got Inconclusive")]
+#[should_panic(expected = "Inconclusive")]
 fn no_submission_is_inconclusive() {
     harness().test(async |rehearsal| rehearsal.wait_until_idle().await);
 }

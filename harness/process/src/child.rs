@@ -593,8 +593,8 @@ mod tests {
                 directory.path(),
             )
         };
-        assert!(describe("./crlf").contains(r"interpreter `/bin/sh\r`"));
-        assert!(describe("crlf").contains("not found in `PATH`"));
+        assert!(describe("./crlf").contains(r"`/bin/sh\r`"));
+        assert!(describe("crlf").contains("`PATH`"));
         assert!(describe("").contains("is empty"));
     }
 }

@@ -206,6 +206,7 @@ fn merges_and_resumes_shards() {
             shard,
         ]);
         assert_eq!(output.status.code(), Some(0), "{}", output_text(&output));
+        assert!(ran_tests(&output), "{}", output_text(&output));
     }
     let run = |shard: &str| {
         let runs = system.root.path().join("system").join(shard);
@@ -247,12 +248,13 @@ fn merges_and_resumes_shards() {
         output_text(&resumed)
     );
     assert_eq!(resumed.status.code(), Some(0), "{}", output_text(&resumed));
-    // Match the wording, because the JSON reports do not show which results were reused.
-    assert!(
-        output_text(&resumed).contains("reused from the earlier run"),
-        "{}",
-        output_text(&resumed)
-    );
+    assert!(!ran_tests(&resumed), "{}", output_text(&resumed));
+}
+
+/// Returns whether `explore` printed the progress line of a test, which starts like `[  1/20]`.
+fn ran_tests(output: &Output) -> bool {
+    let progress = regex::Regex::new(r"(?m)^\[ *\d+/\d+\]").unwrap();
+    progress.is_match(&output_text(output))
 }
 
 #[test]

@@ -16,6 +16,8 @@ mod needs;
 #[allow(dead_code, unused_imports, reason = "shared with the fast tier")]
 #[path = "../it/proxy_postgres/server.rs"]
 mod postgres_server;
+#[path = "../it/wording.rs"]
+mod wording;
 
 mod amqp_systems;
 mod browser;

@@ -16,6 +16,7 @@ use crate::python::{PythonFixture, copy_dir, output_text};
 use crate::summary::{
     assert_evidence, confirmed_counterexamples, counts, has_full_coverage, latest_json, outcomes,
 };
+use crate::wording::assert_wording;
 
 const DESK: PythonFixture = PythonFixture {
     directory: "python_system",
@@ -113,16 +114,14 @@ fn detects_stale_mutation_results() {
     let output = desk.rehearse(&current);
     let printed = output_text(&output);
     assert_eq!(output.status.code(), Some(1), "{printed}");
-    // Match the wording, because no ID says why a result is out of date.
-    assert!(printed.contains("its scenario has changed"), "{printed}");
+    assert_wording("stale_after_scenario_change", &printed);
     assert!(
         printed.contains("--only protocol --stale --accept"),
         "{printed}"
     );
-    assert!(!printed.contains("the manifest has changed"), "{printed}");
     desk.patch("rehearsal.yaml", &[(", requires_write: true", "")]);
     let printed = output_text(&desk.rehearse(&current));
-    assert!(printed.contains("the manifest has changed"), "{printed}");
+    assert_wording("stale_after_manifest_change", &printed);
 }
 
 #[test]
@@ -177,7 +176,7 @@ fn catches_truncated_or_early_exhaustion_record() {
         (
             "if failed >= LIMIT else",
             "if failed >= LIMIT - 1 else",
-            json!({ "rule": "wrong-exhaustion-record", "prose": "counts 2" }),
+            json!({ "rule": "wrong-exhaustion-record", "snapshot": "early_exhaustion_record" }),
         ),
     ];
     for (from, to, evidence) in changes {

@@ -16,6 +16,7 @@ use rehearsal_process::{Pid, Uid, free_port, procfs, sockets};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::mentions::assert_mentions;
 use crate::needs;
 use crate::python::{PythonFixture, copy_dir, output_text};
 
@@ -196,12 +197,7 @@ fn rejects_state_directory_of_another_user() {
             let mut command = project.rehearse(&[command]);
             let output = command.env("TMPDIR", project.path("tmp")).output().unwrap();
             assert_eq!(output.status.code(), Some(3), "{}", output_text(&output));
-            // Match the wording, because errors outside a scenario have no IDs.
-            assert!(
-                output_text(&output).contains("refusing"),
-                "{}",
-                output_text(&output)
-            );
+            assert_mentions(&output_text(&output), &[state.to_str().unwrap()]);
             assert!(data_directory.exists());
             assert_eq!(victim.0.try_wait().unwrap(), None);
         }

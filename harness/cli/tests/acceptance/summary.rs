@@ -7,6 +7,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::mentions::mentions;
+use crate::wording::assert_wording;
 
 /// Reads the report `name` from the latest run that wrote one. Runs are in `project/reports`.
 pub(crate) fn latest_report(project: &Path, name: &str) -> String {
@@ -69,8 +70,9 @@ struct Pattern {
     differs: Option<String>,
     /// Data in the item's message, such as message names, manifest keys or SQL.
     mentions: Vec<String>,
-    /// Wording in the item's message. Use it only if no ID or data identifies the outcome.
-    prose: String,
+    /// The name of a snapshot of the first matching item's message. Only [`assert_evidence`] checks
+    /// it. Use it only if no ID or data identifies the outcome.
+    snapshot: Option<String>,
 }
 
 impl Pattern {
@@ -97,23 +99,30 @@ impl Pattern {
                 .is_none_or(|count| list("entries").len() == count)
             && self.differs.as_ref().is_none_or(differs)
             && self.mentions.iter().all(|name| mentions(message, name))
-            && message.contains(&self.prose)
     }
 }
 
 /// Returns whether any item in the scenario's `evidence` or `warnings` matches `pattern`, which is
 /// a [`Pattern`] in JSON form.
 pub(crate) fn has_evidence(scenario: &Value, pattern: &Value) -> bool {
-    let pattern = Pattern::deserialize(pattern).unwrap();
+    find_evidence(scenario, &Pattern::deserialize(pattern).unwrap()).is_some()
+}
+
+fn find_evidence<'a>(scenario: &'a Value, pattern: &Pattern) -> Option<&'a Value> {
     let lists = [&scenario["evidence"], &scenario["warnings"]];
     let mut items = lists.into_iter().filter_map(Value::as_array).flatten();
-    items.any(|item| pattern.matches(item))
+    items.find(|item| pattern.matches(item))
 }
 
 #[track_caller]
 pub(crate) fn assert_evidence(scenario: &Value, pattern: &Value) {
-    assert!(
-        has_evidence(scenario, pattern),
-        "no {pattern} in\n{scenario}"
-    );
+    let parsed = Pattern::deserialize(pattern).unwrap();
+    let Some(item) = find_evidence(scenario, &parsed) else {
+        panic!("no {pattern} in\n{scenario}");
+    };
+    if let Some(name) = &parsed.snapshot {
+        // Sequence numbers vary between runs.
+        let message = item["message"].as_str().unwrap();
+        assert_wording(name, message.split(" (history: ").next().unwrap());
+    }
 }

@@ -16,6 +16,7 @@ use crate::needs::{self, Requirement};
 use crate::postgres_server as server;
 use crate::python::{PythonFixture, copy_dir, output_text};
 use crate::summary::counts;
+use crate::wording::assert_wording;
 
 const TLS: PythonFixture = PythonFixture {
     directory: "tls",
@@ -158,34 +159,38 @@ fn connection_failures_are_harness_errors() {
         return;
     };
     let untrusted_ca = "SSL_CERT_FILE: ca.pem\n      BANK: ";
-    // TLS errors have no IDs, so match some of them by their wording.
+    let fail = |original: &str, replacement: &str| {
+        let replacements = [(original, replacement), ("idle: 30s", "idle: 4s")];
+        expect_exit(
+            &mut project.rehearse("template.yaml", &replacements, "one"),
+            3,
+        )
+    };
     for (original, replacement, cause) in [
         ("=ca.pem", "=self-signed.pem", "`ca`"),
         (", ca: ca.pem", "", "`ca`"),
-        (
-            "localhost:POSTGRES",
-            "127.0.0.1:POSTGRES",
-            "alternative names",
-        ),
-        ("localhost:BANK", "127.0.0.1:BANK", "alternative names"),
-        ("AWS_PORT", "PLAIN_PORT", "accepts TLS on this port"),
-        ("POSTGRES_PORT", "PLAIN_PORT", "does not support TLS"),
-        (
-            "REDIS_PORT",
-            "MUTUAL_PORT",
-            "the server requires a client certificate",
-        ),
         ("pg%40secret", "incorrect", "password authentication failed"),
         ("eu-north-1", "eu-west-1", "token ***"),
         ("BANK: ", untrusted_ca, "${bank.ca}"),
     ] {
-        let replacements = [(original, replacement), ("idle: 30s", "idle: 4s")];
-        let printed = expect_exit(
-            &mut project.rehearse("template.yaml", &replacements, "one"),
-            3,
-        );
-        assert_mentions(&printed, &[cause]);
+        assert_mentions(&fail(original, replacement), &[cause]);
     }
+    // Only the wording tells these errors apart. Skip causes that come from the TLS library.
+    let (from_cause, from_hint) = ("TLS: ", "; ");
+    let errors = [
+        ("localhost:POSTGRES", "127.0.0.1:POSTGRES", from_hint),
+        ("localhost:BANK", "127.0.0.1:BANK", from_hint),
+        ("AWS_PORT", "PLAIN_PORT", from_hint),
+        ("POSTGRES_PORT", "PLAIN_PORT", from_cause),
+        ("REDIS_PORT", "MUTUAL_PORT", from_hint),
+    ]
+    .map(|(original, replacement, start)| {
+        let printed = fail(original, replacement);
+        let line = printed.lines().find(|line| line.contains(from_cause));
+        let (_, text) = line.and_then(|it| it.split_once(start)).expect(&printed);
+        format!("{original}: {text}")
+    });
+    assert_wording("tls_connection_failures", &errors.join("\n"));
     let mut unsigned = project.rehearse("template.yaml", &[], "one");
     let printed = expect_exit(unsigned.env_remove("AWS_SECRET_ACCESS_KEY"), 3);
     assert_mentions(&printed, &["AWS_SECRET_ACCESS_KEY"]);

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use crate::check::scenario;
 use crate::mentions::assert_mentions;
+use crate::proxy_postgres::server;
 use crate::wording::assert_wording;
 
 /// A manifest with a database and a worker that these tests never start.
@@ -54,8 +55,7 @@ fn run_check(manifest: &str, options: &[&str]) -> (Option<i32>, String) {
 fn validates_queries_against_prepared_database() {
     let (code, text) = run_check(MANIFEST, &[]);
     assert_eq!(code, Some(0), "{text}");
-    // Match the wording, because no JSON output shows whether the queries were validated.
-    if text.contains("skipped validating") {
+    if server::find().is_none() {
         // No PostgreSQL server is available, so only the static checks ran. Other tests report the
         // missing server.
         return;

@@ -210,8 +210,7 @@ fn lists_steps_without_manifest() {
     let (code, stdout) = rehearse(&["steps"]);
     assert_eq!(code, Some(0));
     assert!(stdout.contains("the {process} is killed"));
-    // Match the wording, because nothing else shows that the list was built without a manifest.
-    assert!(stdout.contains("No manifest was found"));
+    assert_wording("steps_without_manifest", stdout.lines().last().unwrap());
     assert!(
         rehearse(&["steps", "crash"])
             .1

@@ -12,6 +12,7 @@ use rehearsal_process::{Child, Leftover, Pid, RegistryError, procfs, sweep};
 use crate::driver_support::{
     TIMEOUT, begin_run, shell, start_and_read_pid, wait_for_exit, with_timeout,
 };
+use crate::mentions::assert_mentions;
 
 /// A script that daemonizes by starting a new session and clearing its environment.
 const DAEMON_SCRIPT: &str = "setsid env -i sh -c 'echo pid $$; exec sleep 100'";
@@ -157,13 +158,7 @@ async fn sweep_cleans_up_run_with_killed_watchdog() {
     };
     assert_eq!(swept.problems, [""; 0]);
     assert_eq!(swept.removed.len(), 1);
-    // Match the wording, because `killed` holds only descriptions.
-    assert!(
-        swept
-            .killed
-            .contains(&format!("escaped process ({})", harness.pids[0])),
-        "{swept:?}"
-    );
+    assert_mentions(&swept.killed.join(" "), &[&harness.pids[0].to_string()]);
 
     assert!(
         directory.is_dir() && child.outcome().is_none(),
@@ -208,9 +203,7 @@ async fn finish_kills_and_reports_daemon() {
     assert_eq!(swept.killed, [""; 0], "the daemon belongs to another run");
     assert!(procfs::stat(daemon).is_some_and(|stat| !stat.is_dead()));
     let swept = with_timeout(run.finish()).await;
-    // Match the wording, because `killed` holds only descriptions.
-    let description = format!("escaped process ({daemon})");
-    assert!(swept.killed.contains(&description), "{:?}", swept.killed);
+    assert_mentions(&swept.killed.join(" "), &[&daemon.to_string()]);
     wait_for_cleanup(root.path(), &[daemon, child.pid()]).await;
 }
 

@@ -9,6 +9,7 @@ use rehearsal_core::excerpt::LEGEND;
 use tempfile::TempDir;
 
 use crate::mentions::assert_mentions;
+use crate::wording::assert_wording;
 
 const FEATURE: &str = "\
 Feature: F
@@ -151,14 +152,13 @@ fn unresponsive_dependency_times_out() {
             let printed = String::from_utf8_lossy(&output.stdout).into_owned();
             assert_eq!(output.status.code(), Some(3), "{printed}");
             assert_mentions(&printed, &["`remote`", &address]);
-            // Match the wording, because errors outside a scenario have no IDs.
-            assert!(printed.contains("did not respond"), "{printed}");
             assert!(!printed.contains("s3cret"), "{printed}");
+            let error = printed.lines().find(|line| line.contains(&address));
+            error.unwrap().trim().to_owned()
         })
     });
-    for run in runs {
-        run.join().unwrap();
-    }
+    let errors = runs.map(|run| run.join().unwrap());
+    assert_wording("unresponsive_dependency", &errors.join("\n"));
 }
 
 /// Creates a system with a worker whose manifest entry is `worker`.

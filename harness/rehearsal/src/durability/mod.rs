@@ -305,7 +305,7 @@ mod tests {
             misspelled
                 .actual(&durable())
                 .unwrap_err()
-                .contains("unknown column `stat`")
+                .contains("`stat`")
         );
         let missing_table = ExpectedState::new("table nowhere", None).unwrap();
         assert!(

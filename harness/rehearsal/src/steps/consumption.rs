@@ -271,6 +271,9 @@ mod tests {
     fn rejects_oversized_barrier() {
         assert!(check_barrier_size(100).is_ok());
         let message = check_barrier_size(101).unwrap_err().to_string();
-        assert!(message.contains("the maximum is 100"), "{message}");
+        assert!(
+            message.contains("101") && message.contains("100"),
+            "{message}"
+        );
     }
 }

@@ -201,10 +201,10 @@ mod tests {
         let evidence = collect_evidence(&result, &outcome);
         let errors: Vec<_> = evidence
             .iter()
-            .filter(|one| one.message.starts_with("a connection was lost"))
+            .filter(|one| one.finding.as_deref() == Some("harness-error"))
             .collect();
         assert_eq!(errors.len(), 1, "{evidence:?}");
-        assert_eq!(errors[0].message, "a connection was lost (3 times)");
+        insta::assert_snapshot!(errors[0].message, @"a connection was lost (3 times)");
         assert_eq!(errors[0].entries.len(), 3);
     }
 

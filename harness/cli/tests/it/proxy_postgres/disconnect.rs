@@ -112,15 +112,10 @@ async fn forwards_fatal_error_before_closing() {
     assert_eq!(raw::sqlstate(&raw.next().await.unwrap()), "57P01");
     assert_eq!(raw.next().await, None);
     drop(raw);
-    // The reason has no ID, so match its wording. Match only the start, because the rest depends on
-    // how the server closes the socket.
-    assert!(
-        fixture
-            .recorder
-            .wait_for_disconnect()
-            .await
-            .starts_with("the dependency")
-    );
+    // The first words name the side that closed. The rest depends on how it closed the socket.
+    let reason = fixture.recorder.wait_for_disconnect().await;
+    let side: Vec<&str> = reason.split(' ').take(2).collect();
+    assert_wording("side_that_closed_after_fatal_error", &side.join(" "));
 
     // If a call is in progress, the interceptor is told that the reply was cut short.
     fixture.recorder.clear();

@@ -77,7 +77,10 @@ fn large_report_stays_small_and_keeps_failures() {
     let page = Html::new("report.html", rerun).page(&run, &result).unwrap();
     assert!(page.len() < 5_000_000, "{}", page.len());
     assert!(page.contains("id=\"t499\""));
-    assert!(page.contains("omitted to keep this file small"));
+    let (_, passed) = &result.scenarios[0];
+    let reason = omitted_reason(passed, false).unwrap();
+    assert!(page.contains(reason));
+    insta::assert_snapshot!(reason, @"The timeline was omitted to keep this file small. If the history was kept, use the command above to view it.");
 }
 
 #[test]

@@ -94,10 +94,10 @@ async fn missing_call_lists_similar_calls() {
             Event::Unconfirmed { reason, .. } => Some(reason),
             _ => None,
         });
-    assert_eq!(
-        unconfirmed.unwrap(),
-        "the packer made no matching call; most similar calls: \"insert into boxes values (?)\""
-    );
+    let reason = unconfirmed.unwrap();
+    for data in ["packer", "insert into boxes values (?)"] {
+        assert!(reason.contains(data), "{reason}");
+    }
 }
 
 #[tokio::test]

@@ -68,8 +68,9 @@ async fn reports_malformed_request() {
     fixture
         .coordinator
         .on_invalid_announcement(&caller, "invalid token");
-    assert_eq!(
-        ambiguities(&fixture),
-        ["the packer sent an invalid checkpoint request: invalid token"]
-    );
+    let reasons = ambiguities(&fixture);
+    assert_eq!(reasons.len(), 1, "{reasons:?}");
+    for data in ["packer", "invalid token"] {
+        assert!(reasons[0].contains(data), "{reasons:?}");
+    }
 }

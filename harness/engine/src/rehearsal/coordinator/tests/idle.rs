@@ -99,7 +99,7 @@ async fn infers_undeclared_consumer() {
     let _ = fixture.complete_call(&call).await;
     assert!(must_poll(&fixture, &packer(1)));
     let inferred = fixture.coordinator.pending_work().check_consumers();
-    assert!(mentions(&inferred, "as a consumer"), "{inferred:?}");
+    assert!(mentions(&inferred, "`consumes`"), "{inferred:?}");
 }
 
 #[tokio::test]

@@ -369,10 +369,7 @@ async fn rejecting_entry_requires_queue_call() {
         fixture.before(&call).await,
         RequestAction::Forward
     ));
-    assert_eq!(
-        unconfirmed(&fixture),
-        ["only queue calls have batch entries"]
-    );
+    insta::assert_snapshot!(unconfirmed(&fixture).join("\n"), @"only queue calls have batch entries");
 }
 
 #[tokio::test]

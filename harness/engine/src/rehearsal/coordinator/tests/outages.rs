@@ -189,23 +189,20 @@ async fn drops_reply_after_write() {
 async fn timers_start_when_system_is_ready() {
     let fixture = not_started();
     let coordinator = &fixture.coordinator;
-    coordinator
-        .faults()
-        .inject(outage(Effect::Hang, None, Some(SOON)))
-        .await;
-    coordinator
-        .faults()
-        .inject(outage(unavailable(), Some(SOON), None))
-        .await;
+    let ending = outage(Effect::Hang, None, Some(SOON));
+    let starting = outage(unavailable(), Some(SOON), None);
+    let (first, second) = (ending.to_string(), starting.to_string());
+    coordinator.faults().inject(ending).await;
+    coordinator.faults().inject(starting).await;
     tokio::time::sleep(Duration::from_millis(90)).await;
     assert_eq!(
         coordinator.outages().active_outages(),
-        ["carrier hangs, until 30ms"],
+        [first],
         "timers do not run during startup"
     );
     coordinator.faults().start_timers();
     // The first outage ends and the second starts.
-    wait_for_active(&fixture, &["carrier responds with 503, from 30ms"]).await;
+    wait_for_active(&fixture, &[&second]).await;
 }
 
 #[tokio::test]
