@@ -12,7 +12,7 @@ macro_rules! files {
 const FILES: &[(&str, &str)] = &files![
     "0001_jobs",
     "0002_attempts",
-    "0003_external_writes",
+    "0003_external",
     "0004_failures",
     "0005_fleet",
     "0006_observers",

@@ -1,4 +1,4 @@
-//! `rehearse explain`: prints the documentation of a rule or a diagnostic.
+//! `rehearse explain`: prints the reference page for a rule or a diagnostic.
 //!
 //! `reference/rules` is a symlink to `docs/rules`, so that `cargo package` includes the pages.
 
@@ -56,7 +56,7 @@ pub(super) struct ExplainArguments {
     id: Option<String>,
 }
 
-/// The documentation of one ID.
+/// The reference page for one ID.
 #[derive(Clone, Copy)]
 struct Page {
     id: &'static str,

@@ -75,9 +75,12 @@ fn used_by_manifest<'m>(
     let stages = stages_of(manifest).map(|stage| ("stage", stage));
     let exhausted = manifest.attempts.iter();
     let exhausted = exhausted.filter_map(|attempts| attempts.exhausted.as_ref());
+    let expectations = manifest.terminal.values();
+    let expectations = expectations.filter_map(|terminal| terminal.expectation.as_ref());
     let observations: BTreeSet<&str> = exhausted
         .flat_map(|one| [&one.counted, &one.content, &one.last_stage])
         .flatten()
+        .chain(expectations.map(|expectation| &expectation.observation))
         .map(String::as_str)
         .collect();
     let totals = manifest.totals.iter();

@@ -69,7 +69,7 @@ fn validates_queries_against_prepared_database() {
         .replace("processes:", "prepare: [\"true\"]\nprocesses:");
     let (code, text) = run_check(&prepared, &[]);
     assert!(
-        code == Some(2) && text.contains("\"parcels\" does not exist"),
+        code == Some(2) && text.contains("totals.parcels.reported"),
         "{text}"
     );
     let invalid = MANIFEST

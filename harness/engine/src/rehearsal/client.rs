@@ -73,15 +73,15 @@ pub struct ClientResponse {
     /// The job ID, if the reply contained one.
     pub job: Option<String>,
     /// The status and body, or the reason why there was no reply.
-    pub summary: String,
+    pub description: String,
 }
 
 impl ClientResponse {
-    fn no_reply(summary: String) -> Self {
+    fn no_reply(description: String) -> Self {
         Self {
             status: None,
             job: None,
-            summary,
+            description,
         }
     }
 }
@@ -171,7 +171,7 @@ impl Client {
         Ok(match response.job {
             Some(job) => Submission::Accepted { job },
             None => Submission::Rejected {
-                reason: response.summary,
+                reason: response.description,
                 status: response.status,
             },
         })
@@ -292,7 +292,7 @@ impl Client {
         Ok(ClientResponse {
             status: None,
             job: Some(if is_uuid { uuid } else { key }),
-            summary: format!("sent {message_id} to {}", put.queue),
+            description: format!("sent {message_id} to {}", put.queue),
         })
     }
 
@@ -314,7 +314,7 @@ impl Client {
                 None => self
                     .coordinator
                     .messages()
-                    .record_rejected(message, &response.summary),
+                    .record_rejected(message, &response.description),
             }
         }
         Ok(responses)
@@ -428,7 +428,7 @@ async fn parse_response(
     ClientResponse {
         status: Some(status.as_u16()),
         job,
-        summary: text,
+        description: text,
     }
 }
 

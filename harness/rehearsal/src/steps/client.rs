@@ -79,7 +79,7 @@ pub(super) fn submissions() -> Vec<Step> {
             .run(async |world: &mut ScenarioWorld, messages: Messages| {
                 for message in &messages {
                     let response = submit(world, message).await?;
-                    ensure(response.status.is_none(), || format!("expected no response, got {}", response.summary))?;
+                    ensure(response.status.is_none(), || format!("expected no response, got {}", response.description))?;
                 }
                 Ok(())
             }),
@@ -92,7 +92,7 @@ pub(super) fn submissions() -> Vec<Step> {
             .run(async |world: &mut ScenarioWorld, messages: Messages| {
                 for message in &messages {
                     let response = submit(world, message).await?;
-                    ensure(response.job.is_some(), || format!("{message} was not accepted: {}", response.summary))?;
+                    ensure(response.job.is_some(), || format!("{message} was not accepted: {}", response.description))?;
                 }
                 Ok(())
             }),
@@ -163,7 +163,7 @@ pub(super) fn responses() -> Vec<Step> {
             .run(async |world: &mut ScenarioWorld, expected: i64| {
                 world.client_responses()?.iter().try_for_each(|response| {
                     let matches = response.status.map(i64::from) == Some(expected);
-                    ensure(matches, || format!("expected status {expected}, got {}", response.summary))
+                    ensure(matches, || format!("expected status {expected}, got {}", response.description))
                 })
             }),
         StepDefinition::then("no response was a server error")
@@ -174,7 +174,7 @@ pub(super) fn responses() -> Vec<Step> {
             .run(async |world: &mut ScenarioWorld| {
                 for response in world.client_responses().unwrap_or_default() {
                     let matches = response.status.is_some_and(|status| status < 500);
-                    ensure(matches, || format!("expected a status below 500, got {}", response.summary))?;
+                    ensure(matches, || format!("expected a status below 500, got {}", response.description))?;
                 }
                 let Some(errors) = world.running().await?.history().read(server_errors) else {
                     return Err(StepError::inconclusive("the client sent no requests, so there are no responses to check"));
@@ -226,12 +226,12 @@ async fn submit(
         Submission::Accepted { job } => ClientResponse {
             status: Some(202),
             job: Some(job),
-            summary: String::new(),
+            description: String::new(),
         },
         Submission::Rejected { reason, status } => ClientResponse {
             status,
             job: None,
-            summary: reason,
+            description: reason,
         },
     };
     world.record_responses(vec![response.clone()]);

@@ -154,11 +154,11 @@ async fn check_bytes(
     }
     let describe =
         |bytes: &[u8]| format!("{} bytes, SHA-256 {}", bytes.len(), Blob::new(bytes).sha256);
-    let summary = actual.map_or_else(|| "nothing".to_owned(), |actual| describe(&actual));
+    let shown = actual.map_or_else(|| "nothing".to_owned(), |actual| describe(&actual));
     let text = format!("the {observation} of {message} does not match");
     Err(StepError::mismatch(
         text,
-        vec![Row::new(observation, describe(&expected), summary)],
+        vec![Row::new(observation, describe(&expected), shown)],
     ))
 }
 

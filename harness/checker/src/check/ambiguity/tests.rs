@@ -74,9 +74,7 @@ fn unattributed_terminal_hit_is_ambiguous() {
         .reached_unattributed("shipped")
         .deleted("M1", "copy")
         .idle();
-    insta::assert_snapshot!(assert_ambiguous(&history, FindingKind::TerminalStageWithoutMessage), @"terminal stage `shipped` was reached 1 time for an unknown message (history: 10), and M1 \
-     never finished; what `messages.correlate.database` names held no known id there: name the \
-     place in that call that does, or have the call carry the id");
+    insta::assert_snapshot!(assert_ambiguous(&history, FindingKind::TerminalStageWithoutMessage), @"terminal stage `shipped` was reached 1 time for an unknown message (history: 10), and M1 never finished; the selectors in `messages.correlate.database` found no known ID; add a selector that matches this call, or include the ID in the call");
     // If every message has finished, it is harmless to reach the stage for an unknown message.
     let all = HistoryBuilder::new()
         .shipped("M1")

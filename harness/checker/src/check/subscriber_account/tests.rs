@@ -472,22 +472,22 @@ fn rejects_invalid_subscriber_declarations() {
     ]
     .map(|edits| manifest(&[edits]).unwrap_err().to_plain_text());
     insta::assert_snapshot!(without_directory(&errors.join("\n")), @r"
-    `subscribers.yaml` has a mistake
-    subscribers.yaml:31:30: queue `queue/orders` is named for two subscribers; ends are of one subscriber if `of` begins with the same queue; give each subscriber stages of its own, and leave a queue that they share out of `of`
-    `subscribers.yaml` has a mistake
-    subscribers.yaml:31:3: stage `shipped` is named for two subscribers; ends are of one subscriber if `of` begins with the same queue; give each subscriber stages of its own, and leave a queue that they share out of `of`
-    `subscribers.yaml` has 2 mistakes
-    subscribers.yaml:29:1: `queue/orders` is the only subscriber, so its end would answer for the whole job; give the ends of the job's other queue an `of` too, or leave `of` out
-    subscribers.yaml:31:30: `every_job` means nothing in end `audited`: it belongs to an end with `of`; remove `every_job`, or make this an end with `of`
-    `subscribers.yaml` has a mistake
-    subscribers.yaml:29:1: `queue/audit` is the only subscriber, so its end would answer for the whole job; give the ends of the job's other queue an `of` too, or leave `of` out
+    `subscribers.yaml` has 1 error
+    subscribers.yaml:31:30: queue `queue/orders` belongs to two subscribers; give each subscriber its own stages and queues; a subscriber is identified by the first queue in its `subscriber` key
+    `subscribers.yaml` has 1 error
+    subscribers.yaml:31:3: stage `shipped` belongs to two subscribers; give each subscriber its own stages and queues; a subscriber is identified by the first queue in its `subscriber` key
+    `subscribers.yaml` has 2 errors
+    subscribers.yaml:29:1: `queue/orders` is the only subscriber, but a fan-out needs at least two; add `subscriber` to the terminal states for the other queues, or remove the existing `subscriber` key
+    subscribers.yaml:31:30: `every_job` is not allowed in `terminal.audited`; it only applies to a terminal state with `subscriber`
+    `subscribers.yaml` has 1 error
+    subscribers.yaml:29:1: `queue/audit` is the only subscriber, but a fan-out needs at least two; add `subscriber` to the terminal states for the other queues, or remove the existing `subscriber` key
     ");
 }
 
 #[test]
 fn warns_about_subscriber_queue_not_consumed() {
     let warnings = |edits| without_directory(&manifest(edits).unwrap().warnings.join("\n"));
-    insta::assert_snapshot!(warnings(&[]), @"subscribers.yaml:7:3: no process is given the address of `queue`, so nothing of it is seen: put `${queue.url}` into an environment, or remove it");
+    insta::assert_snapshot!(warnings(&[]), @"subscribers.yaml:7:3: dependency `queue` is never used; pass `${queue.url}` to a process in its `environment`, or remove it");
     let swapped = [
         (
             "shipped, subscriber: queue/orders",
