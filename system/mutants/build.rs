@@ -1,5 +1,5 @@
-//! With the `mutants` feature, writes a copy of the source with all mutants woven in to `OUT_DIR`.
-//! Without it, does nothing.
+//! If the `mutants` feature is enabled, writes a copy of the source to `OUT_DIR`, with the patches
+//! for all mutants applied. Otherwise, does nothing.
 
 #[cfg(feature = "mutants")]
 mod weave;
@@ -31,12 +31,12 @@ fn main() -> std::io::Result<()> {
     for (path, text) in &woven.sources {
         write(&Path::new("src").join(path), text)?;
     }
-    // The source embeds the migrations by a relative path.
+    // Copy the migrations too, because the copied source includes them by a relative path.
     for (path, text) in weave::read_tree(Path::new("migrations"))? {
         write(&Path::new("migrations").join(path), &text)?;
     }
 
-    // `include!` accepts no inner attributes, and `//!` comments are inner attributes.
+    // Strip inner attributes, including `//!` comments, because `include!` does not accept them.
     let library: Vec<&str> = woven.sources[Path::new("lib.rs")]
         .lines()
         .filter(|line| !line.starts_with("//!") && !line.starts_with("#!["))

@@ -1,4 +1,4 @@
-//! Checks that every mutant still applies to the source, without compiling the result.
+//! Checks that every mutant's patch still applies to the source, without compiling the result.
 
 mod weave;
 
@@ -19,7 +19,8 @@ fn weave_one(source: &str, patch: &str) -> Woven {
     weave::weave(file("a.rs", source), &file("a.diff", patch))
 }
 
-/// The woven text with each run of whitespace reduced to one space.
+/// Applies `patch` to `source` and returns the result, with each run of whitespace reduced to one
+/// space.
 fn woven_text(source: &str, patch: &str) -> String {
     let woven = weave_one(source, patch);
     assert!(woven.errors.is_empty(), "{:?}", woven.errors);

@@ -1,5 +1,5 @@
-//! Applies the search-and-replace entries in `patches/` to the source text, in memory.
-//! `README.md` in this directory describes the format.
+//! Applies the search-and-replace entries in `patches/` to the source text, in memory. This is
+//! called *weaving*. `README.md` in this directory describes the patch format.
 //!
 //! Every entry is matched against the original text, so entries do not depend on each other's
 //! results. This module uses only `std`, because it is part of the build script.
@@ -10,12 +10,12 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// The source of the package with all mutants woven in.
+/// The package's source after the patches for all mutants have been applied.
 #[derive(Default)]
 pub(crate) struct Woven {
     /// The text of each file, by its path relative to `src/`.
     pub(crate) sources: BTreeMap<PathBuf, String>,
-    /// The names of all mutants that have an entry.
+    /// The names of all mutants that have an entry in a patch file.
     pub(crate) mutants: BTreeSet<String>,
     /// The entries that could not be applied.
     pub(crate) errors: Vec<Error>,
@@ -81,14 +81,14 @@ impl fmt::Display for Error {
     }
 }
 
-/// Weaves the patches of the package at `root` into its source.
+/// Reads the package at `root` and applies its patches to an in-memory copy of its source.
 pub(crate) fn package(root: &Path) -> io::Result<Woven> {
     let sources = read_tree(&root.join("src"))?;
     let patches = read_tree(&root.join("mutants/patches"))?;
     Ok(weave(sources, &patches))
 }
 
-/// Reads all files under `root`, by their relative paths. Skips hidden files.
+/// Reads all files under `root` into a map that is keyed by relative path. Skips hidden files.
 pub(crate) fn read_tree(root: &Path) -> io::Result<BTreeMap<PathBuf, String>> {
     let mut files = BTreeMap::new();
     let mut directories = vec![PathBuf::new()];
@@ -233,10 +233,11 @@ impl Entry {
     }
 }
 
-/// Text without its whitespace, so that indentation and line breaks do not affect a match.
+/// Text with all whitespace removed, so that indentation and line breaks do not affect a match.
 struct Compact {
     bytes: Vec<u8>,
-    /// The offset of each byte in the original text, followed by that text's length.
+    /// For each element of `bytes`, its offset in the original text. One extra element at the end
+    /// holds the length of the original text.
     offsets: Vec<usize>,
 }
 
@@ -275,7 +276,8 @@ fn apply(source: &str, entries: &[Entry], mut report: impl FnMut(&Entry, ErrorKi
             report(entry, kind);
         }
     }
-    // The sort is stable: insertions at one place keep the order of the patch file.
+    // The sort is stable, so insertions at the same position stay in the order in which the patch
+    // file lists them.
     edits.sort_by_key(|edit| (edit.range.start, edit.range.end));
 
     let mut woven = String::new();
@@ -293,7 +295,7 @@ fn apply(source: &str, entries: &[Entry], mut report: impl FnMut(&Entry, ErrorKi
 }
 
 /// Turns the string literal around `range` into `if mutant!(..) { "mutated" } else { "original" }`.
-/// Further mutants of the same literal extend the chain.
+/// Each additional mutant that changes the same literal adds another `if` branch.
 fn add_statement<'a>(
     source: &str,
     entry: &'a Entry,

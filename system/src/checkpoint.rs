@@ -1,4 +1,5 @@
-//! Reports checkpoints to the test harness, for stages that cause no network traffic.
+//! Reports checkpoints to the test harness. A checkpoint marks a stage that the harness cannot
+//! otherwise see, because the stage involves no network call.
 //!
 //! Does nothing unless `REHEARSE_CHECKPOINT_URL` is set.
 

@@ -17,7 +17,7 @@ pub(crate) enum DocumentError {
     /// A network error or a 5xx response. A retry may succeed.
     #[error("the document store is unavailable: {0}")]
     Unavailable(String),
-    /// A 429 response, which does not count as a failure.
+    /// A 429 response. It does not count toward the job's attempt limit.
     #[error("the document store is rate limiting requests")]
     Throttled,
     /// Any other unsuccessful response, such as 404.

@@ -1,7 +1,9 @@
-//! The HTTP client for the external service, which receives one write per job.
+//! The HTTP client for the external service. Each job sends the service one request that has a side
+//! effect, called the *write*.
 //!
-//! The client never retries or follows redirects, and opens a new connection for each request. A
-//! pooled connection could close during a request, which would leave the outcome unknown.
+//! The client never retries or follows redirects. It also opens a new connection for each request,
+//! because the server might close a reused connection just as a request is sent. The client could
+//! then not tell whether the write happened.
 
 use std::error::Error;
 use std::io::ErrorKind;
@@ -20,7 +22,7 @@ pub(crate) enum WriteOutcome {
     Performed(String),
     /// The write was not performed and can be retried.
     NotPerformed(String),
-    /// The write was rate limited. This does not count as a failure.
+    /// The service rate-limited the request. This does not count toward the job's attempt limit.
     Throttled(String),
     /// The service rejected the request with a 4xx status.
     Rejected(String),

@@ -1,4 +1,5 @@
-//! Shows other processes that this one is alive, by holding a database lock and renewing a lease.
+//! Holds a database lock and regularly renews a lease, so that other processes can tell that this
+//! process is alive.
 
 use std::time::Duration;
 

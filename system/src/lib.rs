@@ -6,10 +6,12 @@
 //!                        └──────────────────────────────────┘
 //! ```
 //!
-//! The binary has one subcommand per role. All database access is in `store`, where each change is
-//! a single statement or transaction. Start there to see what survives a crash.
+//! The binary has one subcommand for each role, such as `api` or `worker`. All database access is
+//! in the `store` module, where each change is a single statement or transaction. Read that module
+//! first to see which state survives a crash.
 
-// With this feature, `main.rs` compiles a mutated copy of the library instead.
+// With the `mutants` feature, this library is empty and `main.rs` compiles a mutated copy of it
+// instead.
 #![cfg(not(feature = "mutants"))]
 
 mod api;
@@ -82,11 +84,13 @@ pub async fn run() -> ExitCode {
             1
         }
     };
-    // Exit directly, because dropping the runtime would wait forever for a stuck parser.
+    // Exit without dropping the runtime. Dropping it waits for blocking tasks, so a stuck parser
+    // would keep the process alive forever.
     std::process::exit(code)
 }
 
-/// Sets up logging. `LOG` is a level or a list of filters, such as `warn,sqlx=debug`.
+/// Sets up logging. The `LOG` environment variable is a level or a list of filters, such as
+/// `warn,sqlx=debug`.
 fn init_logging() {
     let configured = std::env::var("LOG").ok().and_then(|it| it.parse().ok());
     let targets = configured.unwrap_or_else(|| {

@@ -13,7 +13,8 @@ pub(crate) struct Probes {
 }
 
 impl Probes {
-    /// Creates probes for `path` on both dependencies. A probe fails after `timeout`.
+    /// Creates probes that request `path` from the document store and from the external service. A
+    /// probe fails if it takes longer than `timeout`.
     pub(crate) fn new(
         document_store: &str,
         external: &str,

@@ -16,21 +16,22 @@ use crate::store::{Store, StoreError};
 pub(crate) enum QuarantineOutcome {
     /// The record is committed, possibly by another process.
     Done,
-    /// The document is temporarily unreadable, and the record needs a copy of it. Try again when
-    /// the message is next received.
+    /// The quarantine record must include a copy of the document, but the document store is
+    /// temporarily unavailable. Try again when the message is next received.
     Deferred,
-    /// All workers are stopped. The message stays in its queue.
+    /// Nothing was quarantined, because all workers have been told to stop. The message stays in
+    /// its queue.
     Stopped,
-    /// One of the job's failures no longer counts toward the attempt limit. Decide again when the
-    /// message is next received.
+    /// Nothing was quarantined, because one of the job's failures no longer counts toward the
+    /// attempt limit. The job is evaluated again when its message is next received.
     Stale,
 }
 
-/// The grounds for quarantining a job.
+/// The reason for quarantining a job.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Grounds {
     pub(crate) label: &'static str,
-    /// The job's failure count at the time of the decision.
+    /// The job's failure count at the time when the caller decided to quarantine it.
     pub(crate) failures: i64,
 }
 
@@ -41,7 +42,7 @@ pub(crate) struct Quarantine<'a> {
     pub(crate) limits: config::Quarantine,
 }
 
-/// The maximum number of tries to write a record. If they all fail, all workers are stopped.
+/// How many times to try writing a quarantine record. If every try fails, all workers are stopped.
 const MAX_TRIES: u32 = 3;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 

@@ -107,8 +107,8 @@ impl Queue {
         }
     }
 
-    /// Sends a batch. If SQS rejects the whole batch, splits it in half repeatedly so that one bad
-    /// message does not fail the others.
+    /// Sends a batch. If SQS rejects the whole batch, splits it in half and sends each half,
+    /// repeating as needed. That way, one bad message does not prevent the others from being sent.
     async fn send_batch(&self, bodies: &[&str]) -> Vec<SendOutcome> {
         let mut outcomes: Vec<SendOutcome> = bodies
             .iter()

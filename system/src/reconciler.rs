@@ -1,7 +1,9 @@
-//! The reconciler, which resolves the messages in the dead-letter queue.
+//! The reconciler, which consumes the dead-letter queue and records a final state for each
+//! message's job.
 //!
-//! A dead letter shows only that a message was received too often, not what happened to its job.
-//! The reconciler therefore commits the job's final state before it deletes the message.
+//! A message in the dead-letter queue (a *dead letter*) was received too often, but that says
+//! nothing about what happened to its job. The reconciler therefore determines and commits the
+//! job's final state before it deletes the message.
 
 use std::time::Duration;
 
@@ -41,7 +43,8 @@ pub(crate) struct ReconcileCounts {
     pub(crate) failed: u32,
     /// The job or message was quarantined.
     pub(crate) quarantined: u32,
-    /// The message stays in the queue, for example because a worker can still commit the job.
+    /// The message stays in the dead-letter queue, for example because a worker may still finish
+    /// the job.
     pub(crate) waiting: u32,
 }
 
@@ -88,8 +91,8 @@ pub(crate) async fn run(settings: config::ReconcilerRole) -> Result<(), Reconcil
 }
 
 impl Reconciler {
-    /// Starts a reconciler and registers it as a live process. Only a live process may declare a
-    /// worker dead.
+    /// Starts a reconciler and registers it in the database as a live process. Registration is
+    /// needed because only a live process may declare a worker dead.
     pub(crate) async fn open(
         store: Store,
         settings: config::Reconciler,
@@ -124,7 +127,7 @@ impl Reconciler {
         }
     }
 
-    /// Ends the reconciler's incarnation.
+    /// Records in the database that this process has shut down cleanly.
     pub(crate) async fn close(&self) -> Result<(), ReconcilerError> {
         Ok(self
             .store
@@ -154,8 +157,8 @@ impl Reconciler {
         Ok(round)
     }
 
-    /// Reconciles one message. Returns the counter to increment, or `None` if the message must stay
-    /// in the queue.
+    /// Reconciles one message. Returns the counter in `round` that matches the outcome, or `None`
+    /// if the message must stay in the queue.
     async fn reconcile<'a>(
         &self,
         delivery: &Delivery,
@@ -205,7 +208,8 @@ impl Reconciler {
 
     /// Returns the message's job ID, or the reason why the job is unknown.
     ///
-    /// If a worker crashed while decoding the body, the body is not decoded again.
+    /// If a worker crashed while decoding the body, the reconciler does not decode it, because that
+    /// could crash the reconciler too. The job ID is looked up in the outbox instead.
     async fn resolve_job(&self, delivery: &Delivery) -> Result<Result<Uuid, String>, StoreError> {
         let message_id = &delivery.message_id;
         let check = self
@@ -228,7 +232,7 @@ impl Reconciler {
     }
 }
 
-/// Returns the `quarantined` counter, or `None` if no record was written.
+/// Returns the `quarantined` counter of `round`, or `None` if no quarantine record was written.
 fn quarantined_counter(
     outcome: QuarantineOutcome,
     round: &mut ReconcileCounts,

@@ -1,6 +1,7 @@
 //! Handles SIGTERM and SIGINT.
 //!
-//! The handlers are also needed in containers, where PID 1 ignores signals that have no handler.
+//! In a container, the process runs as PID 1, which ignores any signal that has no handler. Without
+//! these handlers, it could not be stopped gracefully.
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;

@@ -1,4 +1,4 @@
-//! Custom steps, mixed with built-in ones in `features/`.
+//! Defines custom steps. The scenarios in `features/` use them together with the built-in steps.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,5 @@
-//! Checks the verdicts of the Rust API, and that the guide's code matches this crate.
+//! Tests the verdicts that the Rust API returns. Also checks that the code examples in
+//! `docs/guides/rust.md` match this crate.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -93,8 +94,9 @@ fn ambiguous(_: &mut Probe) {}
 
 /// Runs a scenario with the steps of `Probe` and checks its exit code and output.
 ///
-/// `run_features_with` takes over the arguments and the output of its process, so the current test runs
-/// again in a child. The test's name selects both the test and the scenario there.
+/// `run_features_with` reads the command line and prints its results, so the current test runs
+/// itself again in a child process. The child gets the test's name as its only argument. The
+/// scenario has the same name, so that argument selects both the test and the scenario.
 #[track_caller]
 fn assert_scenario(steps: &str, code: i32, expected: &str) {
     const FEATURES: &str = "VERDICTS_FEATURES";

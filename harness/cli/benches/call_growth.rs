@@ -1,9 +1,10 @@
 //! Measures call latency inside a real rehearsal after 1,000, 10,000 and 100,000 calls:
 //! `cargo bench --bench call_growth`.
 //!
-//! This program is also the worker under test. For each message, it makes 40 PostgreSQL calls that
-//! contain no job ID. At each of the three call counts, it times 1,000 more calls. To control for
-//! machine load, it interleaves the timed calls with direct calls and calls through Toxiproxy.
+//! This program is also the worker under test. For each message, the worker makes 40 PostgreSQL
+//! calls that contain no job ID. When it reaches each of the three call counts above, it times
+//! 1,000 more calls. It alternates these with calls that go to PostgreSQL directly or through
+//! Toxiproxy, so that machine load affects all three routes equally.
 
 #![allow(unreachable_pub)]
 #![expect(
@@ -151,8 +152,8 @@ fn client(endpoint: &str) -> aws_sdk_sqs::Client {
     aws_sdk_sqs::Client::from_conf(configuration.build())
 }
 
-/// Times the call over each route to the database, and writes one line per route. The first route
-/// must be the direct connection.
+/// Times a query over each route to the database, and writes one line per route to `results`. The
+/// first route must be the direct connection.
 fn measure(calls: usize, routes: &mut [(&str, impl FnMut())], results: &mut fs::File) {
     let mut times = vec![Vec::<Duration>::new(); routes.len()];
     for _ in 0..20 {

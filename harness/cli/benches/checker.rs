@@ -18,7 +18,7 @@ use rehearsal_checker::history::{Attribution, Blob, Entry, Event, SCHEMA, Text};
 use rehearsal_core::ids::{CallId, Caller, ConnectionId, Incarnation, MessageName, StageName};
 use rehearsal_manifest::Manifest;
 
-/// The same allocator as `rehearse`.
+/// Use the same allocator as the `rehearse` binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -52,11 +52,12 @@ fn main() {
 #[derive(Clone, Copy, PartialEq)]
 enum Kind {
     Typical,
-    /// About 50 calls per message, like the reference system. The other histories have four to
-    /// seven calls per message.
+    /// A history with about 50 calls per message, as in the reference system. The other kinds of
+    /// history have four to seven calls per message.
     ManyCalls,
     Exhausted,
-    /// No message is deleted, as with a consumer that prefetches without a limit.
+    /// A history in which no message is ever deleted. This resembles a consumer that prefetches an
+    /// unlimited number of messages.
     AllInFlight,
 }
 

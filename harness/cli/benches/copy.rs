@@ -1,5 +1,6 @@
-//! Measures the throughput and memory use of `COPY` in both directions: `cargo bench --bench copy`.
-//! `COPY_MIB` sets the size of each `COPY` (default: 256).
+//! Measures the throughput and memory use of PostgreSQL's `COPY FROM` and `COPY TO`: `cargo bench
+//! --bench copy`. The environment variable `COPY_MIB` sets the size of each `COPY` in MiB (default:
+//! 256).
 
 #![allow(unreachable_pub)]
 #![expect(
@@ -35,8 +36,8 @@ fn main() {
     println!("route      in MiB/s  out MiB/s        memory growth");
     let all = routes.all();
     let mut measurements = vec![Measurements::default(); all.len()];
-    // The server is slowest when it has to create new files. Rotate the order of the routes, so
-    // that this does not always affect the same route.
+    // A `COPY` is slower when PostgreSQL has to create new files for it. Start each round with a
+    // different route, so that the same route does not always pay that cost.
     for first in 0..all.len() {
         for index in (first..all.len()).chain(0..first) {
             measurements[index].measure_round(all[index].1, mib);
@@ -57,7 +58,7 @@ fn main() {
 struct Measurements {
     copy_in: Vec<Duration>,
     copy_out: Vec<Duration>,
-    /// Growth of peak resident memory, in KiB.
+    /// The increase in the peak resident memory of this process, in KiB.
     memory_growth: usize,
 }
 

@@ -1,5 +1,9 @@
-//! Compares containers with host processes. Measures three durations: starting the system when the
-//! servers are already running, rehearsing five messages, and killing and restarting a process.
+//! Compares running the system in containers with running it on the host. Measures how long it
+//! takes to:
+//!
+//! - start the system when the database and queue servers are already running;
+//! - run a rehearsal with five messages;
+//! - kill and restart a process.
 //!
 //! Run `cargo build`, then `cargo bench --bench drivers`, from the repository root.
 

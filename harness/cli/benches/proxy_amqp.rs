@@ -1,4 +1,5 @@
-//! Measures AMQP proxy overhead on a confirmed publish: `cargo bench --bench proxy_amqp`.
+//! Measures AMQP proxy overhead when publishing a message and waiting for the broker to confirm it:
+//! `cargo bench --bench proxy_amqp`.
 
 mod round_trip;
 #[path = "round_trip/scripted.rs"]
@@ -20,7 +21,7 @@ fn method(class: u8, method: u8, fields: &[u8]) -> Vec<u8> {
 }
 
 fn main() {
-    // `channel.open` and `confirm.select`.
+    // The client sends the protocol header, then `channel.open` and `confirm.select`.
     let handshake = [
         b"AMQP\0\0\x09\x01".to_vec(),
         method(20, 10, &[0]),

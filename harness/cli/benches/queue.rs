@@ -18,7 +18,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-/// The same allocator as `rehearse`.
+/// Use the same allocator as the `rehearse` binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -73,14 +73,18 @@ fn main() {
     server_runtime.block_on(server.stop());
 }
 
-/// The total number of queues that get a long poll.
+/// The number of queues to create. Each queue receives one long-polling request.
 const POLLED_QUEUES: usize = 10_000;
 /// The number of long polls that are open at once.
 const OPEN_POLLS: usize = 500;
 const SENDS: u32 = 2_000;
 
-/// Measures how long a send takes in four situations: on an idle server, while other queues have
-/// long polls open, after those polls, and after the polled queues are deleted.
+/// Measures how long it takes to send a message in four situations:
+///
+/// - before any long poll has started;
+/// - while long polls are waiting on other queues;
+/// - after all long polls have ended;
+/// - after the polled queues have been deleted.
 fn measure_with_long_polls(address: SocketAddr) -> Vec<(String, f64)> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -188,8 +192,8 @@ impl Client {
         }
     }
 
-    /// Sends, receives and deletes one message. Returns `false` if another client received it
-    /// first.
+    /// Sends, receives and deletes one message. Returns `false` if there was nothing to receive
+    /// because another client took the message first.
     async fn cycle(&mut self, url: &str, send: &str) -> bool {
         self.call("SendMessage", send).await;
         let receive = format!(r#"{{"QueueUrl":"{url}"}}"#);
@@ -203,7 +207,7 @@ impl Client {
         true
     }
 
-    /// Returns the mean duration of a send, in microseconds.
+    /// Sends `SENDS` messages and returns the mean time per message, in microseconds.
     async fn time_sends(&mut self, send: &str) -> f64 {
         let start = Instant::now();
         for _ in 0..SENDS {

@@ -1,13 +1,13 @@
-//! Rehearses the reference system with 100, 1,000 and 10,000 messages. Measures the run time, the
-//! harness's memory and CPU use, and the size of the compressed history. The run time ends when the
-//! harness has counted the totals.
+//! Rehearses the reference system with 100, 1,000 and 10,000 messages. Measures the elapsed time,
+//! the harness's memory and CPU use, and the size of the compressed history. The elapsed time is
+//! measured from the start of the rehearsal until the harness has counted the totals.
 //!
 //! For comparison, the system also runs without the harness, both directly and through Toxiproxy.
 //!
 //! To choose the message counts and the concurrency, run
 //! `MESSAGES=100,1000 CONCURRENCY=10 cargo bench --bench scale`.
 //!
-//! The reference system is also built in the release profile.
+//! The benchmark builds the reference system in release mode.
 
 #![allow(unreachable_pub)]
 #![expect(
@@ -56,7 +56,8 @@ fn main() {
     }
 }
 
-/// A number of messages and the worker's concurrency.
+/// The size of one benchmark run: how many messages to submit, and how many the worker processes at
+/// once.
 #[derive(Clone, Copy)]
 struct Load {
     count: usize,
@@ -118,7 +119,7 @@ fn run(root: &Path, load: Load) {
     );
 }
 
-/// Returns the reference system's manifest, changed to use a release build and longer limits.
+/// Returns the reference system's manifest, changed to use a release build and longer timeouts.
 fn release_manifest(root: &Path) -> String {
     let manifest = fs::read_to_string(root.join("rehearsal.yaml")).unwrap();
     let root_path = root.display();

@@ -1,5 +1,6 @@
-//! Measures large HTTP uploads and downloads, with and without the proxy. Also reports the peak
-//! memory of this process, which contains the client, the proxy and the server.
+//! Measures the throughput of large HTTP uploads and downloads, with and without the proxy. Also
+//! reports peak memory use. The client, the proxy and the server all run in this process, so that
+//! number includes all three.
 //!
 //! `GIB=5 cargo bench --bench streams` sets the transfer size (default: 1 GiB).
 

@@ -1,6 +1,6 @@
-//! Reads and writes accepted results: the known results of an earlier run. `--accept` saves them to
-//! a file, and `--check` compares new results with that file. The result of a single test is called
-//! its *mark*, such as `survived` or `caught`.
+//! Reads and writes *accepted results*, which are the results of an earlier run that later runs are
+//! expected to match. `--accept` saves them to a file, and `--check` compares new results with that
+//! file. In this module, `mark` means the result of one test, such as `survived` or `caught`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,10 +17,11 @@ pub trait EntryKind: Clone + fmt::Debug + Serialize + DeserializeOwned {
     /// The result of one test, such as `survived` or `caught`.
     type Mark: Copy + Eq + fmt::Debug + fmt::Display + Serialize + DeserializeOwned;
 
-    /// The default file, relative to the manifest's directory.
+    /// The default path of the accepted-results file, relative to the manifest's directory.
     const DEFAULT_FILE: &'static str;
 
-    /// Returns an exit status if the new result `mark` is worse than the `accepted` result.
+    /// Returns the exit status to use if the new result, `mark`, is worse than `accepted`. Returns
+    /// `None` otherwise.
     fn regression(mark: Self::Mark, accepted: Option<Self::Mark>) -> Option<Exit>;
 }
 
@@ -31,9 +32,9 @@ pub struct Accepted<S: EntryKind> {
     /// A digest of the manifest at the time the results were saved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manifest: Option<String>,
-    /// The results by name.
+    /// The results, keyed by the name of the test.
     pub results: BTreeMap<String, Entry<S>>,
-    /// How long the latest complete runs took.
+    /// The durations of the most recent runs that did not skip any test in their categories.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub timings: Vec<Timing<S>>,
 }
@@ -72,8 +73,8 @@ impl<S: EntryKind> Accepted<S> {
     /// Reads an accepted-results file.
     ///
     /// # Errors
-    /// If the file cannot be read or has another format, for example because a different command
-    /// wrote it.
+    /// Fails if the file cannot be read or has the wrong format, for example because a different
+    /// command wrote it.
     pub fn read(path: &Path) -> Result<Self, FileError> {
         read_json(path)
     }
@@ -81,7 +82,7 @@ impl<S: EntryKind> Accepted<S> {
     /// Writes the results to `path`.
     ///
     /// # Errors
-    /// If the file cannot be written.
+    /// Fails if the file cannot be written.
     pub fn write(&self, path: &Path) -> Result<(), FileError> {
         write_json(path, self)
     }
@@ -107,7 +108,8 @@ impl<S: EntryKind> Accepted<S> {
         worse.chain(removed).collect()
     }
 
-    /// Creates a regression for the entry `name`, whose current result is `now`.
+    /// Creates a `Regression` for the entry called `name`. `now` is that entry's result in the
+    /// current run.
     pub fn regression(&self, exit: Exit, name: &str, now: impl fmt::Display) -> Regression {
         Regression {
             exit,
@@ -135,7 +137,7 @@ impl<S: EntryKind> FromIterator<(String, Entry<S>)> for Accepted<S> {
 }
 
 impl<S: EntryKind> Entry<S> {
-    /// Creates an entry that is not tied to a scenario.
+    /// Creates an entry in which `by` and `fingerprint` are `None`.
     pub fn new(kind: S, mark: S::Mark) -> Self {
         Self {
             kind,

@@ -1,4 +1,5 @@
-//! The `rehearse` command: argument parsing, `explore`, `mutate`, `record` and `init`.
+//! Implements the `rehearse` command, including argument parsing and the `explore`, `mutate`,
+//! `record` and `init` subcommands.
 
 pub mod accepted;
 pub mod cli;

@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use rehearsal_cli::cli::{Console, DefaultApplication};
 use rehearsal_gherkin::Exit;
 
-/// The proxies and the checker allocate heavily. mimalloc is fast, and it returns memory to the OS
-/// when a queue is deleted.
+/// Uses mimalloc for speed, because the proxies and the checker allocate heavily. mimalloc also
+/// lets the embedded SQS server return memory to the OS after deleting a queue.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -57,8 +57,8 @@ pub enum MergeError {
 }
 
 impl ShardFile {
-    /// Describes one shard. `work` lists the scenarios, tests or mutants of all shards together. A
-    /// run without `--shard` counts as shard 1/1.
+    /// Creates the file contents for one shard. `work` lists the scenarios, tests or mutants of the
+    /// whole run, not just those of this shard. A run without `--shard` counts as shard 1/1.
     pub fn new(
         command: Command,
         system: &str,
@@ -77,7 +77,7 @@ impl ShardFile {
     /// Writes the file into a run's directory.
     ///
     /// # Errors
-    /// If it cannot be written.
+    /// If the file cannot be written.
     pub fn write(&self, directory: &Path) -> Result<(), FileError> {
         write_json(&directory.join(FILE), self)
     }

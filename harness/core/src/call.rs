@@ -1,10 +1,10 @@
 //! Types that the proxies and the checker share to describe a call.
 
-/// The dependency name under which checkpoints are recorded as calls.
+/// The history records each checkpoint as a call to a dependency with this name.
 pub const CHECKPOINT: &str = "checkpoint";
 
-/// The name under which a stage captures a job ID. The harness then learns the ID from the stage
-/// and does not have to wait for the reply to the client.
+/// The key in a stage's `capture` map that holds a job ID. Capturing it lets the harness learn the
+/// ID before the system has replied to the submission.
 pub const JOB: &str = "job";
 
 /// Whether a fault or a stage applies before or after a call.
@@ -19,13 +19,13 @@ pub enum Side {
     After,
 }
 
-/// The part of a call that reached the dependency.
+/// How much of a request reached the dependency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Extent {
     Full,
-    /// An unknown number of bytes, possibly all. The proxy was still writing when it had to
-    /// stop forwarding, or when the connection broke.
+    /// An unknown number of bytes arrived, possibly all of them. The proxy was still writing the
+    /// request when it was told to stop or when the connection broke.
     Partial,
     Nothing,
 }
@@ -33,16 +33,16 @@ pub enum Extent {
 /// The payload of a call.
 #[derive(Debug, Default)]
 pub struct Payload {
-    /// The SQL statements, one per line. If a call is repeated, the history stores its statements
-    /// only once.
+    /// The SQL statements, one per line. They are separate from `content` so that the history can
+    /// store repeated statements only once.
     pub statements: Option<String>,
-    /// The body. For SQL, this has one line of bind values per statement.
+    /// The request body. For a SQL call, line N holds the bind values of statement N.
     pub content: Vec<u8>,
 }
 
 impl Payload {
-    /// Returns the statements and their bind values together. Used when the history cannot share
-    /// the statements with an earlier call.
+    /// Returns the whole payload as bytes, with each SQL statement followed by its bind values. The
+    /// history uses this form when it does not store the statements separately.
     pub fn into_bytes(self) -> Vec<u8> {
         let Some(statements) = self.statements else {
             return self.content;

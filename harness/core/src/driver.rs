@@ -9,8 +9,8 @@ pub const DRIVERS: &[&str] = &[PROCESSES, CONTAINERS];
 /// The container settings of a process. The `processes` driver ignores them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ContainerSettings {
-    /// The image to run. If it is `None`, the program is placed in a minimal image that has only
-    /// the host's libraries.
+    /// The image to run. If this is `None`, the program runs in a minimal image with the host's
+    /// shared libraries.
     pub image: Option<String>,
     /// The CPU limit, in cores.
     pub cpus: Option<f64>,

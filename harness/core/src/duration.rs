@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// One year. That is longer than any rehearsal, and far too short to overflow a clock.
+/// The longest accepted duration. One year is longer than any rehearsal, and short enough that
+/// adding it to the current time cannot overflow.
 const MAX_DURATION: Duration = Duration::from_hours(365 * 24);
 
 /// The reason why a string is not a valid duration.

@@ -3,20 +3,22 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-/// Markers that CI runners interpret anywhere in a line.
+/// CI runners treat these prefixes as the start of a command, even in the middle of a line.
 const CI_MARKERS: [&str; 3] = ["##[", "##vso[", "##teamcity["];
 
 /// Makes text safe to print to a terminal or a CI log. Escaping the result again does not change
 /// it.
 ///
 /// Control characters and bidirectional overrides become escapes such as `\u{1b}`. Newlines and
-/// tabs are kept. Workflow commands get a backslash: `:\:error::`, `#\#[error]`.
+/// tabs are kept. A backslash is inserted into anything that a CI runner would treat as a command.
+/// For example, `::error::` becomes `:\:error::`.
 pub fn terminal(text: &str) -> Cow<'_, str> {
     if !text.contains(is_unsafe) && !text.contains("::") && !text.contains("##") {
         return Cow::Borrowed(text);
     }
     let mut escaped = String::with_capacity(text.len());
-    // Whether the current line has only whitespace so far, and whether it ends with whitespace.
+    // `line_start` is true while the current line has only whitespace. `word_start` is true if the
+    // next character would begin a word.
     let (mut line_start, mut word_start) = (true, true);
     for (at, character) in text.char_indices() {
         let rest = &text[at..];
@@ -28,7 +30,8 @@ pub fn terminal(text: &str) -> Cow<'_, str> {
         } else {
             escaped.push(character);
         }
-        // Word wrapping can move any word to the start of a line.
+        // GitHub Actions treats `::` as a command only at the start of a line. Check every word
+        // anyway, because word wrapping can move it there.
         let is_command = word_start
             && rest.strip_prefix("::").is_some_and(|after| {
                 line_start || after.lines().next().is_some_and(|line| line.contains("::"))
@@ -50,7 +53,7 @@ fn is_unsafe(character: char) -> bool {
         )
 }
 
-/// Escapes text for an HTML element inside Markdown, on one line.
+/// Escapes text for use in an HTML element inside Markdown. Newlines become spaces.
 pub fn html(text: &str) -> String {
     terminal(text)
         .replace('&', "&amp;")
@@ -72,7 +75,8 @@ pub fn markdown_line(text: &str) -> String {
     escaped
 }
 
-/// Wraps text in a Markdown code block whose fence the text cannot close.
+/// Wraps text in a Markdown code block. The fence is longer than any run of backticks in the text,
+/// so the text cannot end the block early.
 pub fn markdown_block(text: &str) -> String {
     let longest = text.split(|c| c != '`').map(str::len).max();
     let fence = "`".repeat(3.max(longest.unwrap_or_default() + 1));

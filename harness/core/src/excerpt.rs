@@ -1,6 +1,6 @@
-//! Constants that the timeline and the reports share.
+//! Constants for timelines, which are the human-readable form of a history.
 
-/// The file name of a timeline. It is in the same directory as the history.
+/// The name of the file that stores a timeline. The file is in the same directory as the history.
 pub const TIMELINE_FILE: &str = "timeline.json.gz";
 
 /// The heading of a timeline excerpt.

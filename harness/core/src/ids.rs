@@ -61,8 +61,8 @@ name! {
     RunId
 }
 name! {
-    /// The name of a process in the manifest, such as `api` or `worker`. A role can have several
-    /// instances.
+    /// The name of a role, which is an entry under `processes` in the manifest, such as `api` or
+    /// `worker`. A role can have several instances.
     RoleName
 }
 name! {
@@ -70,7 +70,7 @@ name! {
     DependencyName
 }
 name! {
-    /// The name of a stage, which is a point in a process's handling of a message.
+    /// The name of a stage, which is a point in the processing of a message, such as `packed`.
     StageName
 }
 name! {
@@ -102,7 +102,7 @@ number! {
     ConnectionId, "connection-"
 }
 number! {
-    /// The ID of an armed fault, unique within a rehearsal.
+    /// The ID of a fault, unique within a rehearsal.
     FaultId, "fault-"
 }
 

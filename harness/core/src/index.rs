@@ -6,7 +6,7 @@ use std::hash::Hash;
 
 use rustc_hash::FxHashMap;
 
-/// A map from keys to sorted sets. A key is removed together with its last value.
+/// A map from keys to sorted sets. When a key's set becomes empty, the key is removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Index<K: Eq + Hash, V>(FxHashMap<K, BTreeSet<V>>);
 

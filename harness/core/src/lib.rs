@@ -1,5 +1,6 @@
-//! Types and text handling that every other crate of the harness uses: IDs, SQL tokens, normalized
-//! calls, secret masking, escaping and private directories. It depends on no other harness crate.
+//! Basic types and text utilities for the other crates of the harness: IDs, SQL tokens, normalized
+//! calls, secret masking, escaping and private directories. This crate depends on no other harness
+//! crate.
 
 pub mod call;
 pub mod driver;

@@ -5,17 +5,19 @@ use std::fmt;
 use crate::ids::MessageName;
 
 /// The maximum number of consecutive messages to list by name. A longer sequence is shown as a
-/// range, because the list appears in every line about the fault.
+/// range, such as `M1 to M50`, to keep the descriptions of faults short.
 const MAX_LISTED: usize = 20;
 
 /// The messages that a fault applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MessageFilter {
-    /// Any message, including unknown messages. The fault keeps one count for all of them.
+    /// Any message, including one that the harness cannot identify. All messages share one count,
+    /// so a fault that happens `once` happens once in total.
     Any,
-    /// Every message. The fault keeps a separate count for each.
+    /// Every message. Each has its own count, so a fault that happens `once` happens once per
+    /// message.
     Each,
-    /// The listed messages. The fault keeps a separate count for each.
+    /// Only the listed messages. Each has its own count, as with [`Self::Each`].
     Only(Vec<MessageName>),
 }
 

@@ -1,8 +1,8 @@
 //! Directories that other local users cannot change.
 //!
-//! The harness kills processes, removes directories and runs programs based on what it finds in its
-//! state, template and download directories. [`PrivateDir`] verifies that such a directory is safe
-//! before the harness reads from it.
+//! The harness keeps its state, templates and downloads in directories. Files in those directories
+//! determine which processes it kills, what it deletes and which programs it runs. [`PrivateDir`]
+//! verifies that no other user can change such a directory before the harness reads from it.
 
 use std::fs::{self, DirBuilder, Metadata, Permissions};
 use std::io;
@@ -20,7 +20,7 @@ const OTHER_WRITE: u32 = 0o002;
 const MAX_LINKS: usize = 40;
 
 /// A directory that belongs to the current user and is not a symbolic link. No other user can write
-/// to it or replace it.
+/// to the directory or replace it.
 #[derive(Clone, Debug)]
 pub struct PrivateDir(PathBuf);
 
@@ -59,8 +59,8 @@ impl PrivateDir {
         Self::create_with(path, PRIVATE)
     }
 
-    /// Like [`create`](Self::create), but with mode 0711. This lets a server reach the files inside
-    /// even if it runs as another user.
+    /// Like [`create`](Self::create), but with mode 0711. This mode lets a server that runs as
+    /// another user open the files in the directory.
     pub fn create_searchable(path: &Path) -> Result<Self, PrivateDirError> {
         Self::create_with(path, SEARCHABLE)
     }
@@ -109,8 +109,8 @@ impl PrivateDir {
     }
 }
 
-/// Creates an output directory and its missing parents with mode 0700. The user chooses the
-/// location, so an existing directory is not checked.
+/// Creates an output directory and its missing parents with mode 0700. If the directory already
+/// exists, its owner and mode are not checked, because the user chose the location.
 pub fn create_output_dir(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(PRIVATE).create(path)
 }
@@ -120,7 +120,7 @@ fn io_error(path: &Path) -> impl FnOnce(io::Error) -> PrivateDirError {
     move |source| PrivateDirError::Io { path, source }
 }
 
-/// Finds a component of `path` that another user controls.
+/// Returns the first directory or link along `path` that another user owns or can modify.
 fn unsafe_ancestor(path: &Path, links_left: usize) -> io::Result<Option<PathBuf>> {
     for ancestor in path.ancestors() {
         let metadata = fs::symlink_metadata(ancestor)?;
@@ -133,8 +133,8 @@ fn unsafe_ancestor(path: &Path, links_left: usize) -> io::Result<Option<PathBuf>
         }
         if metadata.is_symlink() {
             let parent = ancestor.parent().unwrap_or(ancestor);
-            // Collecting the components drops any trailing slash. With the slash, `lstat` would
-            // follow a link.
+            // Rebuilding the path from its components removes any trailing slash. If the path ended
+            // in a slash, `symlink_metadata` would follow a link instead of describing it.
             let target: PathBuf = parent.join(fs::read_link(ancestor)?).components().collect();
             if let Some(found) = unsafe_ancestor(&target, links_left - 1)? {
                 return Ok(Some(found));
@@ -149,8 +149,9 @@ fn is_writable_by_others(metadata: &Metadata) -> bool {
         || (metadata.mode() & GROUP_WRITE != 0 && !is_personal_group(metadata.gid()))
 }
 
-/// Returns whether the group contains only the current user. Many distributions give each user such
-/// a group and make new files group-writable, which is safe.
+/// Returns whether the group is named after the current user and has no other members. Many Linux
+/// distributions create such a group for each user and make new files group-writable. That gives no
+/// other user access.
 fn is_personal_group(gid: u32) -> bool {
     let user = User::from_uid(Uid::effective()).ok().flatten();
     let group = Group::from_gid(Gid::from_raw(gid)).ok().flatten();

@@ -3,14 +3,16 @@
 //! A [`Redactor`] replaces three things:
 //!
 //! - Registered secrets and the password of any URL become `***`.
-//! - If a JSON member name is registered, its values become digests.
-//! - Once a value has been seen in a registered member, column or header, it becomes a digest
-//!   wherever it appears.
+//! - If the name of a JSON member is registered as sensitive, the member's value is replaced with a
+//!   *digest*, which is a short keyed hash.
+//! - Once a value has appeared in a sensitive JSON member, column or header, that value is replaced
+//!   with its digest everywhere else too.
 //!
-//! Digests use a random key that is never stored. Within one process, equal values have equal
-//! digests. Without the key, even a short value cannot be recovered by brute force.
+//! Digests are computed with a random key that is never stored. Within one harness process, equal
+//! values have equal digests. Without the key, even a short value cannot be recovered by brute
+//! force.
 //!
-//! Only output is redacted. Traffic, correlation and the checker use the real values.
+//! Only output is redacted. The proxies, correlation and the checker work with the real values.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,8 +24,8 @@ use base64::Engine as _;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use ring::hmac;
 
-/// The wildcard that matches any non-null value in an expected row. It is never replaced with a
-/// digest.
+/// The wildcard that a scenario writes in an expected table row to match any non-null value. The
+/// wildcard is never replaced with a digest.
 pub const ANY: &str = "<any>";
 const MASK: &str = "***";
 const DIGEST_PREFIX: &str = "digest:";
@@ -31,15 +33,18 @@ const DIGEST_PREFIX: &str = "digest:";
 const ELLIPSIS: &[u8] = "…".as_bytes();
 /// The marker that PostgreSQL appends when it truncates a value in an error message.
 const DOTS: &[u8] = b"...";
-/// The number of leading bytes that `State::filter` hashes. No pattern may be shorter.
+/// The number of bytes at the start of a pattern that are hashed for `State::filter`. No pattern
+/// may be shorter.
 const MIN_PATTERN_LEN: usize = 3;
 /// The minimum length of a value that is masked wherever it appears. A shorter value is masked only
-/// in quotes or after its name. The same minimum applies to the start of a truncated value.
+/// in quotes or after its name, as in `password=abc`. If a value was truncated, the remaining part
+/// is masked only if it has at least this length.
 const MIN_BARE_LEN: usize = 6;
 /// Like `MIN_BARE_LEN`, but for lowercase words and numbers, which are more likely to occur by
 /// chance.
 const MIN_BARE_WORD_LEN: usize = 12;
-/// The maximum number of bytes that a stream buffers while it waits for the rest of a match.
+/// The maximum number of bytes that `Redactor::drain` holds back while it waits for the rest of a
+/// possible secret.
 const MAX_PENDING: usize = 64 * 1024;
 const FILTER_BITS: usize = 1 << 16;
 const URL_RESERVED: &AsciiSet = &NON_ALPHANUMERIC
@@ -81,8 +86,8 @@ pub struct Redactor {
 
 struct State {
     patterns: BTreeMap<Vec<u8>, Rule>,
-    /// A bitset with one bit set for the first bytes of each pattern. It quickly rules out most
-    /// positions in the input.
+    /// A bitset that is indexed by the hash of a pattern's first `MIN_PATTERN_LEN` bytes. If the
+    /// bit for a position in the input is not set, no pattern starts at that position.
     filter: Vec<u64>,
     names: BTreeMap<Source, BTreeSet<String>>,
 }
@@ -96,7 +101,7 @@ enum Rule {
     Member,
 }
 
-/// The way in which the scanned input ends.
+/// Whether the scanned input is complete.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum InputEnd {
     Complete,
@@ -108,11 +113,12 @@ enum InputEnd {
 
 enum Match<'s> {
     None,
-    /// The answer depends on bytes that have not arrived yet.
+    /// More input is needed to decide whether a pattern matches.
     Incomplete,
-    /// Replace this range.
+    /// The bytes from the start offset to the end offset must be replaced with this text.
     Replace(usize, usize, &'s str),
-    /// Replace this range, the value of a JSON member, with its digest.
+    /// The bytes from the start offset to the end offset are the value of a sensitive JSON member.
+    /// They must be replaced with their digest.
     Value(usize, usize),
 }
 
@@ -124,7 +130,8 @@ impl Redactor {
         }
     }
 
-    /// Registers the password of each URL in `text`, so that it is also masked outside of a URL.
+    /// Registers the password of each URL in `text`, so that the password is also masked when it
+    /// appears on its own.
     pub fn add_url_passwords(&self, text: &str) {
         for (at, _) in text.match_indices("://") {
             let url = &text[at..];
@@ -146,7 +153,7 @@ impl Redactor {
         let mut state = self.write();
         let member = match source {
             Source::Member => Some(name),
-            // Reports show rows as JSON, so a column name appears as a member name.
+            // Reports show rows as JSON objects, in which each column is a member.
             Source::Column => name.rsplit('.').next(),
             Source::Variable | Source::Header => None,
         };
@@ -164,7 +171,7 @@ impl Redactor {
         self.read().names.get(&source).cloned().unwrap_or_default()
     }
 
-    /// Returns whether any column, header or member is stored as a digest.
+    /// Returns whether any column, header or JSON member has been declared as sensitive.
     pub fn has_digests(&self) -> bool {
         let state = self.read();
         state.names.keys().any(|source| *source != Source::Variable)
@@ -175,7 +182,8 @@ impl Redactor {
         self.add_url_passwords(value);
         if self.names(Source::Variable).contains(name) {
             self.add_secret(name, value);
-            // Programs often print a key or a certificate line by line.
+            // Programs often print a private key or a certificate line by line, so register each
+            // line too.
             for line in value.lines().filter(|line| is_distinctive(line.trim())) {
                 self.add_secret(name, line.trim());
             }
@@ -187,8 +195,8 @@ impl Redactor {
         let declared = self.names(Source::Header);
         if declared.iter().any(|it| it.eq_ignore_ascii_case(name)) {
             self.add_digested(value);
-            // The credential in `Bearer abc` and the values in `a=b; c=d` can also appear on their
-            // own.
+            // Parts of the header can appear on their own, such as `abc` from `Bearer abc`, or `b`
+            // and `d` from `a=b; c=d`.
             let parts = value.split([' ', ';', '=']).skip(1);
             for part in parts.filter(|part| is_distinctive(part)) {
                 self.add_digested(part);
@@ -196,8 +204,8 @@ impl Redactor {
         }
     }
 
-    /// Replaces `value` with its digest from now on. A value that could be an ordinary word or
-    /// number is replaced only between quotes.
+    /// Registers `value`, so that later output shows its digest instead. A value that could be an
+    /// ordinary word or number is replaced only where it is enclosed in quotes.
     pub fn add_digested(&self, value: &str) {
         if value.is_empty() || value.starts_with(DIGEST_PREFIX) {
             return;
@@ -242,9 +250,12 @@ impl Redactor {
         self.json_except(json, &[])
     }
 
-    /// Like [`json`](Self::json), but never replaces the top-level members in `identifiers` with
-    /// digests. The redactor discovers sensitive values during the run. Without this exception, an
-    /// ID could appear in plain text early in a file and as a digest later.
+    /// Like [`json`](Self::json), but never uses digests in the top-level members that
+    /// `identifiers` names.
+    ///
+    /// These members hold IDs. The redactor may learn partway through a run that an ID is a
+    /// sensitive value. Without this exception, the same ID would appear as plain text early in a
+    /// file and as a digest later.
     pub fn json_except<'j>(&self, json: &'j str, identifiers: &[&str]) -> Cow<'j, str> {
         let bytes = json.as_bytes();
         if !self.read().may_match(bytes) {
@@ -296,8 +307,8 @@ impl Redactor {
         redacted
     }
 
-    /// Registers a secret. A common word such as `postgres` would match ordinary text, so such a
-    /// word is masked only when it follows `name`.
+    /// Registers a secret. If `value` is a common word such as `postgres`, it would also match
+    /// ordinary text. It is then masked only after `name`, as in `PASSWORD=postgres`.
     fn add_secret(&self, name: &str, value: &str) {
         if value.is_empty() {
             return;
@@ -328,7 +339,7 @@ impl Redactor {
         }
     }
 
-    /// Returns the redacted bytes and the number of input bytes that they replace.
+    /// Returns the redacted bytes and the number of input bytes that were consumed.
     fn scan<'i>(&self, input: &'i [u8], end: InputEnd, digests: bool) -> (Cow<'i, [u8]>, usize) {
         let mut values = Vec::new();
         let scanned = self.scan_once(input, end, digests, &mut values);
@@ -338,7 +349,8 @@ impl Redactor {
         for value in values.iter().filter(|value| is_distinctive(value)) {
             self.add_digested(value);
         }
-        // Scan again, because the new values may also appear elsewhere in this input.
+        // The first scan found new sensitive values. Scan again, because they may also appear
+        // elsewhere in this input.
         self.scan_once(input, end, digests, &mut values)
     }
 
@@ -373,7 +385,8 @@ impl Redactor {
                     let value = unescape(&String::from_utf8_lossy(&rest[start..stop]));
                     let mut digest = self.digest(value.as_bytes());
                     if !matches!(rest[start - 1], b'"' | b'\'') {
-                        // A number or an object becomes a string, quoted like the member's name.
+                        // The digest is a string even if the value was a number or an object.
+                        // Enclose the digest in the same kind of quote as the member's name.
                         let quote = String::from_utf8_lossy(opening_quote(rest));
                         digest = format!("{quote}{digest}{quote}");
                     }
@@ -419,8 +432,8 @@ impl State {
         let pattern = pattern.into_bytes();
         let bit = filter_bit(&pattern);
         self.filter[bit / 64] |= 1 << (bit % 64);
-        // A sensitive value may happen to equal a member name or a password. Keep the existing rule
-        // in that case.
+        // A value that should become a digest may equal a member name or a password that is already
+        // registered. Keep the existing rule in that case.
         if !matches!(rule, Rule::Digest(_)) || !self.patterns.contains_key(&pattern) {
             self.patterns.insert(pattern, rule);
         }
@@ -444,7 +457,8 @@ impl State {
         if end == InputEnd::Open && after.is_some_and(|(pattern, _)| pattern.starts_with(rest)) {
             return Match::Incomplete;
         }
-        // The patterns that share the longest prefix with `rest` are its neighbors in the map.
+        // The map is sorted, so the pattern that shares the longest prefix with `rest` comes
+        // directly before or after `rest`.
         for (pattern, rule) in after.into_iter().chain(self.at_or_before(rest)) {
             let shared = common_prefix(pattern, rest);
             let is_truncated = rest[shared..].starts_with(ELLIPSIS)
@@ -535,7 +549,8 @@ fn encodings(value: &str) -> BTreeSet<String> {
         percent.replace("%2F", "/"),
         percent,
     ]);
-    // A body inside an SQS request is JSON inside JSON.
+    // An SQS request contains the message body as a JSON string, so a value in a JSON body is
+    // escaped twice.
     forms.extend(forms.clone().iter().map(|form| json(form)));
     if is_distinctive(value) {
         forms.insert(base64::engine::general_purpose::STANDARD_NO_PAD.encode(value));
@@ -561,7 +576,8 @@ fn url_password(rest: &[u8], end: InputEnd) -> Match<'static> {
     let after = &authority[start..];
     let password = match after.iter().rposition(|byte| *byte == b'@') {
         Some(at) => &after[..at],
-        // The URL was truncated before its `@`. If only digits follow the colon, they are a port.
+        // There is no `@`, but the URL may have been truncated in the middle of the password. If
+        // only digits follow the colon, treat them as a port.
         None => after
             .strip_suffix(ELLIPSIS)
             .filter(|cut| !cut.iter().all(u8::is_ascii_digit))
@@ -574,7 +590,7 @@ fn url_password(rest: &[u8], end: InputEnd) -> Match<'static> {
     Match::Replace(start, start + password.len(), MASK)
 }
 
-/// Finds the value in `"name": value`. The name ends at `name_end`.
+/// Finds the value in `"name": value`. `name_end` is the offset just after the quoted name.
 fn member_value(rest: &[u8], name_end: usize, end: InputEnd) -> Match<'static> {
     let skip_space = |at: usize| rest.len() - rest[at..].trim_ascii_start().len();
     let unfinished = |start: usize| match end {
@@ -606,8 +622,8 @@ fn member_value(rest: &[u8], name_end: usize, end: InputEnd) -> Match<'static> {
     }
 }
 
-/// Returns the quote at the start of `bytes`. In nested JSON, the result includes the backslashes
-/// before the quote.
+/// Returns the quote at the start of `bytes`. If the quote is escaped, as in JSON inside a JSON
+/// string, the result includes the backslashes.
 fn opening_quote(bytes: &[u8]) -> &[u8] {
     let backslashes = bytes.iter().take_while(|byte| **byte == b'\\').count();
     match bytes.get(backslashes) {
@@ -621,7 +637,8 @@ fn closing_quote(bytes: &[u8], quote: &[u8]) -> Option<usize> {
     let (mark, escapes) = quote.split_last()?;
     let mut backslashes = 0;
     for (at, byte) in bytes.iter().enumerate() {
-        // Each level of nesting doubles the backslashes of the content.
+        // Each time JSON is embedded in a JSON string, its backslashes are doubled. The number of
+        // backslashes therefore shows whether this quote ends the string or is part of its content.
         if byte == mark && backslashes % (2 * quote.len()) == escapes.len() {
             return Some(at - escapes.len());
         }

@@ -7,7 +7,8 @@ use std::path::Path;
 /// Reads a UTF-8 text file.
 ///
 /// # Errors
-/// Fails if the file cannot be read or is not valid UTF-8. An encoding error names the line.
+/// Fails if the file cannot be read or is not valid UTF-8. For invalid UTF-8, the error includes
+/// the line number.
 pub fn read(path: &Path) -> io::Result<String> {
     let bytes = std::fs::read(path)?;
     String::from_utf8(bytes).map_err(|error| {
@@ -26,13 +27,14 @@ pub fn read(path: &Path) -> io::Result<String> {
     })
 }
 
-/// Formats a count with a regular noun, such as `1 message` or `2 messages`.
+/// Formats a count and a noun, such as `1 message` or `2 messages`. The plural is formed by adding
+/// `s`.
 pub fn plural<N: Copy + Display + PartialEq + From<u8>>(count: N, noun: &str) -> String {
     let suffix = if count == N::from(1) { "" } else { "s" };
     format!("{count} {noun}{suffix}")
 }
 
-/// Joins items with commas and cuts a long list, as in `a, b, c, d and 3 more`.
+/// Joins items with commas. A long list is truncated, as in `a, b, c, d and 3 more`.
 pub fn short_list(items: impl IntoIterator<Item: Display>) -> String {
     const MAX_ITEMS: usize = 4;
     let mut items = items.into_iter();

@@ -1,4 +1,4 @@
-//! Masks timestamps, so that the same write at two different times compares as equal.
+//! Masks timestamps, so that two writes compare as equal if they differ only in their timestamps.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -19,8 +19,8 @@ static UNIX_TIMESTAMP: LazyLock<Regex> =
 
 const DAY: Duration = Duration::from_hours(24);
 
-/// Replaces every timestamp with `(time)`. A number counts as a timestamp if it is within one day
-/// of now.
+/// Replaces every timestamp with `(time)`. A number is treated as a Unix timestamp if it is within
+/// one day of the current time.
 pub fn mask_timestamps(text: &str) -> Cow<'_, str> {
     let masked = ISO_TIMESTAMP.replace_all(text, "(time)");
     if !UNIX_TIMESTAMP.is_match(&masked) {

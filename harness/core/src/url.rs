@@ -20,7 +20,7 @@ impl Captures {
     }
 }
 
-/// Matches a path without its query string against a pattern.
+/// Matches `path` against `pattern`. The path must not include a query string.
 ///
 /// In the pattern, `{job}` or `{message}` captures one non-empty segment, and `*` matches any one
 /// segment. Other segments match literally. The pattern `*` on its own matches every path.
@@ -46,7 +46,7 @@ pub fn match_path(pattern: &str, path: &str) -> Option<Captures> {
     segments.next().is_none().then_some(Captures(captures))
 }
 
-/// Percent-encodes all but the unreserved characters of a URL.
+/// Percent-encodes every character except ASCII letters, digits and `-._~`.
 pub fn encode(text: &str) -> String {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
         .remove(b'-')

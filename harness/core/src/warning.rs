@@ -1,14 +1,14 @@
 //! Formats warnings for the terminal.
 //!
 //! Write the text of a warning as `problem; how to fix it`, and keep the problem under about 90
-//! characters. The fix is optional. It is printed on its own `help:` line.
+//! characters. The part after the semicolon is optional, and is printed on a separate `help:` line.
 
 /// Formats a warning as a `warning:` line and an optional `help:` line, without a final newline.
 pub fn format(text: &str) -> String {
     format_with_entries(text, &[])
 }
 
-/// Formats a warning that cites these history entries.
+/// Formats a warning and lists the numbers of the history entries that it refers to.
 pub fn format_with_entries(text: &str, entries: &[u64]) -> String {
     let (problem, help) = split(text);
     let entries = match entries {

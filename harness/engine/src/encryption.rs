@@ -1,8 +1,10 @@
-//! TLS state of a run: its certificate authority and the dependencies that require TLS.
+//! Manages TLS for a run: the certificate authority for the proxies, and the connections to
+//! dependencies that require TLS.
 //!
-//! The harness's own clients use plaintext. They reach a TLS dependency through a *relay*, a
-//! loopback proxy that records nothing. This keeps certificate checks, authentication and request
-//! signing in one place.
+//! The harness's own clients do not use TLS. To reach a dependency that requires TLS, they connect
+//! to a *relay*. In this module, a relay is a proxy on the loopback interface that records nothing.
+//! The relay checks certificates, authenticates and signs requests, so that the clients do not have
+//! to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -110,8 +112,8 @@ impl Encryption {
         relays
     }
 
-    /// Opens a TLS relay through which the `prepare` commands reach a database. Returns `None`
-    /// unless the database's proxies offer TLS.
+    /// Opens a relay that accepts TLS connections from the manifest's `prepare` commands and
+    /// forwards them to a database. Returns `None` unless the database's proxies offer TLS.
     pub(crate) async fn open_prepare_relay(
         &self,
         name: &DependencyName,
@@ -129,7 +131,9 @@ impl Encryption {
         runtime(protocol).open(context).await.map(Some)
     }
 
-    /// Adjusts a dependency's placeholders for TLS: switches URL schemes and adds the `ca` path.
+    /// Adjusts the values of a dependency's placeholders if its proxies offer TLS. Changes URL
+    /// schemes, such as `http` to `https`, and adds the placeholder `NAME.ca` with the path of the
+    /// CA certificate.
     pub(crate) fn adjust_placeholders(
         &self,
         name: &DependencyName,
@@ -210,8 +214,8 @@ async fn https_relay(
     relay.map_err(ProvideError::TlsSetup)
 }
 
-/// Verifies a remote server with one TLS handshake. Returns the server and the context that is
-/// needed to open a relay to it.
+/// Verifies the certificate of a remote server with one TLS handshake. Returns the server, and a
+/// `ProxyContext` for opening a relay to that server.
 async fn verify_remote(
     name: &DependencyName,
     url: &str,
@@ -253,7 +257,8 @@ mod tests {
 
     use super::*;
 
-    /// Sends a request as `uid` from a process that is not a descendant of this one.
+    /// Sends a request to `proxy` as the user `uid`. The request comes from a process that is not a
+    /// descendant of the test process.
     async fn status_line(proxy: SocketAddr, uid: u32) -> String {
         let script = format!(
             "(read; exec 3<>/dev/tcp/127.0.0.1/{}; \

@@ -1,4 +1,4 @@
-//! Finds the runtime of each protocol that a manifest names.
+//! Looks up the [`ProtocolRuntime`] that implements a protocol named in the manifest.
 
 use std::sync::{PoisonError, RwLock};
 
@@ -19,7 +19,7 @@ static REGISTERED: RwLock<Vec<&dyn ProtocolRuntime>> = RwLock::new(Vec::new());
 /// Registers a protocol for the whole process. Call this function before you read a manifest.
 ///
 /// # Errors
-/// Fails if another protocol has the same key.
+/// Fails if a protocol with the same name is already registered.
 pub fn register(runtime: &'static dyn ProtocolRuntime) -> Result<(), DuplicateProtocol> {
     let mut registered = REGISTERED.write().unwrap_or_else(PoisonError::into_inner);
     protocol::register(runtime.protocol())?;

@@ -20,7 +20,8 @@ use rehearsal_proxy::dependency::{ClientPorts, Lease};
 use super::encryption::Encryption;
 use crate::protocols::runtime;
 
-/// The servers that all rehearsals of a run share, and the providers that start dedicated ones.
+/// The servers that all rehearsals of a run share. Also holds the providers, which can start a
+/// *dedicated* server for use by a single rehearsal.
 pub(crate) struct Servers {
     pub(crate) context: RunResources,
     pub(crate) encryption: Arc<Encryption>,
@@ -28,26 +29,27 @@ pub(crate) struct Servers {
     password: String,
     providers: BTreeMap<DependencyName, Box<dyn Provider>>,
     shared: BTreeMap<DependencyName, Arc<dyn Server>>,
-    /// The shared servers that the run started itself, without duplicates.
+    /// The shared servers that the harness started. A server that several dependencies use is
+    /// listed only once.
     started: Vec<Arc<dyn ManagedServer>>,
     /// The template databases that the run created on shared servers.
     templates: Vec<Box<dyn DatabaseTemplate>>,
 }
 
-/// A rehearsal's request for its dependencies.
+/// The information that is needed to set up the dependencies of one rehearsal.
 pub(crate) struct ProvisionRequest {
     pub(crate) number: u32,
-    /// The values of `${setting.…}` and the addresses of processes.
+    /// The values of the `${setting.…}` and `${process.NAME.address}` placeholders.
     pub(crate) settings: BTreeMap<String, String>,
     /// The dependencies that need a dedicated server.
     pub(crate) dedicated: BTreeSet<DependencyName>,
     pub(crate) stubs: BTreeMap<DependencyName, Arc<Stub>>,
 }
 
-/// One dependency of one rehearsal.
+/// The server and the resources that one rehearsal uses for one dependency.
 pub(crate) struct ProvisionedDependency {
     pub(crate) server: Arc<dyn Server>,
-    /// The same server, if it is dedicated to this rehearsal.
+    /// A second handle to `server`, which is set only if the server was started for this rehearsal.
     pub(crate) dedicated: Option<Arc<dyn ManagedServer>>,
     shared: bool,
     pub(crate) lease: Box<dyn Lease>,
@@ -98,8 +100,8 @@ impl Servers {
         Ok(())
     }
 
-    /// Returns an embedded server that `name` can share with another dependency of the same
-    /// protocol.
+    /// Finds an embedded server that is already running for another dependency with the same
+    /// protocol, so that the dependency `name` can use it too.
     fn find_embedded(&self, name: &DependencyName) -> Option<Arc<dyn Server>> {
         let kind = |name: &DependencyName| {
             let dependency = &self.context.manifest.dependencies[name];
@@ -161,8 +163,8 @@ impl Servers {
         provision_request: &ProvisionRequest,
     ) -> Result<ProvisionedDependency, ProvideError> {
         let server_context = self.server_context(name, Some(provision_request.number));
-        // A fault may kill a dedicated server. An external server must never be killed, so start an
-        // embedded one instead.
+        // A rehearsal asks for a dedicated server so that a fault can kill that server. An external
+        // server must never be killed, so the rehearsal gets a new embedded server in its place.
         let needs_dedicated = provision_request.dedicated.contains(name)
             && self.providers[name].is_shared(&Provide::Embedded);
         let shared = self.shared.get(name).filter(|_| !needs_dedicated);
@@ -247,8 +249,8 @@ impl ProvisionedDependency {
         self.lease.client_ports(&*self.server).await
     }
 
-    /// Removes the rehearsal's database or queues, and stops the server unless it is shared.
-    /// Returns the cleanup errors.
+    /// Removes the rehearsal's database or queues. Also stops the server if it is not shared.
+    /// Returns any errors that occurred.
     pub(crate) async fn release(&self, name: &DependencyName) -> Vec<String> {
         let mut errors = self.lease.release(name).await;
         if let Some(dedicated) = &self.dedicated {
@@ -265,7 +267,8 @@ impl ProvisionedDependency {
     }
 }
 
-/// Prefixes placeholders with the dependency's name, and adds `host` and `port`.
+/// Adds `host` and `port` to the placeholders in `parts`, and prefixes each placeholder name with
+/// the dependency's name, as in `database.port`.
 pub(crate) fn placeholders(
     name: &DependencyName,
     at: SocketAddr,

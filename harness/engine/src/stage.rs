@@ -1,8 +1,8 @@
 //! Matches calls against the stages of the manifest.
 //!
 //! The manifest defines most stages as the moment before or after a call that matches a pattern.
-//! This module finds the stages that a request or reply reaches, and extracts its IDs and captured
-//! values.
+//! This module finds the stages that a request or reply matches. It also extracts the IDs in the
+//! call, and the values that each stage lists under `capture`.
 
 pub use rehearsal_core::call::JOB;
 use rehearsal_core::call::Side;
@@ -13,7 +13,7 @@ use rehearsal_manifest::{
 use rehearsal_proxy::call::{QueueNames, Subject};
 use rehearsal_proxy::intercept::{Call, Reply};
 
-/// A call that reached a stage, before it is correlated with messages.
+/// A stage that a call has reached. The call has not been correlated with any message yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StageHit {
     pub stage: StageName,
@@ -21,9 +21,10 @@ pub struct StageHit {
     pub subjects: Vec<Subject>,
 }
 
-/// Returns the stages whose pattern matches a call and for which `is_selected` is true. It does not
-/// matter whether a stage lies before or after the call. If `reply` is `None`, only the request is
-/// matched.
+/// Returns the stages whose pattern matches `call` and for which `is_selected` is true.
+///
+/// The result can include both stages that are defined as before the call and stages that are
+/// defined as after it. If `reply` is `None`, the patterns are matched against the request alone.
 pub fn hits(
     manifest: &Manifest,
     call: &Call,
@@ -69,7 +70,7 @@ fn filter_by_when(stage: &Stage, mut subjects: Vec<Subject>) -> Option<Vec<Subje
     (stage.when.is_empty() || !subjects.is_empty()).then_some(subjects)
 }
 
-/// Returns whether any stage captures a result column from this database.
+/// Returns whether any stage captures a column from the query results of `database`.
 pub(crate) fn reads_columns(manifest: &Manifest, database: &DependencyName) -> bool {
     manifest.stages.values().any(|stage| {
         stage.columns().next().is_some()
@@ -77,7 +78,7 @@ pub(crate) fn reads_columns(manifest: &Manifest, database: &DependencyName) -> b
     })
 }
 
-/// Returns the stage that a process reaches by sending this checkpoint name.
+/// Returns the stage that a process reaches when it reports the checkpoint named `announcement`.
 pub fn checkpoint_stage<'m>(
     manifest: &'m Manifest,
     incarnation: &Incarnation,
@@ -96,8 +97,8 @@ pub fn checkpoint_stage<'m>(
         })
 }
 
-/// Returns the stages whose statement appears inside a committed `DO` block. The protocol does not
-/// show whether the block ran that statement.
+/// Returns the stages whose statement appears inside a committed PostgreSQL `DO` block. The
+/// database's reply does not show whether the block ran that statement.
 pub fn stages_in_do_blocks(manifest: &Manifest, call: &Call, reply: &Reply) -> Vec<StageName> {
     if !reply.durable_statements().any(|it| it.sql().is_block()) {
         return Vec::new();
@@ -175,8 +176,9 @@ pub fn explain_unknown_checkpoint(
 
 type BoundStage<'m> = (&'m StageName, &'m Stage, &'m Pattern);
 
-/// Returns the stages that the caller can reach by calling this dependency. `only_side` limits the
-/// result to stages before the call or stages after it.
+/// Returns the stages that are defined for the role that made `call` and for the dependency that
+/// received it. If `only_side` is set, returns only the stages on that side of the call (before or
+/// after).
 fn bound_stages<'m>(
     manifest: &'m Manifest,
     call: &'m Call,
@@ -206,7 +208,8 @@ fn bound_stages<'m>(
         })
 }
 
-/// Returns whether any selector or capture reads the request bodies sent to this dependency.
+/// Returns whether the manifest reads an ID or a captured value from the bodies of requests to
+/// `dependency`.
 pub fn reads_bodies(manifest: &Manifest, dependency: &DependencyName) -> bool {
     let is_body = |selector: &Selector| matches!(selector, Selector::Body(_));
     let correlates = match manifest.messages.correlate.get(dependency) {

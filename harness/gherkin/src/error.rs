@@ -1,7 +1,7 @@
 //! Errors returned by steps and by scenario setup.
 //!
-//! Each variant of [`StepError`] maps to its own exit code. This keeps failures of the system under
-//! test apart from invalid input and from failures of the harness.
+//! Each variant of [`StepError`] maps to its own exit code. The exit code therefore shows whether
+//! the problem is in the system under test, in the user's input or in the harness.
 
 use std::error::Error;
 use std::fmt;
@@ -108,7 +108,7 @@ impl StepError {
         Self::HarnessError(error.into())
     }
 
-    /// Attaches the history entries that show a failure. Other variants are unchanged.
+    /// Attaches the history entries that show a failure. Has no effect unless `self` is `Failed`.
     #[must_use]
     pub fn with_entries(self, history_entries: Vec<u64>) -> Self {
         match self {
@@ -127,7 +127,7 @@ impl StepError {
         }
     }
 
-    /// Attaches a hint to an invalid-input error. Other variants are unchanged.
+    /// Attaches a hint. Has no effect unless `self` is `Invalid`.
     #[must_use]
     pub fn with_help(self, help: impl Into<String>) -> Self {
         match self {
@@ -140,7 +140,8 @@ impl StepError {
     }
 }
 
-/// Formats an error and its sources on one line, skipping sources that are already included.
+/// Formats an error and its chain of causes on one line. A cause is skipped if the line already
+/// contains its message.
 pub fn error_chain(error: &(dyn Error + 'static)) -> String {
     let mut text = error.to_string();
     let mut source = error.source();

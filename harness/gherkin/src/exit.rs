@@ -4,9 +4,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The verdict of a scenario or a run, in ascending order of precedence.
+/// The verdict of a scenario or a run.
 ///
-/// The verdict of a run is the highest verdict among its scenarios.
+/// The variants are listed from lowest to highest precedence. If the scenarios of a run have
+/// different verdicts, the run gets the verdict with the highest precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Exit {

@@ -10,11 +10,12 @@
 //!
 //! All errors in the selected features are reported before any scenario starts.
 //!
-//! This crate uses the parser of `cucumber` but not its runner, for two reasons:
+//! This crate uses the parser of the `cucumber` crate but not its runner, for two reasons:
 //!
-//! - In `cucumber`, events hold the world and cannot be sent between threads. Here, each scenario
-//!   runs on its own thread, which is abandoned if it hangs.
-//! - In `cucumber`, steps are function pointers. Here, steps are closures that capture values.
+//! - The events of `cucumber` contain the world, so they cannot be sent between threads. This crate
+//!   runs each scenario on its own thread, so that it can abandon a scenario that hangs.
+//! - `cucumber` requires steps to be function pointers. This crate needs steps to be closures that
+//!   capture values.
 
 mod error;
 mod exit;

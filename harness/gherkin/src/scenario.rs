@@ -90,7 +90,7 @@ pub struct Feature {
     pub scenarios: Vec<Arc<Scenario>>,
 }
 
-/// A scenario, or one row of an outline's examples.
+/// A scenario. Each row of a `Scenario Outline`'s `Examples` table is a separate scenario.
 #[derive(Clone, Debug)]
 pub struct Scenario {
     pub text: Arc<FeatureText>,
@@ -98,19 +98,22 @@ pub struct Scenario {
     pub feature: String,
     /// The name of the enclosing Gherkin `Rule`.
     pub rule: Option<String>,
-    /// The scenario's name. For an example row, placeholders in the name are filled in. If there
-    /// are none, the row's values are appended.
+    /// The scenario's name. For a row of an `Examples` table, the placeholders in the name are
+    /// replaced with the row's values. If the name has no placeholders, the values are appended to
+    /// it.
     pub name: String,
     /// The line of the scenario or example row.
     pub line: usize,
-    /// The scenario's own and inherited tags, deduplicated and without `@`.
+    /// The tags of the scenario and of the sections that contain it, without duplicates and without
+    /// `@`.
     pub tags: Vec<String>,
     /// The steps, starting with those of the background.
     pub steps: Vec<StepText>,
     pub(crate) line_ranges: LineRanges,
 }
 
-/// The line ranges within which `FILE:LINE` selects a scenario, from innermost to outermost.
+/// The ranges of lines that belong to a scenario. A `FILE:LINE` argument can select the scenario if
+/// `LINE` is in one of these ranges. The fields are ordered from innermost to outermost.
 #[derive(Clone, Debug)]
 pub(crate) struct LineRanges {
     /// The `Examples` block that contains the scenario's row.
@@ -152,13 +155,14 @@ impl Scenario {
         }
     }
 
-    /// Returns the location in command-line form, such as `features/a.feature:12`.
+    /// Returns the location as `FILE:LINE`, such as `features/a.feature:12`.
     pub fn location(&self) -> String {
         format!("{}:{}", self.text.path, self.line)
     }
 }
 
-/// A step in a feature file, with outline placeholders substituted.
+/// A step in a feature file. In a `Scenario Outline`, each `<placeholder>` has already been
+/// replaced with its value.
 #[derive(Clone, Debug)]
 pub struct StepText {
     /// The keyword as written, such as `And`.
@@ -173,14 +177,15 @@ pub struct StepText {
     pub(crate) span: Range<usize>,
     /// The byte offset of the text after the keyword.
     pub(crate) text_start: usize,
-    /// Whether the text is unchanged by placeholder substitution.
+    /// Whether `text` is exactly as written in the file.
     pub(crate) verbatim: bool,
 }
 
 /// The data table of a step. All rows have the same width.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table {
-    /// The rows, with trimmed cells. The step decides whether the first row is a header.
+    /// The rows, with whitespace trimmed from each cell. Each step definition decides whether it
+    /// treats the first row as a header.
     pub rows: Vec<Vec<String>>,
     /// The line number of each row.
     pub lines: Vec<usize>,
@@ -216,19 +221,20 @@ impl Table {
 pub struct DocString {
     /// The media type after the opening delimiter, such as `json`.
     pub media_type: Option<String>,
-    /// The lines between the delimiters, dedented and without leading or trailing line breaks.
+    /// The text between the delimiters, with the indentation of the opening delimiter removed from
+    /// each line. It excludes the line breaks next to the delimiters.
     pub content: String,
 }
 
 impl DocString {
     /// Reads the first doc string at or after the byte offset `start`.
     ///
-    /// The parser's own value cannot be used. It includes the media type and the outer line breaks,
-    /// and it loses indentation.
+    /// The doc string that the Gherkin parser returns cannot be used. It includes the media type
+    /// and the line breaks next to the delimiters, and it loses the indentation.
     pub(crate) fn read(text: &str, start: usize) -> Option<Self> {
         let rest = &text[start..];
-        // Search line by line. Searching the rest of the file for each delimiter would be
-        // quadratic.
+        // Search line by line. A search of the whole remaining file for a delimiter that it does
+        // not contain would be repeated for every doc string, which takes quadratic time.
         let mut offset = 0;
         let (opening, fence) = rest.split_inclusive('\n').find_map(|line| {
             let line_offset = offset;

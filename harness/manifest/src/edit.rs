@@ -40,9 +40,10 @@ pub struct EditError {
     pub reason: &'static str,
 }
 
-/// An append-only editor for the text of a manifest.
+/// An editor for the text of a manifest. It can add content, but never changes or removes any.
 ///
-/// Paths use the current key names, even if the file uses an old spelling.
+/// A `path` argument is a sequence of keys, starting at the top level. If a key has been renamed,
+/// use its new name, even if the file still has the old one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Editor {
     text: String,
@@ -51,9 +52,10 @@ pub struct Editor {
 /// The YAML style of a mapping or list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Style {
-    /// Flow style, with the byte offset of the opening bracket.
+    /// Flow style, as in `{ a: 1 }`. Holds the byte offset of the opening bracket.
     Flow(usize),
-    /// Block style, with the column of the parent key, or `None` at the top level.
+    /// Block style, with one entry per line. Holds the column of the parent key, or `None` at the
+    /// top level.
     Block(Option<usize>),
 }
 
@@ -222,9 +224,10 @@ impl Editor {
         self.text += lines;
     }
 
-    /// Accepts the edited text if it keeps all old content and contains the new value.
+    /// Replaces the editor's text with `text`. Fails if `text` has lost any old content or does not
+    /// contain the new value.
     ///
-    /// The new value can be missing if it was accidentally inserted into a YAML comment.
+    /// The new value can be missing if the edit accidentally placed it inside a YAML comment.
     fn commit(
         &mut self,
         text: String,
@@ -286,10 +289,10 @@ impl Editor {
         }
     }
 
-    /// Returns the offset at which a block ends. `from` is the offset of the block's key, and
-    /// `parent` is that key's column.
+    /// Returns the byte offset at which a block-style mapping ends. `from` is the offset of the key
+    /// that holds the mapping, and `parent` is the column of that key.
     fn end_of_block(&self, from: usize, parent: Option<usize>) -> usize {
-        // `...` marks the end of the YAML content.
+        // In YAML, a line that consists of `...` marks the end of the content.
         self.end_of(from, parent.is_some(), |column, line| match parent {
             Some(parent) => column > parent,
             None => column > 0 || line != "...",

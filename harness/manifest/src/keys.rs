@@ -1,13 +1,13 @@
 //! The types and the macro that declare manifest keys.
 //!
-//! Each key is declared once, with [`keys!`], next to the function that reads it. That declaration
-//! drives validation and default values. It also generates the JSON Schema and the key tables on
-//! the reference page. After you change a declaration, run `UPDATE_DOCS=1 cargo test -p
-//! rehearsal-manifest` to regenerate the files in `docs/`.
+//! Each key is declared once, with [`keys!`], next to the function that reads it. The declaration
+//! is used to validate the key and to supply its default value. The JSON Schema and
+//! `docs/reference/manifest.md` are also generated from the declarations. After you change a
+//! declaration, regenerate those files with `UPDATE_DOCS=1 cargo test -p rehearsal-manifest`.
 //!
-//! A `serde` or `schemars` derive would not work here, for two reasons. One YAML key can fill
-//! several fields of the validated types, and all errors must be reported together with their
-//! spans.
+//! A `serde` or `schemars` derive would not work here, for two reasons. First, one YAML key can set
+//! several fields of the resulting Rust types. Second, all errors must be reported at once, each
+//! with its location in the file.
 
 use std::time::Duration;
 
@@ -17,10 +17,10 @@ use crate::suggestion::nearest;
 
 /// The keys that one kind of table accepts. In this crate, *table* means a YAML mapping.
 pub(crate) struct Keys {
-    /// The name of the table in the schema and on the reference page.
+    /// The name of the table in the JSON Schema and in `docs/reference/manifest.md`.
     pub(crate) table: &'static str,
     pub(crate) title: &'static str,
-    /// The names of `entries`, in the same order.
+    /// The name of each key in `entries`, in the same order.
     pub(crate) names: &'static [&'static str],
     pub(crate) entries: &'static [Key],
 }
@@ -46,7 +46,7 @@ pub(crate) enum ValueType {
     /// A string, a number or a boolean.
     Scalar,
     Duration,
-    /// The key of a registered protocol.
+    /// The name of a supported protocol, such as `postgres`.
     Protocol,
     Any,
     Null,
@@ -57,7 +57,7 @@ pub(crate) enum ValueType {
     List(&'static ValueType),
     /// A table whose keys the user chooses.
     Map(&'static ValueType),
-    /// A table with declared keys.
+    /// A table that accepts only the given keys.
     Table(&'static Keys),
     AnyOf(&'static [ValueType]),
 }
@@ -68,8 +68,8 @@ pub(crate) enum DefaultValue {
     Required,
     /// The key has this YAML value.
     Literal(&'static str),
-    /// The code that reads the section computes the default. This Markdown text describes that
-    /// default on the reference page.
+    /// The default is computed by the code that reads the key. The string is a Markdown description
+    /// of the default for `docs/reference/manifest.md`.
     Described(&'static str),
     /// There is no default, usually because the key is one of several alternatives.
     Unset,
@@ -82,7 +82,7 @@ impl Keys {
         found.unwrap_or_else(|| panic!("`{name}` is not a key of `{}`", self.table))
     }
 
-    /// Returns the declared key that is closest to an unknown key.
+    /// Returns the declared key whose spelling is closest to the unknown key `written`.
     pub(crate) fn suggest(&self, written: &str) -> Option<&'static str> {
         let known = || self.names.iter().copied();
         let nearest = nearest(written, known())?;
@@ -99,7 +99,7 @@ impl Key {
         }
     }
 
-    /// Returns the default value as a duration. Panics if it is not one.
+    /// Parses the default value as a duration. Panics if the default is not a valid duration.
     pub(crate) fn default_duration(&self) -> Duration {
         parse_nonzero(self.default_literal()).expect("the default is a duration")
     }
@@ -131,9 +131,9 @@ impl ValueType {
 /// This defines `LimitsKeys::ALL`, which is a [`Keys`], and `LimitsKeys::STEP`, which is the name
 /// of the key.
 ///
-/// Sometimes one function reads the same key from several tables. In that case, write the key's
-/// name as a string in one table only. The other tables refer to that constant, as in
-/// `QUERY(QueryKeys::QUERY)`.
+/// Sometimes several tables have the same key, and one function reads it from all of them. In that
+/// case, write the key's name as a string in only one table. In the other tables, refer to the
+/// constant of that first table, as in `QUERY(QueryKeys::QUERY)`.
 macro_rules! keys {
     (
         $owner:ident: $table:literal, $title:literal;

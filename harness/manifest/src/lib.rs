@@ -1,18 +1,18 @@
 //! Loads and validates `rehearsal.yaml`, which describes the system under test. All errors in a
-//! file are reported at once, each with its source span.
+//! file are reported at once, each with its location.
 //!
 //! The modules form layers. Each layer imports only from the layers above it in this table.
 //!
-//! | modules | job |
+//! | modules | purpose |
 //! |---|---|
-//! | `suggestion`, `keys`, `yaml` | spelling suggestions, the `keys!` macro, YAML with spans |
+//! | `suggestion`, `keys`, `yaml` | spelling suggestions, the `keys!` macro, YAML parsing |
 //! | `old_keys` | support for the old spellings of renamed keys |
 //! | `values` | templates, JSON paths, command lines and other value types |
 //! | `protocol`, `lookup` | protocol descriptions; finding IDs in message content |
 //! | `error` | every error that a manifest can have |
 //! | `reader` | typed access to YAML values, name lookup and error reporting |
-//! | `sections` | the types, key declarations and reader of each section |
-//! | `manifest` | [`Manifest`], loading, and the checks that span several sections |
+//! | `sections` | the types, keys and parsing code for each section of the manifest |
+//! | `manifest` | [`Manifest`], loading, and the checks that involve several sections |
 //! | `reference`, `edit` | the JSON Schema and reference page; editing a manifest in place |
 
 mod edit;

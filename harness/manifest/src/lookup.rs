@@ -1,4 +1,5 @@
-//! Extracts job IDs and message names from bodies and attributes, decoding them if necessary.
+//! Extracts job IDs and message names from the bodies and attributes of messages. Encoded content,
+//! such as base64, is decoded first.
 
 pub mod decoding;
 
@@ -8,7 +9,8 @@ pub use self::decoding::{decode_base64, decompress, parse_form};
 
 use crate::{PathStep, Selector};
 
-/// Returns the scalar at `path` as text, or `None` if it is missing, null, an object or an array.
+/// Returns the value at `path` as text. Returns `None` unless the value is a string, a number or a
+/// boolean.
 pub fn lookup_body(body: &Value, path: &[PathStep]) -> Option<String> {
     let found = decoding::lookup_all(body, path).into_iter().next();
     found.and_then(decoding::scalar)
@@ -50,7 +52,8 @@ pub fn lookup_content(selector: &Selector, content: &[u8]) -> Vec<String> {
     }
 }
 
-/// Returns the body of a received (`Body`) or sent (`MessageBody`) SQS message.
+/// Returns the body of an SQS message. The field is named `Body` in a received message and
+/// `MessageBody` in a sent message.
 pub fn message_body(message: &Value) -> Option<&str> {
     let mut bodies = ["Body", "MessageBody"].iter();
     bodies.find_map(|member| message.get(member)?.as_str())
@@ -75,7 +78,8 @@ pub fn attributes(message: &Value) -> Vec<(&str, Vec<u8>)> {
 
 /// Returns an attribute's value and whether it is base64-encoded binary data.
 ///
-/// Message attributes take precedence over system attributes such as `MessageGroupId`.
+/// Looks in the user-defined `MessageAttributes` first, and then in the attributes that SQS
+/// defines, such as `MessageGroupId`.
 fn attribute<'m>(message: &'m Value, name: &str) -> Option<(&'m str, bool)> {
     let custom = message
         .get("MessageAttributes")

@@ -1,8 +1,8 @@
 //! Keeps manifests working after a key is renamed. The renamed keys are listed in
 //! [`MANIFEST_KEYS`].
 //!
-//! Old keys are replaced in the YAML tree before it is read, so the section readers only see
-//! current names.
+//! Old key names are replaced in the YAML tree right after parsing, so the code that reads each
+//! section only sees the current names.
 
 use std::path::Path;
 
@@ -18,16 +18,18 @@ pub(crate) const MUTANTS_FILE: &[&str] = &["mutants", "named"];
 /// The scope of a queue profile file, which has the same format as a dependency's `queues`.
 pub(crate) const QUEUE_PROFILES: &[&str] = &["dependencies", "*", "queues"];
 
-/// One use of an old spelling.
+/// One place in a file where the old name of a renamed key or placeholder is used.
 pub(crate) struct OldKey {
     pub(crate) rename: &'static Rename,
     pub(crate) span: Span,
-    /// The span of the new key, if the same mapping has both spellings.
+    /// The span of the key with the new name, if the same mapping uses both the old and the new
+    /// name.
     pub(crate) conflict: Option<Span>,
 }
 
 impl OldKey {
-    /// Formats the warning, including its location.
+    /// Formats a warning that says that the key was renamed. The warning starts with the key's
+    /// location.
     pub(crate) fn warning(&self, path: &Path, source: &Source<'_>) -> String {
         let SourceLocation { line, column, .. } =
             source.locate(source.narrow(self.span, self.rename.old));
@@ -36,11 +38,12 @@ impl OldKey {
     }
 }
 
-/// Replaces the old spellings in a parsed file, and returns the replaced keys in file order.
+/// Replaces old key names with new ones in a parsed file, and returns the replaced keys in file
+/// order. If a mapping uses both the old and the new name of a key, the entry with the old name is
+/// removed.
 ///
 /// `scope` says which part of a manifest the file corresponds to. For example, a mutants file
-/// corresponds to `mutants.named`. If a mapping has both spellings of a key, the old spelling is
-/// removed.
+/// corresponds to `mutants.named`.
 pub(crate) fn upgrade(root: &mut Node, scope: &[&str]) -> Vec<OldKey> {
     let mut found = Vec::new();
     visit(root, scope, &mut found);
@@ -50,7 +53,7 @@ pub(crate) fn upgrade(root: &mut Node, scope: &[&str]) -> Vec<OldKey> {
     found
 }
 
-/// Returns `text` with the given old spellings replaced.
+/// Returns `text` with each of `old_keys` replaced by its new name.
 pub(crate) fn upgrade_text(text: &str, old_keys: &[OldKey]) -> String {
     let source = Source::new(text);
     let mut upgraded = text.to_owned();
@@ -126,7 +129,7 @@ mod tests {
     use crate::manifest::RootKeys;
     use crate::{Editor, Manifest, ManifestErrorKind, NewValue};
 
-    /// A valid manifest that uses the new spelling of every renamed key.
+    /// A valid manifest that uses the new name of every renamed key.
     const CURRENT: &str = include_str!("old_keys/current.yaml");
 
     fn parse(text: &str) -> Result<Manifest, crate::ManifestError> {
@@ -142,7 +145,7 @@ mod tests {
         warnings.filter(|it| it.contains("renamed")).collect()
     }
 
-    /// Finds the new spelling of `rename` in [`CURRENT`].
+    /// Returns the location of `rename.new` in [`CURRENT`].
     fn locate(rename: &Rename) -> SourceLocation {
         fn search(node: &Node, path: &[&str], rename: &Rename) -> Option<Span> {
             let in_scope = is_in_scope(rename, path);

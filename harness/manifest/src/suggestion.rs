@@ -1,4 +1,4 @@
-//! Spelling suggestions and name lists for error messages.
+//! Suggests corrections for misspelled names, and formats lists of names for error messages.
 
 use std::fmt::Write as _;
 

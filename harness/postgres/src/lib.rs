@@ -1,4 +1,5 @@
-//! The PostgreSQL proxy, tables that serve as queues, and the embedded PostgreSQL server.
+//! PostgreSQL support for the harness. This crate contains the proxy, the code that tracks tables
+//! used as queues, and the embedded server.
 
 pub mod provider;
 pub mod proxy;

@@ -15,14 +15,15 @@ use rehearsal_core::redact::redactor;
 /// The largest size to which an unprivileged process can grow a pipe.
 const MAX_PIPE_SIZE: usize = 1 << 20;
 
-/// The open pipes, so that a log can be flushed by its path.
+/// All open log pipes. `flush_log` uses this list to find the pipes that write to a given log.
 static PIPES: Mutex<Vec<Weak<LogPipe>>> = Mutex::new(Vec::new());
 
 /// An unmasked copy of a process's output, in memory.
 pub(crate) type RawOutput = Arc<Mutex<Vec<u8>>>;
 
-/// A writer that appends to a log and masks secrets. If a write ends with what may be the start of
-/// a secret, those bytes are buffered until the next write or until the writer is dropped.
+/// A writer that appends to a log and masks secrets. A secret can be split across two writes. If
+/// the last bytes of a write could be the start of a secret, they are therefore buffered until the
+/// next write or until the writer is dropped.
 #[derive(Debug)]
 pub(crate) struct LogWriter {
     file: File,
@@ -65,7 +66,8 @@ impl Drop for LogWriter {
     }
 }
 
-/// A pipe from a host process to its log. A thread drains the pipe until all writers have exited.
+/// A pipe that carries the output of a host process to its log. A thread reads from the pipe until
+/// every process has closed the write end.
 #[derive(Debug)]
 pub(crate) struct LogPipe {
     path: PathBuf,
@@ -74,7 +76,8 @@ pub(crate) struct LogPipe {
 }
 
 impl LogPipe {
-    /// Creates the pipe and starts draining it. Also returns the write end to give to the process.
+    /// Creates the pipe and starts the thread that reads from it. Returns the pipe and its write
+    /// end, which the caller passes to the process.
     pub(crate) fn open(path: &Path, writer: LogWriter) -> io::Result<(Arc<Self>, File)> {
         let (reader, input) = io::pipe()?;
         fcntl(&reader, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
@@ -131,7 +134,7 @@ impl LogPipe {
     }
 }
 
-/// Writes any output that is still in a pipe to the log at `path`.
+/// Brings the log at `path` up to date by copying any output that is still waiting in its pipes.
 pub fn flush_log(path: &Path) {
     let pipes: Vec<_> = lock(&PIPES).iter().filter_map(Weak::upgrade).collect();
     for pipe in pipes.iter().filter(|pipe| pipe.path == path) {

@@ -31,7 +31,8 @@ use crate::{Leftover, Registry, kill};
 /// The configuration of a process to start.
 #[derive(Clone, Debug)]
 pub struct ProcessSpec {
-    /// The name used in errors, logs and records, such as `worker-1#2`.
+    /// The name that identifies the process in errors, logs and cleanup records, such as
+    /// `worker-1#2`.
     pub name: String,
     /// The program. If the path contains a `/`, it is relative to `directory`. Otherwise, the
     /// program is looked up in `PATH`.
@@ -44,20 +45,20 @@ pub struct ProcessSpec {
     pub logs: Logs,
     /// The user and group to run as. Defaults to those of the harness.
     pub account: Option<Account>,
-    /// The memory limit in bytes. A container that exceeds the limit is killed. In a host process,
-    /// allocations beyond the limit fail.
+    /// The memory limit in bytes. A process in a container is killed if it exceeds the limit. A
+    /// process on the host is not killed, but its allocations fail.
     pub memory: Option<u64>,
     /// Whether to run in a new PID namespace, if permitted. Use this for servers whose child
     /// processes leave the process group.
     ///
-    /// Never set this for a process under test: as PID 1, it would ignore every signal that it does
-    /// not handle.
+    /// Never set this for a process under test. The process would be PID 1 in its namespace, and
+    /// PID 1 ignores every signal for which it has no handler.
     pub namespace: bool,
 }
 
 impl ProcessSpec {
-    /// Registers the secrets in the environment and arguments, so that they are masked if the
-    /// process prints them.
+    /// Finds secrets in the environment and arguments, and registers them so that they are masked
+    /// if the process prints them.
     pub(crate) fn register_secrets(&self) {
         for (name, value) in &self.environment {
             redactor().observe_variable(&name.to_string_lossy(), &value.to_string_lossy());
@@ -74,7 +75,8 @@ pub enum ProcessState {
     Running,
     /// Suspended by a signal such as SIGSTOP.
     Stopped,
-    /// Exited and reaped. The rest of its process group has been killed.
+    /// The process has exited and has been reaped. The other processes in its group have been
+    /// killed.
     Exited(ExitOutcome),
 }
 
@@ -153,8 +155,9 @@ pub(crate) struct Shared {
     pub(crate) logs: Logs,
     pub(crate) control: Box<dyn Control>,
     pub(crate) state: watch::Sender<ProcessState>,
-    /// Whether the process has been reaped. The lock is held while signaling and reaping, so that a
-    /// signal never reaches a process that reuses the PID.
+    /// Whether the process has been reaped. After that, the kernel can give its PID to another
+    /// process. This lock is held while sending a signal and while reaping, so that a signal never
+    /// reaches that other process.
     pub(crate) reaped: Mutex<bool>,
 }
 
@@ -176,7 +179,7 @@ impl Child {
         }
     }
 
-    /// Returns the name used in errors, logs and records.
+    /// Returns the name that identifies the process in errors, logs and cleanup records.
     pub fn name(&self) -> &str {
         &self.shared.name
     }
@@ -233,8 +236,8 @@ impl Child {
                 .await;
             match exited.as_deref() {
                 Ok(ProcessState::Exited(outcome)) => *outcome,
-                // Unreachable in practice: the watcher publishes the exit before dropping the
-                // sender.
+                // This should not happen, because the task that watches the process always
+                // publishes the exit before it drops the sender.
                 _ => ExitOutcome::Unknown,
             }
         }
@@ -268,7 +271,8 @@ impl Child {
     /// Sends SIGTERM, and kills the process if it has not exited after `grace`.
     pub async fn stop(&self, grace: Duration) -> ExitOutcome {
         if self.signal(Signal::SIGTERM).is_ok() {
-            // A suspended process only handles the signal after it resumes.
+            // Resume the process in case it is suspended. Otherwise it could not handle the
+            // SIGTERM.
             let _ = self.signal(Signal::SIGCONT);
             if let Ok(outcome) = tokio::time::timeout(grace, self.exited()).await {
                 return outcome;
@@ -357,7 +361,8 @@ impl Shared {
         }
     }
 
-    /// Publishes a state change, unless the process has already exited.
+    /// Sets the state and wakes the tasks that wait for it. Does nothing if the process has already
+    /// exited.
     #[cfg_attr(not(feature = "containers"), allow(dead_code))]
     pub(crate) fn publish(&self, state: ProcessState) {
         self.state.send_if_modified(|known| {
@@ -369,7 +374,7 @@ impl Shared {
         });
     }
 
-    /// Publishes the exit. No signals are delivered after this.
+    /// Sets the state to `Exited`. After this, attempts to signal the process fail.
     #[cfg_attr(not(feature = "containers"), allow(dead_code))]
     pub(crate) fn publish_exit(&self, outcome: ExitOutcome) {
         *self.reaped.lock().unwrap_or_else(PoisonError::into_inner) = true;
@@ -403,7 +408,8 @@ impl Shared {
             })
     }
 
-    /// Publishes each state change until the process exits.
+    /// Blocks until the process has exited, and updates `state` whenever the process stops, resumes
+    /// or exits.
     fn watch(&self, marker: Option<Marker>, pipes: &[Arc<LogPipe>]) {
         let wait = |flags| crate::kernel::wait_for_child(self.pid, flags);
         let flags_without_reaping = WaitPidFlag::WEXITED
@@ -427,7 +433,8 @@ impl Shared {
                     }
                 }
                 Err(Errno::EINTR) => {}
-                // The process exited. EINVAL means that it was killed by a signal unknown to `nix`.
+                // The process exited. This includes the error `EINVAL`, which `nix` returns if the
+                // process was killed by a signal that `nix` does not know.
                 Ok(_) | Err(_) => break,
             }
         }
@@ -441,14 +448,16 @@ impl Shared {
         self.state.send_replace(ProcessState::Exited(outcome));
     }
 
-    /// Kills the rest of the process group, and any descendants that left the group. A surviving
-    /// daemon would keep doing the work of a process that is supposed to be dead.
+    /// Kills the other processes in the process group, and any descendants that left the group.
+    /// Otherwise a surviving descendant could keep doing the work of a process that is supposed to
+    /// be dead.
     ///
-    /// The group ID is the PID of this process. It cannot have been reused, because this process
-    /// has not been reaped yet.
+    /// The process group ID equals `self.pid`. The kernel cannot have reused that number, because
+    /// the process has not been reaped yet.
     fn kill_descendants(&self, marker: Option<Marker>) {
         let is_descendant = |pid| {
-            // A process that started before this one cannot be its descendant.
+            // The marker identifies descendants that left the group. Also check the start time,
+            // because a descendant cannot be older than `self.pid`.
             let escaped =
                 |marker: Marker| marker.matches(pid) && procfs::started_since(pid, self.started);
             getpgid(Some(pid)) == Ok(self.pid) || marker.is_some_and(escaped)
@@ -485,7 +494,8 @@ fn open_pipes(logs: &Logs) -> Result<(Pipes, File, File), (PathBuf, io::Error)> 
     let (out_writer, err_writer) = logs.open()?;
     let (out_pipe, stdout) = LogPipe::open(&logs.stdout, out_writer).map_err(failed)?;
     if logs.stdout == logs.stderr {
-        // Sharing one pipe preserves the order of the two streams.
+        // Use one pipe for stdout and stderr, so that their lines appear in the log in the order
+        // that they were written.
         let stderr = stdout.try_clone().map_err(failed)?;
         return Ok((vec![out_pipe], stdout, stderr));
     }
@@ -516,7 +526,8 @@ async fn launch_watched(
             // An unreaped child always has a `/proc` entry, even if it has already exited.
             let started = procfs::stat(pid).map_or(StartTime(0), |stat| stat.started);
             let shared = Arc::new(Shared::new(name, pid, started, logs, HostChild(pid)));
-            // If the caller is gone, the handle is dropped, which kills the process.
+            // If the caller has stopped waiting, `send` fails and the `Child` is dropped, which
+            // kills the process.
             let _ = sender.send(Ok(Child::new(&shared)));
             shared.watch(marker, &pipes);
         })?;
@@ -573,7 +584,7 @@ fn interpreter(script: &Path) -> Option<String> {
     let mut script = io::BufReader::new(io::Read::take(script, 512));
     io::BufRead::read_until(&mut script, b'\n', &mut line).ok()?;
     let line = String::from_utf8_lossy(line.strip_prefix(b"#!")?);
-    // The kernel treats a carriage return as part of the name.
+    // Do not split at `\r`, because the kernel treats it as part of the interpreter's name.
     let name = line.split([' ', '\t', '\n']).find(|it| !it.is_empty())?;
     Some(name.replace('\r', "\\r"))
 }

@@ -16,12 +16,12 @@ use crate::kernel;
 /// The time to wait for an exit after SIGKILL.
 const KILL_TIMEOUT_MS: u16 = 10_000;
 
-/// A descendant of a started process.
+/// A direct or indirect child of a process that the harness started.
 #[derive(Debug)]
 pub struct Descendant {
     /// The PID on the host.
     pub pid: Pid,
-    /// The connections that no other process shares. They close when this process exits.
+    /// The connections that only this process holds. They close when this process exits.
     pub connections: BTreeSet<Endpoints>,
     handle: OwnedFd,
 }
@@ -46,11 +46,10 @@ pub enum DescendantError {
 }
 
 impl Descendant {
-    /// Finds the descendant of `parent` that holds a connection. This call is blocking.
+    /// Finds the descendant of `parent` that holds `connection`. This function blocks.
     ///
     /// # Errors
-    /// Fails if `parent` itself holds the connection, or if the number of descendants that hold it
-    /// is not exactly one.
+    /// Fails if `parent` itself holds the connection, or unless exactly one descendant holds it.
     pub fn find_by_connection(
         parent: &Child,
         connection: Endpoints,
@@ -73,8 +72,8 @@ impl Descendant {
         };
         let handle =
             kernel::open_process(pid).map_err(|error| DescendantError::Signal(pid, error))?;
-        // Check again now that the handle is open, because the PID may have been reused since the
-        // first check.
+        // The PID may have been reused before `handle` was opened, so check again that the process
+        // holds the connection.
         let mut own = sockets::socket_inodes(pid);
         if !own.contains(inode) {
             return Err(DescendantError::NotFound);
@@ -88,7 +87,7 @@ impl Descendant {
         })
     }
 
-    /// Kills only this process and blocks until it exits.
+    /// Kills this process, but not its children, and blocks until it has exited.
     ///
     /// # Errors
     /// Fails if the signal cannot be sent or the process does not exit in time.

@@ -1,5 +1,5 @@
-//! The traits that abstract over where processes run. Every driver returns the same [`Child`]
-//! handle.
+//! The traits that let the harness run processes either on the host or in containers. Every driver
+//! represents a started process as a [`Child`].
 //!
 //! ```text
 //! DriverKind ── open ──▶ Driver: one per run
@@ -18,7 +18,7 @@ use crate::child::{Child, ProcessSpec, StartError};
 
 pub use rehearsal_core::driver::ContainerSettings;
 
-/// Runs the processes of one run.
+/// Manages the processes of the system under test for one run of the harness.
 pub trait Driver: Send + Sync + 'static {
     /// Returns the host address at which the driver's processes can reach the proxies.
     fn host_address(&self) -> IpAddr;
@@ -56,12 +56,13 @@ pub trait Placement: Debug + Send + Sync + 'static {
         Box::pin(async { Err(PlacementError::Host) })
     }
 
-    /// Returns whether the partition is confirmed to be in effect.
+    /// Returns whether the process's traffic is in fact being dropped.
     fn is_partitioned(&self) -> BoxFuture<'_, Result<bool, PlacementError>> {
         Box::pin(async { Ok(false) })
     }
 
-    /// Heals a partition, if there is one. Connections that have not timed out resume.
+    /// Undoes [`Self::partition`], if it is in effect. Connections continue to work unless they
+    /// timed out during the partition.
     fn heal(&self) -> BoxFuture<'_, Result<(), PlacementError>> {
         Box::pin(async { Ok(()) })
     }

@@ -41,7 +41,7 @@ impl DriverKind {
     /// The names of all drivers.
     pub const ALL: &[&str] = driver::DRIVERS;
 
-    /// Returns the driver that a validated manifest names.
+    /// Returns the driver called `name`. The name must come from a validated manifest.
     pub fn from_manifest(name: &str) -> Self {
         name.parse()
             .expect("manifest validation rejects unknown drivers")

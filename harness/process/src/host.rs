@@ -11,7 +11,8 @@ use super::{
     Child, Driver, OpenFuture, Placement, Port, ProcessSpec, Registry, StartError, free_port,
 };
 
-/// The host, which acts as both the driver and every placement.
+/// The machine that the harness runs on. It implements both [`Driver`] and [`Placement`], because
+/// all process instances run in the same place.
 #[derive(Clone, Debug)]
 struct Host(Registry);
 

@@ -31,7 +31,8 @@ mod calls {
     use rustix::thread::{set_thread_gid, set_thread_groups, set_thread_uid};
     use socket2::{SockFilter, SockRef};
 
-    /// Opens a pidfd. It becomes readable when the process exits, and is not affected by PID reuse.
+    /// Opens a pidfd, which is a file descriptor that refers to a process. The pidfd becomes
+    /// readable when the process exits, and is not affected by PID reuse.
     pub(crate) fn open_process(pid: Pid) -> nix::Result<OwnedFd> {
         let pid = rustix::process::Pid::from_raw(pid.as_raw()).ok_or(Errno::EINVAL)?;
         let handle = pidfd_open(pid, PidfdFlags::NONBLOCK);
@@ -75,8 +76,8 @@ mod calls {
             child();
             127
         });
-        // SAFETY: guaranteed by the caller. The child's borrows stay valid because this thread is
-        // suspended until the child calls `exec` or exits.
+        // SAFETY: guaranteed by the caller. The references that `child` captures stay valid,
+        // because this thread is suspended until the new process calls `exec` or exits.
         unsafe { clone(child, stack, flags, Some(libc::SIGCHLD)) }
     }
 
@@ -85,7 +86,7 @@ mod calls {
     /// With glibc, a file that is not a binary and has no `#!` line is run by the shell.
     ///
     /// # Safety
-    /// Both slices must be null-terminated arrays of valid C strings.
+    /// `arguments` and `variables` must be null-terminated arrays of valid C strings.
     pub(crate) unsafe fn exec(
         program: &CStr,
         arguments: &[*const c_char],
@@ -102,7 +103,7 @@ mod calls {
     /// switch the parent's threads.
     pub(crate) fn change_account(user: Uid, group: Gid) -> nix::Result<()> {
         match set_thread_groups(&[]) {
-            // A user namespace can forbid this even for root.
+            // In a user namespace, even root may not be permitted to drop supplementary groups.
             Ok(()) | Err(rustix::io::Errno::PERM) => {}
             Err(error) => return Err(errno(error)),
         }
@@ -143,8 +144,8 @@ mod calls {
     /// retransmit them. See `SO_ATTACH_FILTER` in socket(7).
     pub fn drop_new_handshakes(listener: &TcpListener) -> io::Result<()> {
         SockRef::from(listener).attach_filter(&[
-            // Load the TCP flags (byte 13) and mask SYN and ACK. Drop the packet if only SYN is
-            // set.
+            // Load the TCP flags (byte 13) and keep only the SYN and ACK bits. Drop the packet if
+            // SYN is set and ACK is not.
             SockFilter::new(0x30, 0, 0, 13),
             SockFilter::new(0x54, 0, 0, 0x12),
             SockFilter::new(0x15, 0, 1, 0x02),

@@ -18,7 +18,7 @@ const RESCAN_INTERVAL: Duration = Duration::from_millis(50);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Kills all processes that match `is_target`, and blocks until they have exited or the timeout
-/// expires. Calls `before_scan` each time before it lists the processes.
+/// expires. Calls `before_scan` before each scan of the process list.
 pub(crate) fn kill_all(
     timeout: Duration,
     is_target: impl Fn(Pid) -> bool,
@@ -57,7 +57,8 @@ pub(crate) fn wait(pids: &[Pid]) {
         handles += 1;
         let remaining = RESCAN_INTERVAL.saturating_sub(started.elapsed());
         let timeout = PollTimeout::try_from(remaining).unwrap_or(PollTimeout::ZERO);
-        // A pidfd becomes readable on exit. An interrupted poll only shortens the wait.
+        // A pidfd becomes readable when its process exits. If a signal interrupts `poll`, the wait
+        // just ends early, which is harmless.
         let _ = poll(
             &mut [PollFd::new(handle.as_fd(), PollFlags::POLLIN)],
             timeout,

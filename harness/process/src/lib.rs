@@ -12,9 +12,9 @@
 //!    │           ▲ starts
 //!    │        Driver: host processes or containers
 //!    │
-//!    ├─ finish: kills and removes everything that is recorded or has the run ID
-//!    ├─ watchdog: does the same if the harness is killed
-//!    └─ sweep: does the same at the next start, if the watchdog was also killed
+//!    ├─ finish: kills and removes every resource that is in the record or tagged with the run ID
+//!    ├─ watchdog: a helper process that cleans up if the harness is killed
+//!    └─ sweep: cleans up when the harness next starts, if the watchdog was also killed
 //! ```
 
 mod capture;

@@ -1,8 +1,8 @@
 //! Limits the size of a log by keeping its start and end and dropping the middle.
 //!
-//! The process keeps appending and must not be blocked. While it runs, the middle is freed by
-//! punching a hole in the file, which leaves all offsets unchanged. The hole is removed after the
-//! run, when nothing writes to the file anymore.
+//! A running process keeps appending to its log and must not be blocked. The middle of the log is
+//! therefore freed by punching a hole in the file, which leaves all offsets unchanged. After the
+//! run, when nothing writes to the log anymore, the file is rewritten without the hole.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
@@ -16,7 +16,8 @@ use std::time::Duration;
 use super::output::Logs;
 use crate::kernel;
 
-/// The interval for checking log sizes. Polling avoids the low per-user limit on inotify instances.
+/// The interval for checking log sizes. Polling is used instead of inotify, because each user can
+/// only have a few inotify instances.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The size limits of a log, in bytes.
@@ -36,7 +37,7 @@ pub(crate) const DEFAULT_LIMIT: LogLimit = LogLimit {
 /// The file system block size, to which holes are aligned.
 const BLOCK: u64 = 4096;
 
-/// The logs of a run that have been truncated. Clones share the same set.
+/// Truncates large logs and remembers their paths. Clones share the same set of paths.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LogLimiter(Arc<Mutex<BTreeSet<PathBuf>>>);
 

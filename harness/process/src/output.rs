@@ -12,7 +12,8 @@ use super::capture::{LogWriter, RawOutput, flush_log, lock};
 
 /// The number of bytes to read from the end of a log to find its last lines.
 const TAIL_BYTES: u64 = 16 * 1024;
-/// The interval for polling a log. Polling avoids the low per-user limit on inotify instances.
+/// The interval for polling a log. Polling is used instead of inotify, because each user can only
+/// have a few inotify instances.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The log files of one incarnation.
@@ -44,8 +45,8 @@ impl Logs {
         }
     }
 
-    /// Returns the unmasked standard output so far. The result is empty unless the logs were
-    /// created with [`Logs::capturing`].
+    /// Returns the standard output so far, without masking secrets. The result is empty unless the
+    /// logs were created with [`Logs::capturing`].
     pub fn captured(&self) -> Vec<u8> {
         flush_log(&self.stdout);
         let raw = self.raw_stdout.as_ref();
@@ -79,7 +80,8 @@ impl Logs {
             .collect()
     }
 
-    /// Waits until either file has a complete line that contains `text`, and returns that line.
+    /// Waits until one of the log files has a complete line that contains `text`, and returns that
+    /// line.
     ///
     /// # Errors
     /// Fails if a log cannot be read.

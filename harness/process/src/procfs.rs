@@ -57,15 +57,17 @@ fn parse_stat(line: &str) -> Option<Stat> {
     })
 }
 
-/// Returns whether the kernel would discard a signal. PID 1 of a namespace only receives SIGKILL,
-/// SIGSTOP, SIGCONT and signals that it handles.
+/// Returns whether the kernel would discard `signal` if it were sent to `pid`. This happens if the
+/// process is PID 1 in its namespace and has no handler for the signal. SIGKILL, SIGSTOP and
+/// SIGCONT are always delivered.
 pub fn ignores(pid: Pid, signal: Signal) -> bool {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     ignores_by_status(&status, signal)
 }
 
 fn ignores_by_status(status: &str, signal: Signal) -> bool {
-    // `NSpid` lists the PID in this namespace and then in each nested one.
+    // `NSpid` lists the process's PID in the harness's namespace, followed by its PID in each
+    // nested namespace.
     let mut numbers = field(status, "NSpid")
         .unwrap_or_default()
         .split_whitespace();
@@ -80,13 +82,15 @@ fn field<'s>(status: &'s str, name: &str) -> Option<&'s str> {
         .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
 }
 
-/// Returns whether a signal mask contains `signal`, or `None` if the field is missing.
+/// Returns whether the signal mask in the field named `set` contains `signal`. Returns `None` if
+/// `status` has no such field.
 fn mask_contains(status: &str, set: &str, signal: Signal) -> Option<bool> {
     let mask = u64::from_str_radix(field(status, set)?.trim(), 16).ok()?;
     Some(mask >> (signal as i32 - 1) & 1 == 1)
 }
 
-/// Returns whether the process with this PID and start time is alive. Zombies are not.
+/// Returns whether the process with this PID and start time is alive. A zombie does not count as
+/// alive.
 pub fn is_running(pid: Pid, started: StartTime) -> bool {
     stat(pid).is_some_and(|stat| stat.started == started && !stat.is_dead())
 }

@@ -7,7 +7,7 @@
 //!
 //! ```text
 //! <state root>/lock              held while a run starts or a sweep looks for dead runs
-//! <state root>/<run>/harness     identifies the harness; locked while it is alive
+//! <state root>/<run>/harness     identifies the harness; locked while the harness is running
 //! <state root>/<run>/leftovers   one JSON object per line
 //! ```
 
@@ -42,15 +42,16 @@ pub enum Leftover {
         /// The start time, which guards against PID reuse.
         started: StartTime,
     },
-    /// All processes that run this program in this directory. Some servers can only be found this
-    /// way, because their processes leave the process group and overwrite their environment.
+    /// All processes that run `program` with `directory` as their working directory. Some servers
+    /// can only be found this way, because their processes leave the process group and overwrite
+    /// the environment variable that holds the run ID.
     Server {
         name: String,
         program: PathBuf,
         directory: PathBuf,
     },
-    /// All containers, networks and volumes that have the run's label. This entry is written before
-    /// the first of them is created.
+    /// All containers, networks and volumes that are labeled with the run ID. This entry is written
+    /// before any such resource is created.
     Engine {
         /// The engine's address, such as `unix:///var/run/docker.sock`.
         host: String,
@@ -117,8 +118,9 @@ impl Registry {
         &self.0.directory
     }
 
-    /// Returns the directory that holds the certificates for the run's processes to trust, if it
-    /// exists. Containers mount the directory at the same path.
+    /// Returns the directory with the TLS certificates that the run's processes should trust, or
+    /// `None` if it has not been created. Containers mount the directory at the same path as on the
+    /// host.
     pub(crate) fn certificates(&self) -> Option<PathBuf> {
         let certificates = self.0.certificates.lock();
         certificates.unwrap_or_else(PoisonError::into_inner).clone()
@@ -154,7 +156,8 @@ impl Registry {
     /// Records a resource. Register a directory before creating it.
     ///
     /// # Errors
-    /// Fails if the record cannot be written, or if a directory's name lacks the run's prefix.
+    /// Fails if the record cannot be written, or if a directory's name does not start with
+    /// `rehearse-<run>-`.
     pub fn register(&self, leftover: &Leftover) -> Result<(), RegistryError> {
         if let Leftover::Directory { path } = leftover
             && !belongs_to_run(path, &self.0.run)
@@ -195,7 +198,7 @@ impl Registry {
     }
 }
 
-/// Returns whether a path is absolute and its name has the run's prefix.
+/// Returns whether `path` is absolute and its last component starts with `rehearse-<run>-`.
 pub(crate) fn belongs_to_run(path: &Path, run: &RunId) -> bool {
     let name = path.file_name().and_then(|name| name.to_str());
     path.is_absolute()

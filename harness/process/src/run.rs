@@ -22,8 +22,8 @@ use crate::watchdog::{Watchdog, WatchdogCommand};
 #[derive(Clone, Debug)]
 pub struct RunOptions {
     pub run: RunId,
-    /// The directory that contains the record of each run. It is created if missing. All runs of a
-    /// user must use the same directory, so that a sweep can find them.
+    /// The directory that contains the record of each run. It is created if missing. All runs that
+    /// one user starts must use the same directory, so that a sweep can find their records.
     pub state_root: PathBuf,
     /// The harness's environment. Processes inherit only the variables on the allow list.
     pub environment: Variables,
@@ -34,7 +34,7 @@ pub struct RunOptions {
 /// An error from starting a run.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// Precise kills and reliable cleanup depend on Linux.
+    /// The harness needs Linux features to kill processes at exact points and to clean up reliably.
     #[error(
         "running a system requires Linux; use a container or a virtual machine. The `check`, \
          `steps`, `analyze`, `show` and `report` commands work on any platform"
@@ -47,12 +47,12 @@ pub enum RunError {
         path: PathBuf,
         source: io::Error,
     },
-    /// The state directory is not private.
+    /// Other users may have access to the `state_root` directory.
     #[error(transparent)]
     StateDirectory(#[from] PrivateDirError),
     #[error("cannot start run `{run}`: {} already exists; choose another run ID", path.display())]
     AlreadyExists { run: RunId, path: PathBuf },
-    /// The ID is not a safe directory name.
+    /// The run ID is not safe to use as a directory name.
     #[error("invalid run ID `{run}`: use 6 to 64 letters, digits and hyphens")]
     Id { run: RunId },
     #[error("cannot start run `{run}`: {source}")]
@@ -65,8 +65,8 @@ pub enum RunError {
     },
 }
 
-/// A guard that cleans up a run's resources. Call [`RunGuard::finish`] to get the result. Dropping
-/// the guard also cleans up, but ignores errors.
+/// A guard that cleans up a run's resources. Call [`RunGuard::finish`] to clean up and find out
+/// what was removed. Dropping the guard also cleans up, but ignores errors.
 ///
 /// If the harness is killed, a separate watchdog process cleans up. If the watchdog is also killed,
 /// the next sweep cleans up.
@@ -119,8 +119,8 @@ impl RunGuard {
             },
         };
         PrivateDir::create(&state_root)?;
-        // Hold the root lock until the `harness` file is locked. Otherwise a sweep could mistake
-        // the new directory for a dead run.
+        // Hold `root_lock` until the `harness` file is locked. Otherwise a sweep could conclude
+        // that the harness of the new run has exited, and remove `directory`.
         let root_lock = sweep::lock_root(&state_root).map_err(failed)?;
         let created = fs::DirBuilder::new().mode(0o700).create(&directory);
         created.map_err(failed)?;
@@ -187,7 +187,8 @@ impl Drop for RunGuard {
 impl RunState {
     fn clean(self) -> SweptRun {
         let swept = sweep::clean(&self.directory);
-        // If something could not be removed, the watchdog takes the lock and tries again.
+        // Unlock the `harness` file. If something could not be removed, the watchdog then locks the
+        // file and retries the cleanup.
         drop(self.harness);
         self.watchdog.stop();
         swept

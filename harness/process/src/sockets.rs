@@ -49,16 +49,18 @@ pub(crate) fn connections(pid: Pid) -> BTreeMap<Endpoints, u64> {
         .collect()
 }
 
-/// Returns whether a connection comes from a trusted process: one that runs as the current user,
-/// descends from this process, or runs in a container. This call is blocking.
+/// Returns whether a connection comes from a trusted process. A process is trusted if it runs as
+/// the current user, is a descendant of the harness, or runs in a container. This function blocks.
 pub fn is_trusted(client: Endpoints) -> bool {
-    // An address that cannot be bound here is in the network namespace of a container.
+    // If the client's IP address cannot be bound on the host, the client is in a container's
+    // network namespace.
     let bound = UdpSocket::bind((client.0.ip(), 0));
     if bound.is_err_and(|error| error.kind() == std::io::ErrorKind::AddrNotAvailable) {
         return true;
     }
     let this = Pid::this();
-    // Retry because the kernel can skip a row. A closed socket has no inode and no owner.
+    // Read the socket table up to three times, because the kernel can skip a row if the table
+    // changes during a read. Ignore closed sockets, which have inode 0 and no owner.
     let mut sockets = (0..3).flat_map(|_| table(this));
     let found = sockets.find(|it| {
         it.inode != 0 && (canonical(it.endpoints.0), canonical(it.endpoints.1)) == client

@@ -34,8 +34,8 @@ pub struct SweepReport {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SweptRun {
     pub run: RunId,
-    /// The processes that were killed, as `name (pid)`, and the container resources that were
-    /// removed.
+    /// The names of the killed processes and the removed container resources. A process is listed
+    /// as `name (pid)`.
     pub killed: Vec<String>,
     /// The directories that were removed.
     pub removed: Vec<PathBuf>,
@@ -54,7 +54,7 @@ impl SweptRun {
     }
 }
 
-/// Cleans up every run in `state_root` whose harness has exited. This call is blocking.
+/// Cleans up every run in `state_root` whose harness has exited. This function blocks.
 ///
 /// # Errors
 /// Fails if the state root is not private or cannot be read. A missing root is not an error.
@@ -90,8 +90,8 @@ pub fn sweep(state_root: &Path) -> io::Result<SweepReport> {
 
 enum Claim {
     Alive,
-    /// The harness has exited. Holding the locked file prevents other sweeps from cleaning up the
-    /// same run. It is `None` if the harness never created the file.
+    /// The harness has exited. The value is the run's `harness` file, which is now locked so that
+    /// no other sweep cleans up the same run. The value is `None` if that file was never created.
     Dead(Option<File>),
 }
 
@@ -130,8 +130,8 @@ fn run_id(directory: &Path) -> RunId {
 
 /// Kills a run's processes, removes its other resources, and then removes its record.
 ///
-/// The caller must have exclusive access to the record. Unless the caller is the run's harness,
-/// that harness must have exited.
+/// The caller must have exclusive access to the record. The caller must also either be the harness
+/// that started the run, or know that this harness has exited.
 pub(crate) fn clean(directory: &Path) -> SweptRun {
     let run = run_id(directory);
     let mut swept = SweptRun {
@@ -182,7 +182,7 @@ fn remove_containers(leftovers: &[Leftover], directory: &Path, swept: &mut Swept
 /// Lists container resources whose run no longer has a record in `state_root`. Each entry includes
 /// the command that removes the resource.
 ///
-/// The list is empty if there is no container engine. This call is blocking.
+/// The list is empty if there is no container engine. This function blocks.
 pub fn unrecorded(state_root: &Path, environment: &Variables) -> Vec<String> {
     let host = container::host(environment);
     let socket = host.strip_prefix("unix://");
@@ -197,8 +197,9 @@ fn read(path: &Path) -> (Vec<Leftover>, Vec<String>) {
         return (Vec::new(), Vec::new());
     };
     let (mut leftovers, mut problems) = (Vec::new(), Vec::new());
-    // A killed harness can leave an incomplete last line, which is safe to ignore. Either the
-    // resource was not created yet, or it is a process that can be found by its run ID.
+    // A killed harness can leave an incomplete last line, which is safe to ignore. That line
+    // describes either a resource that had not been created yet, or a process. Processes can also
+    // be found by the run ID in their environment.
     let complete_lines = text.rfind('\n').map_or("", |end| &text[..end]);
     for line in complete_lines.lines() {
         match serde_json::from_str(line) {
@@ -211,8 +212,8 @@ fn read(path: &Path) -> (Vec<Leftover>, Vec<String>) {
     (leftovers, problems)
 }
 
-/// Returns whether the run started in the current boot. If not, its recorded start times are
-/// meaningless.
+/// Returns whether the run started after the machine's latest boot. If it did not, the process
+/// start times in its record are meaningless.
 fn same_boot(directory: &Path) -> bool {
     let harness = fs::read(directory.join(HARNESS_FILE)).ok();
     let harness: Option<HarnessIdentity> =
@@ -297,8 +298,8 @@ fn find(leftovers: &[Leftover], same_boot: bool, run: Option<&RunId>) -> Vec<(Pi
     found
 }
 
-/// Kills all processes of a server (see [`Leftover::Server`]) and removes its shared memory. This
-/// call is blocking.
+/// Kills all processes of a server (see [`Leftover::Server`]) and removes the server's shared
+/// memory. This function blocks.
 pub fn kill_server(program: &Path, directory: &Path) {
     let (program, directory) = (program.to_owned(), directory.to_owned());
     let server = Leftover::Server {
@@ -314,8 +315,8 @@ pub fn kill_server(program: &Path, directory: &Path) {
 /// Removes the System V shared memory segment of a killed PostgreSQL server. The segment leaks
 /// unless the server had its own IPC namespace.
 ///
-/// The segment's key and ID are in the server's lock file. The segment is only removed if no
-/// process is attached to it.
+/// The segment's key and ID are read from the server's `postmaster.pid` file. The segment is only
+/// removed if no process is attached to it.
 fn remove_shared_memory(data: &Path) {
     let lock = fs::read_to_string(data.join("postmaster.pid")).unwrap_or_default();
     let listed = fs::read_to_string("/proc/sysvipc/shm").unwrap_or_default();
@@ -329,7 +330,8 @@ fn remove_shared_memory(data: &Path) {
     let id = id.trim();
     let abandoned = listed.lines().any(|line| {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
-        // key, shmid, perms, size, cpid, lpid, nattch …
+        // The columns are `key`, `shmid`, `perms`, `size`, `cpid`, `lpid` and `nattch` (the number
+        // of attached processes), followed by others.
         fields.first() == Some(&key) && fields.get(1) == Some(&id) && fields.get(6) == Some(&"0")
     });
     if abandoned {
@@ -348,8 +350,8 @@ fn remove_shared_memory(data: &Path) {
 /// directories.
 fn is_removable(path: &Path, record: &Path) -> bool {
     let temporary = std::env::temp_dir();
-    // The watchdog runs without TMPDIR, so also derive the temporary directory from the record's
-    // path.
+    // The watchdog runs without `TMPDIR`, so `temporary` may differ from the harness's temporary
+    // directory. The directory two levels above `record` is therefore also allowed.
     let bases = [
         Some(record),
         record.ancestors().nth(2),

@@ -1,5 +1,5 @@
-//! Builds a process's environment from an allow list of inherited variables, the manifest and the
-//! run ID.
+//! Builds the environment of a process. It consists of a few variables inherited from the harness,
+//! the variables set in the manifest, and the run ID.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -9,8 +9,9 @@ use rehearsal_core::ids::RunId;
 /// The variable that passes the run ID to every process and its descendants.
 pub const RUN_ID_VARIABLE: &str = "REHEARSE_RUN_ID";
 
-/// The inherited variables that programs commonly need. Proxy settings and credentials are
-/// excluded, because a process must only connect to the harness's proxies.
+/// The variables that processes inherit from the harness, because programs commonly need them.
+/// Credentials and settings such as `HTTP_PROXY` are excluded, because a process must only connect
+/// to the harness's own proxies.
 const ALLOWED: [&str; 13] = [
     "PATH",
     "HOME",

@@ -1,6 +1,7 @@
 //! The watchdog: a helper process that cleans up if the harness is killed.
 //!
-//! The watchdog waits on a pipe from the harness. The pipe closes no matter how the harness exits.
+//! The watchdog starts to clean up when its pipe from the harness closes. The kernel closes that
+//! pipe no matter how the harness exits.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -20,7 +21,8 @@ use crate::variables::Variables;
 #[derive(Clone, Debug)]
 pub struct WatchdogCommand {
     pub program: PathBuf,
-    /// The arguments, to which the run directory is appended.
+    /// The arguments for `program`. The path of the run's directory is appended as the last
+    /// argument.
     pub arguments: Vec<OsString>,
 }
 
@@ -38,7 +40,7 @@ pub fn run_watchdog(mut harness: impl Read, run_directory: &Path) -> io::Result<
         Err(error) => return Err(error),
     };
     lock.lock()?;
-    // Another harness may have cleaned up this run in the meantime.
+    // Another harness may have cleaned up this run while the watchdog was waiting for the lock.
     Ok(run_directory.is_dir().then(|| sweep::clean(run_directory)))
 }
 

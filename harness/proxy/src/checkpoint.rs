@@ -1,20 +1,22 @@
-//! Checkpoints are stages that cause no network traffic of their own, so the process must announce
-//! them.
+//! The HTTP endpoint for checkpoints. A checkpoint is a stage at which a process makes no call that
+//! a proxy could see, so the process must announce that it has reached the stage.
 //!
-//! A process announces a stage with `POST $REHEARSE_CHECKPOINT_URL/STAGE`. It can identify its
-//! current work in query parameters or in a JSON body: `{"job": "...", "message_id": "..."}`. The
-//! response has status 204. The interceptor can hold the call to delay that response, which pauses
-//! the process at the stage.
+//! A process announces a stage with `POST $REHEARSE_CHECKPOINT_URL/STAGE`. It can say which job or
+//! queue message it is working on, either in query parameters or in a JSON body:
+//! `{"job": "...", "message_id": "..."}`. The response has status 204.
+//! The [`Interceptor`] can delay that response,
+//! which pauses the process at the stage.
 //!
-//! The interceptor sees an announcement as a call to a dependency named `checkpoint`. The proxy
-//! calls `before`, and then `on_forwarded` once the stage counts as reached. It never calls
-//! `after`, because an announcement has no further effect.
+//! The interceptor sees an announcement as a call to a dependency named `checkpoint`. This module
+//! invokes [`Interceptor::before`] when the announcement arrives, and [`Interceptor::on_forwarded`]
+//! once the stage counts as reached. It never invokes [`Interceptor::after`], because there is no
+//! server whose reply could be intercepted.
 //!
 //! The URL contains a token, so that other programs on the machine cannot announce stages. The
-//! token is left out of the recorded path, and a wrong token gets a 403 response.
+//! token is left out of the recorded path. A request with a wrong token gets a 403 response.
 //!
-//! Every invalid announcement is reported to the interceptor. Otherwise a fault at that stage would
-//! never trigger, and the user would not know why.
+//! Every invalid announcement is reported to the interceptor. An invalid announcement does not
+//! trigger the faults at its stage, and without the report the user would not know why.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

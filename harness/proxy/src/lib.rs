@@ -1,6 +1,6 @@
 //! The protocol-independent parts of a proxy: listening, intercepting calls, TLS, and the traits
-//! that a protocol implements. This crate also contains the HTTP proxy. Checkpoints, stubs and the
-//! SQS proxy reuse its HTTP code.
+//! that a protocol implements. This crate also contains the HTTP proxy. The checkpoint endpoint,
+//! the stubs and the SQS proxy are built on the same HTTP code.
 
 pub mod call;
 pub mod checkpoint;

@@ -9,7 +9,7 @@ use rehearsal_manifest::protocol::http::HTTP;
 use crate::dependency::ProtocolRuntime;
 use crate::intercept::{Proxy, ProxyContext};
 
-/// The runtime of `protocol: http`.
+/// The [`ProtocolRuntime`] for dependencies with `protocol: http`.
 pub struct Runtime;
 
 impl ProtocolRuntime for Runtime {

@@ -1,4 +1,5 @@
-//! The Redis proxy, its model of lists, streams and sorted sets, and the embedded Redis server.
+//! Redis support. This crate contains the proxy, the code that tracks queue elements in lists,
+//! streams and sorted sets, and the embedded server.
 
 pub mod provider;
 pub mod proxy;

@@ -8,14 +8,15 @@ use tracing_subscriber::prelude::*;
 
 const VARIABLE: &str = "REHEARSE_LOG";
 
-/// `REHEARSE_LOG` is not a valid filter.
+/// The error returned when `REHEARSE_LOG` is not a valid filter.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "invalid {VARIABLE}: {0}; use a level such as `debug`, or targets such as `rehearsal_engine=trace`"
 )]
 pub struct InvalidFilter(ParseError);
 
-/// Installs the subscriber, unless the variable is unset or the program already has one.
+/// Installs a `tracing` subscriber. Does nothing if `REHEARSE_LOG` is unset or a subscriber is
+/// already installed.
 pub fn init() -> Result<(), InvalidFilter> {
     let Some(filter) = std::env::var_os(VARIABLE).filter(|filter| !filter.is_empty()) else {
         return Ok(());

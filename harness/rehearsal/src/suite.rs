@@ -25,16 +25,18 @@ const NO_BUILD_VARIABLE: &str = "REHEARSE_NO_BUILD";
 /// The host-specific settings that a suite needs.
 #[derive(Clone, Debug)]
 pub struct Machine {
-    /// The harness's environment variables. Processes inherit only those on the allow-list.
+    /// The harness's environment variables. The system's processes inherit only an allow-listed
+    /// subset.
     pub variables: Variables,
-    /// The directory in which every run records what it started, so that leftovers can be removed.
+    /// The directory in which each run records the resources that it started, so that they can be
+    /// cleaned up if the run is killed.
     pub state_root: PathBuf,
     /// The harness executable, which is re-executed to start helper processes.
     pub program: PathBuf,
 }
 
 impl Machine {
-    /// Describes the current process, with `program` as the harness executable.
+    /// Returns the settings for the current process, with `program` as the harness executable.
     pub fn with_program(program: PathBuf) -> Self {
         Self {
             variables: env::vars_os().collect(),
@@ -98,7 +100,7 @@ impl Suite {
         &self.manifest
     }
 
-    /// Returns a suite for another manifest on the same machine.
+    /// Returns a suite with a different manifest and the same `Machine` settings.
     #[must_use]
     pub fn with_manifest(&self, manifest: Manifest) -> Self {
         Self::new(manifest, self.machine.clone())
@@ -257,7 +259,8 @@ impl Project for Suite {
             1 => "1 stage was".to_owned(),
             count => format!("{count} stages were"),
         };
-        // Keep the names and drop the patterns, which can be long SQL statements.
+        // Each entry looks like `name (pattern)`. Keep only the name, because the pattern can be a
+        // long SQL statement.
         let names: Vec<&str> = unreached
             .iter()
             .map(|stage| stage.split_once(" (").map_or(&**stage, |(name, _)| name))

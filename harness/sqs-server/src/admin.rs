@@ -2,12 +2,12 @@
 //!
 //! | request | effect | body | response |
 //! |---|---|---|---|
-//! | `GET callers?queue=NAME` | lists the client ports that called a queue | | [`Ports`] |
+//! | `GET callers?queue=NAME` | lists the TCP ports of a queue's clients | | [`Ports`] |
 //! | `POST due` | ends the delay of a message | [`MessageRequest`] | [`MessageResponse`] |
 //! | `POST release` | ends the long polls on a queue | [`Release`] | [`Released`] |
 //! | `POST forget` | ends a message's deduplication window | [`MessageRequest`] | [`MessageResponse`] |
 //!
-//! Responses to SQS deletions also carry the [`DELETIONS`] header.
+//! In addition, the server adds the [`DELETIONS`] header to its responses to SQS delete requests.
 //!
 //! Errors have the status 400, 404 or 500 and the body `{"error": "…"}`.
 
@@ -25,8 +25,9 @@ use crate::journal::Record;
 /// The path prefix of the admin API.
 pub const PREFIX: &str = "/_rehearsal/";
 
-/// The response header that lists the actual outcome of each successful deletion, in order:
-/// `deleted`, `gone` or `kept`. SQS reports all three as success.
+/// The response header that lists the actual outcome of each deletion that was reported as
+/// successful, in request order. An outcome is `deleted`, `gone` (the message no longer existed) or
+/// `kept` (the message still exists). SQS reports all three as success.
 pub const DELETIONS: &str = "x-rehearsal-deletions";
 
 /// The client ports from which a queue was accessed, excluding the harness's own ports.
@@ -105,7 +106,7 @@ impl From<ApiError> for AdminError {
     }
 }
 
-/// Handles one admin request. `endpoint` is the path after the prefix.
+/// Handles one admin request. `endpoint` is the part of the path after [`PREFIX`].
 pub(crate) fn handle(
     shared: &Shared,
     method: &Method,

@@ -1,8 +1,9 @@
-//! Runs the state machine behind one lock, writes the journal, and wakes long polls.
+//! Guards the queue state (`QueueStore`) with one lock, writes changes to the journal, and wakes
+//! waiting long polls.
 //!
-//! Before a long poll takes any messages, it checks that its client is still connected. A client
-//! that disconnects therefore does not make messages invisible, unless the response is already
-//! being sent.
+//! Before a long poll takes any messages, it checks that its client is still connected. Otherwise,
+//! messages would become invisible without anyone receiving them. That can still happen if the
+//! client disconnects after the check.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -92,12 +93,12 @@ impl Broker {
     }
 
     fn lock(&self) -> MutexGuard<'_, BrokerState> {
-        // The state machine does not panic in the middle of an update, so a poisoned lock is safe
-        // to use.
+        // `QueueStore` never panics partway through an update, so the state is consistent even if
+        // the lock is poisoned.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads the state at the current time.
+    /// Calls `operation` with the state and the current time. Nothing is written to the journal.
     pub(crate) fn read<T>(&self, operation: impl FnOnce(&mut QueueStore, Timestamp) -> T) -> T {
         let mut inner = self.lock();
         let now = self.clock.now();
@@ -163,7 +164,8 @@ impl Broker {
         let mut waiter: Option<Waiter<'_>> = None;
         loop {
             if !is_connected() {
-                // Pass the wakeup on, because another poll may want the message.
+                // The client is gone. This poll may have been woken for a new message, so wake
+                // another poll in its place.
                 if let Some(waiter) = waiter {
                     waiter.notify.notify_one();
                 }
@@ -239,10 +241,11 @@ impl Broker {
         }
     }
 
-    /// Wakes one long poll per message that became visible. Also wakes the timer task if its next
-    /// deadline is now earlier.
+    /// Wakes one long poll for each message that became visible. Also wakes the timer task if
+    /// something is now due before that task's current deadline.
     ///
-    /// This runs after every operation, so it only inspects the queues that the operation touched.
+    /// This runs after every operation, so to stay fast it inspects only the queues that the
+    /// operation accessed.
     fn wake_waiters(&self, inner: &mut BrokerState) {
         let touched = inner.state.take_touched();
         if inner.wait_lists.is_empty() {

@@ -29,7 +29,7 @@ struct CallerLog {
     ports: BTreeMap<String, BTreeSet<u16>>,
     /// The file that stores the ports, if the server is persistent.
     file: Option<File>,
-    /// The first write error, after which the file is incomplete.
+    /// The first error that occurred while writing to `file`. If it is set, the file is incomplete.
     write_error: Option<io::Error>,
 }
 
@@ -46,7 +46,8 @@ impl CallerLog {
 }
 
 impl Callers {
-    /// Opens the log in a data directory, including the ports from earlier runs of the server.
+    /// Opens the log in the data directory, and loads the ports that earlier runs of the server
+    /// recorded.
     pub(crate) fn open(directory: &Path) -> io::Result<Self> {
         let path = directory.join(FILE);
         let mut log = CallerLog::default();
@@ -55,7 +56,8 @@ impl Callers {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
             Err(error) => return Err(error),
         };
-        // Ignore an incomplete last line. The server was killed before it responded to that call.
+        // Ignore an incomplete last line. It means that the server was killed while writing the
+        // line, before it responded to the request.
         let complete = text.rfind('\n').map_or("", |end| &text[..=end]);
         for line in complete.lines() {
             if let Some((port, queue)) = line.split_once(' ')
@@ -74,7 +76,8 @@ impl Callers {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records that the current request refers to this queue.
+    /// Records that the current request's client port accessed `queue`. Ignores the harness's own
+    /// requests.
     pub(crate) fn record(&self, queue: &str) {
         let Ok(Some(port)) = CALLER.try_with(|caller| *caller) else {
             return;

@@ -22,14 +22,15 @@ pub(crate) struct Content {
     pub(crate) attributes: BTreeMap<String, Attribute>,
     /// `AWSTraceHeader`, the only system attribute that a sender may set.
     pub(crate) trace: Option<String>,
-    /// `MessageGroupId`. On a standard queue, it enables fair delivery but does not affect order.
+    /// `MessageGroupId`. A standard queue accepts it (AWS uses it for fair queues), but it does not
+    /// affect the order of messages there.
     pub(crate) group: Option<String>,
 }
 
 /// The value of a message attribute.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Attribute {
-    /// `String`, `Number` or `Binary`, with an optional custom label.
+    /// `String`, `Number` or `Binary`, optionally followed by a custom label, as in `Binary.png`.
     pub(crate) data_type: String,
     pub(crate) payload: Payload,
 }
@@ -51,7 +52,8 @@ impl Payload {
 }
 
 impl Content {
-    /// Validates everything except the queue's own size limit.
+    /// Creates validated content. The size is not checked here, because the limit depends on the
+    /// queue.
     pub(crate) fn new(
         body: String,
         attributes: BTreeMap<String, Attribute>,
@@ -200,7 +202,7 @@ fn is_number(text: &str) -> bool {
     well_formed && significant <= 38 && (size == 0.0 || (1e-128..=1e126).contains(&size))
 }
 
-/// Serializes an `Arc<Content>` as plain content.
+/// Helpers for `#[serde(with)]` that serialize an `Arc<Content>` as if it were a plain `Content`.
 pub(crate) mod shared {
     use super::{Arc, Content, Deserialize, Deserializer, Serialize, Serializer};
 
@@ -239,7 +241,7 @@ pub(crate) fn body_md5(bytes: &[u8]) -> String {
 /// Returns the MD5 digest of message attributes, as SQS computes it.
 ///
 /// Attributes are hashed in name order. The name, type and value are each prefixed with their
-/// length. One more byte before the value says whether it is text or binary.
+/// length. An extra byte between the type and the value says whether the value is text or binary.
 pub(crate) fn attributes_md5<'a>(
     attributes: impl IntoIterator<Item = (&'a str, &'a Attribute)>,
 ) -> Option<String> {

@@ -36,8 +36,8 @@ pub(crate) fn with_probe(stream: TcpStream) -> std::io::Result<(TcpStream, Probe
 }
 
 impl Probe {
-    /// Returns `false` once the client has closed or reset the connection, even if the runtime has
-    /// not noticed yet.
+    /// Returns `false` once the client has closed or reset the connection, even if Tokio has not
+    /// noticed yet.
     pub(crate) fn is_connected(&self) -> bool {
         match self.client.peek(&mut [0]) {
             Ok(read) => read > 0,

@@ -1,4 +1,5 @@
-//! Detects the protocol of an HTTP request and responds in the same protocol.
+//! Detects whether an HTTP request uses the SQS JSON protocol, the SQS query protocol or the admin
+//! API, and responds in the same format.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -91,8 +92,8 @@ pub(crate) async fn handle(
     Ok(json_response(result))
 }
 
-/// Returns the base for queue URLs. The base comes from the `Host` header, so that a client that
-/// connected through a proxy keeps using that proxy.
+/// Returns the scheme and host that queue URLs start with. The host comes from the `Host` header,
+/// so that a client that connected through a proxy keeps using that proxy.
 fn base(host: Option<&HeaderValue>, shared: &Shared) -> String {
     match host.and_then(|host| host.to_str().ok()) {
         Some(host) if !host.is_empty() => format!("http://{host}"),

@@ -1,5 +1,5 @@
-//! The on-disk journal. The server appends every call that changes the state before it responds, so
-//! replaying the journal restores the state.
+//! The on-disk journal. Before the server responds to a call that changed the state, it appends the
+//! call to the journal. Replaying the journal therefore restores the state.
 //!
 //! The first line is a snapshot, and each further line is a call. Once the calls take much more
 //! space than the snapshot, the file is replaced with a new snapshot.
@@ -88,7 +88,8 @@ pub(crate) enum Record {
 }
 
 impl Record {
-    /// Applies the call again. Errors are ignored, because the original call had the same errors.
+    /// Applies the call again. Errors are ignored, because the replay is deterministic: anything
+    /// that fails now also failed in the original call.
     fn replay(self, state: &mut QueueStore, now: Timestamp) {
         match self {
             Self::Create {
@@ -173,7 +174,7 @@ struct Snapshot<S> {
 pub(crate) struct Journal {
     directory: PathBuf,
     file: File,
-    /// Held for as long as the journal is open.
+    /// The lock file that keeps other servers from opening this journal.
     _lock: File,
     line: Vec<u8>,
     /// The number of bytes appended since the snapshot.
@@ -304,7 +305,8 @@ fn read(path: &Path) -> Result<(QueueStore, Timestamp), JournalError> {
     for number in 2.. {
         line.clear();
         reader.read_until(b'\n', &mut line)?;
-        // Ignore an incomplete last line. The server was killed before it responded to that call.
+        // Ignore an incomplete last line. It means that the server was killed while writing the
+        // line, before it responded to the request.
         if line.pop() != Some(b'\n') {
             break;
         }

@@ -8,15 +8,17 @@
 //!                                                                  state (pure)
 //! ```
 //!
-//! The server follows the AWS specification and rejects any feature that it does not implement. It
-//! does not check credentials and only listens on loopback. Do not use it in production.
+//! The server follows the AWS specification and rejects requests for any feature that it does not
+//! implement. It does not check credentials, so by default it listens only on loopback addresses.
+//! Do not use it in production.
 //!
 //! Where AWS leaves the behavior unspecified, this server works as follows:
 //! - A message that becomes visible again moves to the back of the queue, so that a poison message
 //!   does not block the others. In a FIFO queue, it keeps its position.
 //! - An old receipt handle does not delete a message that has been redelivered. See
 //!   [`QueueOptions::stale_handle_deletes`].
-//! - The approximate counts are exact, and changes take effect immediately.
+//! - Message counts are exact, although SQS calls them approximate, and changes take effect
+//!   immediately.
 
 mod action;
 pub mod admin;

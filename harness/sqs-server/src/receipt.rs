@@ -49,7 +49,7 @@ impl fmt::Display for Receipt {
     }
 }
 
-/// Computes FNV-1a. The checksum detects accidents and is not meant to resist attackers.
+/// Computes an FNV-1a hash. It detects accidental corruption and is not meant to resist attackers.
 fn checksum(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)

@@ -180,8 +180,8 @@ async fn serve(listener: TcpListener, shared: Arc<Shared>, mut stopped: oneshot:
                 Ok((stream, _)) => {
                     tasks.spawn(connection(stream, Arc::clone(&shared)));
                 }
-                // The process is probably out of file descriptors. There is no way to wait for a
-                // free one, so retry after a pause.
+                // The process is probably out of file descriptors. There is no way to wait until a
+                // descriptor is free, so retry after a pause.
                 Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
             }
         }
@@ -200,8 +200,9 @@ async fn connection(stream: TcpStream, shared: Arc<Shared>) {
         let probe = Arc::clone(&probe);
         async move { http::handle(&shared, &probe, request).await }
     });
-    // With half-close disabled, a client's EOF ends a pending long poll and closes the connection.
-    // The harness waits for that close after it kills a process.
+    // With half-close disabled, the server cancels a pending long poll and closes the connection as
+    // soon as the client sends EOF. The harness relies on this: after it kills a process, it waits
+    // for the server to close that process's connections.
     let _ = http1::Builder::new()
         .half_close(false)
         .serve_connection(TokioIo::new(stream), service)

@@ -48,9 +48,10 @@ impl Default for Settings {
 /// The attributes that only FIFO queues have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FifoSettings {
-    /// `ContentBasedDeduplication`: a hash of the body replaces a missing deduplication ID.
+    /// `ContentBasedDeduplication`: whether a message without a deduplication ID uses a hash of its
+    /// body instead.
     pub(crate) content_based: bool,
-    /// `DeduplicationScope`: IDs are only compared within a message group.
+    /// `DeduplicationScope`: whether deduplication IDs are compared only within a message group.
     pub(crate) scope_is_group: bool,
     /// `FifoThroughputLimit`: this server does not enforce the limit, but checks that it is
     /// consistent with `DeduplicationScope`.
@@ -258,7 +259,7 @@ impl FifoSettings {
             ("FifoThroughputLimit", _) => {
                 return Err(invalid(name, "it must be perQueue or perMessageGroupId"));
             }
-            // `FifoQueue` can only be set to its current value.
+            // The only remaining attribute is `FifoQueue`, which must stay `true`.
             _ if flag(name, value)? => {}
             _ => return Err(invalid(name, "the type of a queue cannot be changed")),
         }

@@ -52,7 +52,7 @@ pub(crate) struct LeasedQueues {
     queues: IndexMap<String, LeasedQueue>,
     /// The mapping between the queue names that the system uses and the names on the server.
     names: Arc<QueueNames>,
-    /// The signer, if the server requires signed requests.
+    /// Signs requests with AWS credentials. `None` if the server does not require signatures.
     signer: Option<Arc<Signer>>,
     /// Whether this is the harness's own server, which has the [`admin`] API.
     has_admin_api: bool,
@@ -79,7 +79,8 @@ impl LeasedQueues {
         let address = request.server.address();
         let dependency = &context.resources.manifest.dependencies[context.name];
         let mut service = Self {
-            // The credentials were already checked at the start of the run.
+            // An error can be ignored here, because the credentials were already checked at the
+            // start of the run.
             signer: Signer::for_dependency(dependency, &context.resources.registry)
                 .unwrap_or_default(),
             address,
@@ -110,8 +111,8 @@ impl LeasedQueues {
         definitions: &IndexMap<String, Queue>,
         settings: &BTreeMap<String, String>,
     ) -> Result<(), (String, String)> {
-        // Create all queues before setting attributes, because a redrive policy needs the target's
-        // ARN.
+        // Create all queues before setting attributes, because a redrive policy needs the ARN of
+        // its dead-letter queue.
         for (queue, definition) in definitions {
             let name = self.names.declare(&definition.name(queue));
             let mut request = self.client.create_queue().queue_name(&name);
@@ -197,7 +198,8 @@ impl LeasedQueues {
         let leased = &self.queues[queue];
         let mut request = self.client.send_message().queue_url(&leased.url);
         if leased.name.ends_with(FIFO_SUFFIX) {
-            // With a unique ID, the message neither blocks a group nor counts as a duplicate.
+            // Use a unique group ID and deduplication ID, so that the message neither blocks other
+            // messages nor counts as a duplicate.
             let unique_id = uuid::Uuid::new_v4().to_string();
             request = request
                 .message_group_id(&unique_id)
@@ -329,7 +331,7 @@ impl LeasedQueues {
         for url in urls {
             let deleted = self.client.delete_queue().queue_url(&url).send().await;
             let Err(error) = deleted else { continue };
-            // The system may have deleted the queue itself.
+            // A missing queue is not an error, because the system under test may have deleted it.
             let gone = error
                 .as_service_error()
                 .is_some_and(DeleteQueueError::is_queue_does_not_exist);
@@ -579,7 +581,8 @@ fn queue_client(address: SocketAddr) -> aws_sdk_sqs::Client {
     aws_sdk_sqs::Client::from_conf(configuration)
 }
 
-/// Returns the visibility timeout in seconds that the manifest sets for a queue.
+/// Returns a queue's visibility timeout in seconds: the value from the manifest, or else the SQS
+/// default.
 fn visibility_timeout(queue: &Queue, settings: &BTreeMap<String, String>) -> Option<u64> {
     let Some(template) = queue.attributes.get("VisibilityTimeout") else {
         return Some(DEFAULT_VISIBILITY_TIMEOUT);

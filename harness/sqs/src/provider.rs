@@ -108,7 +108,7 @@ struct Launcher {
     program: PathBuf,
     /// The directory for the log.
     directory: PathBuf,
-    /// The journal directory. With a journal, acknowledged changes survive a kill.
+    /// The directory for the journal, which lets the server recover its state after it is killed.
     journal: Option<PathBuf>,
     registry: Registry,
 }

@@ -45,8 +45,9 @@ impl ProtocolRuntime for Runtime {
         dependency: &Dependency,
         registry: &Registry,
     ) -> BoxFuture<'static, io::Result<Proxy>> {
-        // The relay is the local proxy through which the harness reaches a remote server over TLS.
-        // Restrict it to this run's queues.
+        // This opens the local proxy through which the harness itself reaches a remote server over
+        // TLS. Use the run ID as the name prefix, so that this proxy can only access the queues of
+        // this run.
         let names = Arc::new(QueueNames::with_prefix(registry.run().as_str()));
         let signer = Signer::for_dependency(dependency, registry).unwrap_or_default();
         Box::pin(open_with_signer(context, names, signer))

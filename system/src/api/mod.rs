@@ -25,7 +25,7 @@ pub(crate) enum ApiError {
     Store(#[from] StoreError),
 }
 
-/// Serves requests until SIGTERM, then finishes those in flight.
+/// Serves requests until SIGTERM, then finishes the requests that are in progress.
 pub(crate) async fn run(settings: config::Api) -> Result<(), ApiError> {
     let serve_error = |error| ApiError::Serve(settings.listen, error);
     let stop = shutdown::listen().map_err(serve_error)?;

@@ -1,4 +1,4 @@
-//! `GET /jobs/{id}`.
+//! Handles `GET /jobs/{id}`, which reports the status of a job.
 
 use axum::Json;
 use axum::extract::{Path, State};

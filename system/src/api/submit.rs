@@ -1,4 +1,4 @@
-//! `POST /jobs`.
+//! Handles `POST /jobs`, which creates a job.
 
 use axum::Json;
 use axum::body::Bytes;

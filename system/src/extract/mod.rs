@@ -1,7 +1,8 @@
 //! Extracts text from documents.
 //!
-//! The third-party parsers run on untrusted input, so they can crash the process. Such a crash must
-//! not count as a failed attempt for other messages in flight.
+//! The third-party parsers run on untrusted input, so a bad document can crash the process. Such a
+//! crash must not count as a failed attempt for the other jobs that the worker was processing at
+//! the time.
 
 mod html;
 mod pdf;

@@ -1,4 +1,4 @@
-//! Decodes plain text, using the charset of its media type.
+//! Decodes plain text, using the `charset` parameter of the document's media type.
 
 use encoding_rs::{Encoding, UTF_8};
 

@@ -1,5 +1,5 @@
 //! Operator commands. Each command that changes state runs in one transaction and is recorded in
-//! `operator_actions`.
+//! the `operator_actions` table.
 
 mod show;
 
@@ -19,7 +19,7 @@ pub(crate) enum OperatorError {
     Reconciler(#[from] ReconcilerError),
     #[error("cannot write to standard output")]
     Output(#[from] io::Error),
-    /// The record's current state does not allow the command.
+    /// The command is not allowed in the quarantine record's current state.
     #[error("`{subject}`: {}", describe(*.rejection))]
     Rejected {
         /// The job ID or `MessageId`.

@@ -12,7 +12,8 @@ use crate::store::operator::{Record, Rejection};
 
 /// Prints the latest quarantine record for `subject`.
 ///
-/// JSON output has the exact content as base64. Text output decodes it as lossy UTF-8.
+/// JSON output contains the record's exact content, encoded as base64. Text output decodes the
+/// content as UTF-8 and replaces invalid bytes.
 pub(super) async fn show(store: &Store, subject: &str, json: bool) -> Result<(), OperatorError> {
     let Some(record) = store.record(subject).await? else {
         return Err(OperatorError::Rejected {

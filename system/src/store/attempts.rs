@@ -1,4 +1,5 @@
-//! The `attempts` table. A worker adds a row each time it receives a message, before processing it.
+//! The `attempts` table. Each time a worker receives a message, it adds a row before it processes
+//! the message.
 //!
 //! That worker is the attempt's *owner*. The attempt is *open* until its outcome is recorded.
 
@@ -8,14 +9,15 @@ use uuid::Uuid;
 use super::dependencies::Dependency;
 use super::{Context, Store, StoreError};
 
-/// Identifies an attempt by its `MessageId` and its number, counted from 1.
+/// Identifies an attempt by the SQS `MessageId` and the attempt number. Attempts are numbered from
+/// 1 for each message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AttemptKey {
     pub(crate) message_id: String,
     pub(crate) number: i32,
 }
 
-/// A receive to record.
+/// A received message for which an attempt will be recorded.
 pub(crate) struct Received<'a> {
     /// A unique ID for this receive, which makes the insert idempotent.
     pub(crate) delivery: Uuid,
@@ -28,13 +30,14 @@ pub(crate) struct Received<'a> {
 pub(crate) enum StepOutcome {
     /// The update is committed.
     Applied,
-    /// The owner lost its lock or lease, but the attempt is still open.
+    /// The update was not applied, because the owner lost the database lock or lease that shows it
+    /// is alive. The attempt is still open.
     LeaseLost,
-    /// The attempt has already been closed.
+    /// The update was not applied, because the attempt has already been closed.
     Superseded,
 }
 
-/// The outcome of an attempt that produced no result.
+/// The outcome of an attempt that ended without committing a result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AttemptOutcome {
     /// The value for `attempts.state`.

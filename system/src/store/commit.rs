@@ -6,10 +6,11 @@ use super::attempts::{AttemptKey, StepOutcome, replace_nul};
 use super::{Context, Store, StoreError};
 
 impl Store {
-    /// Commits the result. The job must be pending, the attempt open and the worker's lease valid.
+    /// Commits the result, provided that the job is pending, the attempt is still open and the
+    /// worker's lease is valid.
     ///
-    /// If `is_retry` is set, an earlier commit may have succeeded even though its reply was lost,
-    /// so this checks for that case first.
+    /// Set `is_retry` if an earlier call failed. That call may have committed even though its reply
+    /// was lost, so this function first checks whether the result is already committed.
     pub(crate) async fn commit_result(
         &self,
         attempt: &AttemptKey,

@@ -1,7 +1,7 @@
 //! Closes the attempts of dead workers, and decides whether each crash counts as a failed attempt.
 //!
-//! Callers must lock the job's row first. Otherwise this module could close an attempt while its
-//! *owner*, the worker that runs it, commits a result.
+//! An attempt's *owner* is the worker that runs it. Callers must lock the job's row first.
+//! Otherwise this module could close an attempt while its owner is committing a result.
 
 use sqlx::PgConnection;
 use uuid::Uuid;
@@ -83,7 +83,8 @@ pub(super) struct Sweep {
     pub(super) crash_counted: bool,
 }
 
-/// Closes the job's open attempts that belong to dead workers, skipping `except`.
+/// Closes the job's open attempts that belong to dead workers. The attempt `except` is left alone.
+/// `observer` is the ID of the calling process.
 pub(super) async fn close_dead_attempts(
     connection: &mut PgConnection,
     except: Option<&AttemptKey>,
@@ -177,8 +178,8 @@ async fn close_attempt(
     .map(|_| ())
 }
 
-/// Marks a pending external write as `unknown`. Returns `false` if the response was recorded in the
-/// meantime.
+/// Marks the outcome of a pending external write as `unknown`. Returns `false` if the write is no
+/// longer pending because its response has been recorded.
 async fn mark_write_unknown(connection: &mut PgConnection, job: Uuid) -> Result<bool, sqlx::Error> {
     let updated = sqlx::query(
         "update external_writes set state = 'unknown', answer = 'none: the worker crashed'
@@ -192,11 +193,12 @@ async fn mark_write_unknown(connection: &mut PgConnection, job: Uuid) -> Result<
 
 /// Declares `owner` dead and returns how many attempts it had open.
 ///
-/// The first call stores the count. The attempts are then closed one at a time, so counting again
-/// would give a lower number.
+/// The first call for an owner stores the count, and later calls return the stored value. Counting
+/// again would give a lower number, because the attempts are closed one at a time.
 ///
-/// A crash with several open attempts starts a trial, in which each worker takes one message at a
-/// time. Any crash during a trial restarts the trial.
+/// If the owner had several open attempts, it is not clear which message caused the crash. To find
+/// out, this function starts a *trial*, in which each worker takes only one message at a time. Any
+/// crash during a trial restarts the trial.
 pub(super) async fn declare_dead(
     connection: &mut PgConnection,
     owner: Uuid,

@@ -1,5 +1,5 @@
-//! Client-side timeouts. The server's `statement_timeout` does not help if the server is suspended
-//! or unreachable.
+//! Client-side timeouts for database operations. PostgreSQL's `statement_timeout` does not help if
+//! the server is suspended or unreachable.
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use sqlx::{Connection as _, PgConnection};
 
-/// The timeout for operations on one pool. Clones share the time of the latest timeout.
+/// The timeout for operations on one connection pool. It also remembers when an operation last
+/// timed out, and all clones share that value.
 #[derive(Clone)]
 pub(super) struct Deadline {
     timeout: Duration,
@@ -26,8 +27,9 @@ impl Deadline {
         &self,
         work: impl Future<Output = Result<T, sqlx::Error>>,
     ) -> Result<T, sqlx::Error> {
-        // Keep the future alive until the timeout is recorded. Dropping the future returns its
-        // connection to the pool, and `ping_if_suspect` must know about the timeout by then.
+        // Do not drop `work` until `last_timeout` is updated. Dropping `work` returns its
+        // connection to the pool, which calls `ping_if_suspect`, and that function reads
+        // `last_timeout`.
         let mut work = pin!(work);
         let outcome = tokio::time::timeout(self.timeout, &mut work).await;
         outcome.unwrap_or_else(|_| {
@@ -36,10 +38,11 @@ impl Deadline {
         })
     }
 
-    /// Pings a connection if any operation has timed out since the connection was opened.
+    /// Pings a connection, with a timeout, if any operation has timed out since the connection was
+    /// opened.
     ///
-    /// The pool also pings each returned connection, but without a timeout. An unresponsive
-    /// connection would then occupy a slot in the pool forever.
+    /// The pool itself pings each connection that is returned to it, but without a timeout. Without
+    /// this earlier ping, an unresponsive connection would occupy a slot in the pool forever.
     pub(super) async fn ping_if_suspect(
         &self,
         connection: &mut PgConnection,

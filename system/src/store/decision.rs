@@ -1,8 +1,8 @@
 //! Decides what to do with a received message.
 //!
-//! One transaction locks the job's row, closes the attempts of dead workers and counts the
-//! failures. It then either starts the new attempt or *steps back*, which closes the attempt
-//! without doing any work.
+//! A single transaction locks the job's row, closes the attempts of dead workers and counts the
+//! job's failures. It then either starts the new attempt or closes it without doing any work.
+//! Closing an attempt in this way is called *stepping back*.
 
 use std::time::Duration;
 
@@ -38,11 +38,12 @@ pub(crate) enum Decision {
         /// external write is unknown.
         failures: i64,
     },
-    /// Probe this dependency and decide again. The job is at the attempt limit, but its last
-    /// failure may be due to an outage. The attempt stays in the `received` state.
+    /// Check the health of this dependency, then decide again. The job has reached the attempt
+    /// limit, but its last failure may have been caused by an outage. The attempt stays in the
+    /// `received` state.
     ProbeFirst(Dependency),
-    /// Release the message. Several jobs have recently crashed workers, so all workers are paused
-    /// until the dependencies have been probed.
+    /// Release the message. Workers have recently crashed on several different jobs, so all workers
+    /// are paused until the health of the dependencies has been checked.
     Pause,
     /// The message refers to a job that does not exist.
     UnknownJob,
@@ -53,9 +54,9 @@ pub(crate) enum Decision {
 pub(crate) struct Thresholds {
     /// The number of failed attempts after which a job is quarantined.
     pub(crate) attempt_limit: u32,
-    /// The number of different jobs that must each crash a worker to trigger a health check.
+    /// If workers crash on this many different jobs, the health of the dependencies is checked.
     pub(crate) crash_threshold: u32,
-    /// The time window in which those crashes must occur.
+    /// The time window within which crashes count toward `crash_threshold`.
     pub(crate) crash_window: Duration,
 }
 
@@ -229,8 +230,8 @@ async fn apply(
     step_back(connection, attempt, reason).await
 }
 
-/// Returns whether enough different jobs have recently crashed workers to trigger a health check.
-/// Ignores crashes from before the last health check.
+/// Returns whether workers have recently crashed on enough different jobs to trigger a health check
+/// of the dependencies. Ignores crashes from before the last health check.
 pub(super) async fn has_several_crashes(
     connection: &mut PgConnection,
     thresholds: Thresholds,

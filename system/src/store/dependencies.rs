@@ -1,4 +1,4 @@
-//! Detects outages.
+//! Detects outages of the document store and the external service.
 //!
 //! A dependency is considered down if calls to it fail for several jobs, with no success in
 //! between. Those failures then do not count toward the attempt limit.
@@ -45,8 +45,9 @@ pub(crate) enum Blame {
 impl Store {
     /// Records a failed dependency call, and ends the attempt if `outcome` is given.
     ///
-    /// Declares an outage if `confirmed` is set, which means that a health probe failed too. Also
-    /// declares one if `threshold` different jobs have failed since the dependency's last success.
+    /// Set `confirmed` if a health probe of the dependency also failed. This function declares an
+    /// outage if `confirmed` is set, or if calls have failed for `threshold` different jobs since
+    /// the last successful call.
     pub(crate) async fn record_dependency_failure(
         &self,
         attempt: &AttemptKey,
@@ -142,8 +143,8 @@ async fn record_failure(
     Ok(Blame::Outage)
 }
 
-/// Marks the dependency as down, excludes its recent failures from the attempt limit and pauses all
-/// workers.
+/// Marks the dependency as down and pauses all workers. Attempts that recently failed because of
+/// this dependency no longer count toward the attempt limit.
 async fn declare(connection: &mut PgConnection, dependency: Dependency) -> Result<(), sqlx::Error> {
     sqlx::query("update dependencies set outage = true where name = $1")
         .bind(dependency.name())
@@ -159,8 +160,9 @@ async fn declare(connection: &mut PgConnection, dependency: Dependency) -> Resul
     .map(|_| ())
 }
 
-/// Excludes failed attempts from the attempt limit if they ended after the dependency's last
-/// success, or started before its last outage ended.
+/// Stops counting attempts that failed because of `dependency` toward the attempt limit. This
+/// applies to attempts that ended after the last successful call to the dependency, or that started
+/// before its last outage ended.
 async fn uncount_failures(
     connection: &mut PgConnection,
     dependency: Dependency,

@@ -1,5 +1,5 @@
-//! Tracks each job's external write. A worker records its *intent* before it sends the request, and
-//! the outcome afterward.
+//! Tracks each job's write to the external service. Before a worker sends the request, it records
+//! its *intent* to do so. Afterward, it records the outcome.
 
 use uuid::Uuid;
 
@@ -24,8 +24,8 @@ impl KnownOutcome {
 }
 
 impl Store {
-    /// Records the intent to write, along with the extracted text. The attempt must be open and the
-    /// worker's lease valid.
+    /// Records the intent to write, along with the extracted text. This succeeds only if the
+    /// attempt is still open and the worker's lease is valid.
     ///
     /// Send the request only if this returns `Applied`.
     pub(crate) async fn record_intent(
@@ -73,7 +73,8 @@ impl Store {
         .context("record the intent of an external write")
     }
 
-    /// Records the response to a write. The attempt must be open and the worker's lease valid.
+    /// Records the external service's response to a write. This succeeds only if the attempt is
+    /// still open and the worker's lease is valid.
     pub(crate) async fn record_response(
         &self,
         attempt: &AttemptKey,
@@ -152,7 +153,8 @@ impl Store {
         .context("record an unknown outcome")
     }
 
-    /// Stores a response that arrived after its attempt was closed.
+    /// Stores a response that arrived after its attempt was closed, so that an operator can review
+    /// it.
     pub(crate) async fn record_evidence(
         &self,
         attempt: &AttemptKey,

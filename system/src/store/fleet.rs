@@ -1,4 +1,4 @@
-//! The mode of the *fleet*, which is the set of all workers.
+//! Stores the mode of the *fleet*, which is the set of all workers. There are four modes:
 //!
 //! - Stopped: workers take no messages until an operator resumes them.
 //! - Paused: workers take no messages, for example during an outage.
@@ -14,7 +14,8 @@ use super::crashes::{close_dead_attempts, close_undecoded_attempt, declare_dead}
 use super::decision::{Thresholds, has_several_crashes};
 use super::{Context, Store, StoreError};
 
-/// The pause reason when several jobs have crashed workers within a short time.
+/// The pause reason that is used when workers have crashed on several different jobs within a short
+/// time.
 pub(crate) const SEVERAL_CRASHES: &str = "several crashes";
 /// The pause reason set by `operator pause`.
 pub(crate) const OPERATOR: &str = "operator";
@@ -71,8 +72,8 @@ from_row!(
 impl Store {
     /// Closes the open attempts of dead workers, then returns the fleet's mode.
     ///
-    /// Workers call this before every receive, so a crash affects the mode immediately. The call
-    /// needs only one SQL statement if no worker has died.
+    /// Workers call this before every receive, so a crash affects the mode immediately. If no
+    /// worker has died, this runs only one SQL statement.
     pub(crate) async fn fleet(
         &self,
         observer: Uuid,
@@ -150,8 +151,8 @@ impl Store {
         Ok(())
     }
 
-    /// Counts one finished message toward the trial, and ends the trial when enough have finished.
-    /// Does nothing while the fleet is paused or stopped.
+    /// Records that one more message finished during the trial, and ends the trial when enough
+    /// messages have finished. Does nothing while the fleet is paused or stopped.
     pub(crate) async fn advance_trial(&self) -> Result<(), StoreError> {
         self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
@@ -258,9 +259,11 @@ impl Store {
         .context("pause the fleet")
     }
 
-    /// Ends a stop or a pause at an operator's request.
+    /// Resumes a stopped or paused fleet at an operator's request.
     ///
-    /// Jobs that finished earlier no longer count toward the quarantine rate. A trial continues.
+    /// The fleet also stops when too high a percentage of recent jobs is quarantined. To avoid
+    /// stopping again at once, jobs that finished before this call no longer count toward that
+    /// percentage. If a trial is in progress, it continues.
     pub(crate) async fn resume_fleet(&self) -> Result<(), StoreError> {
         self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
@@ -303,7 +306,8 @@ impl Store {
     }
 }
 
-/// Stops the fleet in the caller's transaction. An already stopped fleet keeps its original reason.
+/// Stops the fleet, as part of the caller's transaction. If the fleet is already stopped, the
+/// original reason is kept.
 pub(super) async fn stop(connection: &mut PgConnection, reason: &str) -> Result<(), sqlx::Error> {
     sqlx::query(
         "update fleet set stopped_reason = $1, stopped_at = clock_timestamp()

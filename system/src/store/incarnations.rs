@@ -1,5 +1,6 @@
-//! Tracks which processes are alive. Each process has a row in `incarnations`, holds a PostgreSQL
-//! advisory lock and regularly renews a lease.
+//! Tracks which processes are alive. An *incarnation* is one run of a process, from start to exit.
+//! Each incarnation has a row in the `incarnations` table, holds a PostgreSQL advisory lock and
+//! regularly renews a lease.
 
 use std::time::Duration;
 
@@ -11,7 +12,8 @@ use super::{Context, Store, StoreError};
 
 /// The timeout for releasing the lock on a connection that may be broken.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(200);
-/// The first key of every incarnation's advisory lock. Must match `lock_is_held` in the schema.
+/// An advisory lock is identified by two integers, and this is the first one for every incarnation.
+/// It must match the SQL function `lock_is_held` in the migrations.
 const LOCK_NAMESPACE: i32 = 7301;
 
 /// An incarnation and the connection that holds its lock. PostgreSQL releases the lock within
@@ -27,7 +29,7 @@ pub(crate) struct Session {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Renewal {
     Renewed,
-    /// Another process had declared this one dead. It now counts as alive again.
+    /// Another process had declared this process dead. This process now counts as alive again.
     Revived,
 }
 
@@ -67,8 +69,8 @@ impl Store {
         .context("register an incarnation")
     }
 
-    /// Records a stop request. If the process crashes afterward, its attempts do not count as
-    /// failed.
+    /// Records that the process was asked to stop. If it crashes afterward, its attempts do not
+    /// count as failed.
     pub(crate) async fn record_stop_request(&self, incarnation: Uuid) -> Result<(), StoreError> {
         self.set_timestamp("stop_requested_at", incarnation).await
     }
@@ -125,8 +127,8 @@ impl Session {
         store
             .with_timeout(async {
                 let mut fresh = store.options.connect().await?;
-                // A renewal can fail without breaking the connection, so the old connection may
-                // still hold the lock.
+                // A lease renewal can fail without breaking the connection, so the old connection
+                // may still hold the lock. Release it first.
                 release(connection).await;
                 lock(&mut fresh, *number).await?;
                 sqlx::query(
@@ -151,8 +153,8 @@ async fn release(connection: &mut PgConnection) {
 }
 
 async fn lock(connection: &mut PgConnection, number: i32) -> Result<(), sqlx::Error> {
-    // Block until the lock is free: the server may not have noticed yet that the old connection is
-    // gone.
+    // Block until the lock is free. After a reconnect, the server may not have noticed yet that the
+    // previous connection, which held the lock, is gone.
     sqlx::query("select pg_advisory_lock($1, $2)")
         .bind(LOCK_NAMESPACE)
         .bind(number)
@@ -163,12 +165,14 @@ async fn lock(connection: &mut PgConnection, number: i32) -> Result<(), sqlx::Er
 
 /// Renews the lease.
 ///
-/// If this process was wrongly declared dead, its attempts were closed as crashes. They now stop
-/// counting toward the attempt limit, unless their job or message has already been quarantined.
+/// If another process wrongly declared this process dead, it also closed this process's attempts as
+/// crashes. This function stops counting those attempts toward the attempt limit, unless their job
+/// or message has already been quarantined.
 ///
-/// All three statements are sent in one round trip, so suspending this process cannot leave rows
-/// locked. The first two wait for any transaction that is declaring this process dead or
-/// quarantining its jobs. The third statement therefore sees the changes of those transactions.
+/// The three SQL statements are sent in one round trip, so no rows stay locked if this process is
+/// suspended. The first two statements only take row locks, which makes them wait for any
+/// transaction that is declaring this process dead or quarantining its jobs. The third statement
+/// does the update, and sees the changes that those transactions made.
 async fn renew_lease(
     connection: &mut PgConnection,
     incarnation: Uuid,

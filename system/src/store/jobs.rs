@@ -33,8 +33,8 @@ from_row!(Status: state, label, text, error, metadata);
 impl Store {
     /// Creates a job and its outbox row in one transaction, or returns the existing job for `key`.
     ///
-    /// If concurrent requests use the same key, a unique index makes the others wait until the
-    /// first one commits.
+    /// If concurrent requests use the same key, a unique index makes the later requests wait until
+    /// the first one commits.
     pub(crate) async fn submit(
         &self,
         key: &str,

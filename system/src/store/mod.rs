@@ -1,6 +1,7 @@
 //! All database access, with one module per table or concern.
 //!
-//! Each change is a single statement or transaction, and is safe to retry if its reply is lost.
+//! Each change is a single statement or transaction, and is safe to retry if the database's reply
+//! is lost.
 
 #[macro_use]
 mod row;
@@ -42,7 +43,7 @@ pub(crate) struct StoreError {
 }
 
 impl StoreError {
-    /// Returns whether a retry may succeed, as after a lost connection, an overload or a
+    /// Returns whether a retry may succeed, for example after a lost connection, an overload or a
     /// serialization failure.
     pub(crate) fn is_transient(&self) -> bool {
         is_transient(&self.source)
@@ -95,8 +96,8 @@ impl Store {
             .ssl_mode(PgSslMode::Disable)
             .application_name(&format!("document-service {role}"))
             .options([
-                // Reuse query plans. No statement runs faster with a plan for specific parameter
-                // values.
+                // Always reuse query plans. None of this service's statements would benefit from a
+                // plan that is tailored to specific parameter values.
                 ("plan_cache_mode", "force_generic_plan".to_owned()),
                 ("statement_timeout", timeout.as_millis().to_string()),
                 (
@@ -109,8 +110,8 @@ impl Store {
         let pool = PgPoolOptions::new()
             .max_connections(connections)
             .acquire_timeout(timeout)
-            // The pool pings a connection when it is returned. A second ping before use is needed
-            // only if the connection has been idle.
+            // The pool already pings each connection when it is returned. Ping again before use
+            // only if the connection has been idle for at least `ping_after`.
             .test_before_acquire(false)
             .before_acquire(move |connection, metadata| {
                 Box::pin(async move {

@@ -1,4 +1,5 @@
-//! Queries for operator commands. Records are never deleted, and every change is logged.
+//! Queries for operator commands. Quarantine records are never deleted, and every change is logged
+//! in the `operator_actions` table.
 
 use serde_json::Value;
 use sqlx::PgConnection;
@@ -53,7 +54,8 @@ pub(crate) enum Rejection {
     AlreadyClosed,
     /// A replay requires a recorded cause.
     NoCause,
-    /// The external write may have been performed, so a replay requires `resolve not-done`.
+    /// The external write may have been performed. Before a replay, an operator must confirm that
+    /// it was not, with `resolve not-done`.
     NotResolved,
     /// The job was resolved as done, so it cannot be replayed.
     Done,
@@ -64,7 +66,7 @@ pub(crate) enum Rejection {
 /// The result of an operator command.
 pub(crate) type CommandResult = Result<(), Rejection>;
 
-/// The fields that determine which commands are allowed, from a job's latest quarantine record.
+/// The fields of a job's latest quarantine record that determine which commands are allowed.
 struct LatestRecord {
     id: i64,
     job_id: Option<Uuid>,
@@ -137,7 +139,7 @@ impl Store {
         .context("read a quarantine record")
     }
 
-    /// Stores the cause that an operator found.
+    /// Stores an operator's explanation of why the job failed.
     pub(crate) async fn record_cause(
         &self,
         subject: &str,
@@ -161,8 +163,8 @@ impl Store {
         .context("record a cause")
     }
 
-    /// Records that the external write was performed, and completes the job. The result is the text
-    /// that the worker saved before it sent the request.
+    /// Records that the external write was performed, and completes the job. The job's result is
+    /// set to the extracted text, which the worker saved before it attempted the write.
     pub(crate) async fn resolve_done(
         &self,
         subject: &str,

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{Context, Deadline, Store, StoreError};
 
-/// The number of rejections after which a row becomes `unsendable`.
+/// How many times SQS may reject a row before the row is marked as `unsendable`.
 pub(crate) const MAX_REJECTIONS: i32 = 3;
 
 /// An unsent row.
@@ -38,15 +38,17 @@ from_row!(
     Backlog: unsent, oldest_unsent_seconds, unsendable; lagging = |_| Ok::<_, sqlx::Error>(false)
 );
 
-/// A transaction that locks a batch of rows. The locks are released even if the publisher crashes.
+/// A transaction that locks a batch of outbox rows. If the publisher crashes, PostgreSQL releases
+/// the locks.
 pub(crate) struct Claim<'c> {
     transaction: Transaction<'c, Postgres>,
     deadline: Deadline,
 }
 
-/// A publisher's connection to the outbox. Drop it after an error.
+/// A publisher's connection to the outbox. After an error, drop the reader and create a new one.
 ///
-/// The reader keeps one connection, because returning a connection to the pool costs a ping.
+/// The reader holds on to one connection, because the pool pings every connection that is returned
+/// to it.
 pub(crate) struct Reader<'s> {
     store: &'s Store,
     connection: Option<PoolConnection<Postgres>>,
@@ -94,8 +96,8 @@ impl Reader<'_> {
     }
 }
 
-/// Returns whether any row is ready to send. An idle publisher can then poll without opening a
-/// transaction.
+/// Returns whether any row is ready to send. This check lets an idle publisher poll without opening
+/// a transaction.
 async fn is_any_due(connection: &mut PgConnection) -> Result<bool, sqlx::Error> {
     sqlx::query_scalar(
         "select exists (select 1 from outbox where state = 'unsent' and next_try_at <= now())",
@@ -135,7 +137,7 @@ impl Store {
 }
 
 impl Claim<'_> {
-    /// Records that the queue accepted this row as `message_id`.
+    /// Records that the queue accepted this row's message and assigned it the ID `message_id`.
     pub(crate) async fn mark_delivered(
         &mut self,
         entry: &Entry,

@@ -8,7 +8,8 @@ use super::fleet::stop;
 use super::{Context, Store, StoreError};
 use crate::config;
 
-/// The number of jobs that must finish before the quarantine rate is checked.
+/// The minimum number of finished jobs before the percentage of quarantined jobs is checked against
+/// its limit.
 const MIN_SAMPLE_SIZE: i64 = 10;
 
 /// The result of trying to write a quarantine record.
@@ -33,7 +34,7 @@ pub(crate) struct NewRecord<'a> {
     pub(crate) content: &'a [u8],
     pub(crate) media_type: Option<&'a str>,
     pub(crate) diagnostics: &'a str,
-    /// The job's failure count at the time of the decision.
+    /// The job's failure count at the time when the caller decided to quarantine it.
     pub(crate) failures: i64,
 }
 
@@ -58,9 +59,10 @@ impl Store {
                 transaction.rollback().await?;
                 return Ok(RecordOutcome::Written);
             };
-            // Lock the failed attempts. A worker that was wrongly declared dead removes its
-            // attempts from the count when it returns. The lock makes that worker wait for this
-            // commit, so it sees the record and leaves the count unchanged.
+            // Lock the failed attempts. If a worker was wrongly declared dead, it stops counting
+            // its attempts as failures the next time it renews its lease. The lock makes that
+            // worker wait until this transaction commits. The worker then sees the quarantine
+            // record and leaves its attempts counted.
             let counted = sqlx::query(
                 "select 1 from attempts where job_id = $1 and series = $2 and counted for update",
             )
@@ -165,7 +167,8 @@ impl Store {
 /// Checks the quarantine limits. Returns a reason if the fleet must stop instead of adding a
 /// record.
 ///
-/// Locks the fleet's row, so that concurrent writers cannot exceed a limit together.
+/// Locks the row in the `fleet` table, so that two workers cannot both pass the check and together
+/// exceed a limit.
 async fn reason_to_stop(
     connection: &mut PgConnection,
     label: &str,
@@ -202,7 +205,8 @@ struct Usage {
     open: i64,
     /// The number of recently finished jobs, at most 50.
     finished: i64,
-    /// The number of those jobs that were quarantined as `attempt limit` or `timed out`.
+    /// How many of the `finished` jobs were quarantined with the label `attempt limit` or `timed
+    /// out`.
     exhausted: i64,
 }
 

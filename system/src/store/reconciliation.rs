@@ -7,7 +7,7 @@ use super::crashes::{close_dead_attempts, link_attempts_to_job};
 use super::{Context, Store, StoreError};
 use crate::queue::Delivery;
 
-/// The state of a dead letter's job.
+/// The state of a job whose message is in the dead-letter queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Finding {
     /// The job had already finished, and its state is unchanged.
@@ -29,8 +29,8 @@ impl Store {
     /// Closes the job's attempts that belong to dead workers. Then marks the job as `failed` if it
     /// is pending and no worker can still finish it.
     ///
-    /// The job's row stays locked throughout. A worker therefore either commits first, or sees that
-    /// the job has failed.
+    /// The job's row stays locked for the whole transaction. So a worker that is finishing the job
+    /// at the same time either commits first, or sees that the job has been marked as `failed`.
     pub(crate) async fn reconcile(
         &self,
         delivery: &Delivery,

@@ -1,12 +1,12 @@
-//! Maps rows to structs.
+//! A macro that maps database rows to structs.
 //!
-//! Using the `sqlx` derive macros would compile the database driver and runtime a second time. That
-//! would add about 10% to a clean build.
+//! It replaces the `sqlx` derive macros, which would compile the database driver and the async
+//! runtime a second time and add about 10% to the time of a clean build.
 
 /// Implements `FromRow` by reading each listed field from the column of the same name.
 ///
-/// After a `;`, write `field = function` to compute a field from the whole row. All fields must be
-/// listed.
+/// To compute a field from the whole row instead, add `; field = function` after the list. Every
+/// field of the struct must appear in one of these two forms.
 macro_rules! from_row {
     ($name:ident: $($column:ident),+ $(; $other:ident = $read:expr)*) => {
         impl sqlx::FromRow<'_, sqlx::postgres::PgRow> for $name {

@@ -12,18 +12,19 @@ use super::{Context, Store, StoreError};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DecodeCheck {
     Allowed,
-    /// Decoding is not allowed, but the outbox identifies the job.
+    /// Decoding is not allowed, but the job ID was found by looking up the `MessageId` in the
+    /// outbox.
     KnownJob(Uuid),
     /// Decoding is not allowed, and the job is unknown.
     UnknownJob,
 }
 
 impl Store {
-    /// Allows decoding unless this message has crashed a worker `limit` times before its job
-    /// started.
+    /// Checks whether the body of this message may be decoded. Decoding is not allowed once workers
+    /// have crashed `limit` times between receiving the message and starting its job.
     ///
-    /// Workers close the attempts of dead workers before they record a receive, so the count
-    /// includes the latest crash.
+    /// The count includes the most recent crash, because a worker closes the attempts of dead
+    /// workers before it records its own attempt.
     pub(crate) async fn check_decode(
         &self,
         message_id: &str,

@@ -1,8 +1,8 @@
 //! Decides how many messages the worker may take.
 //!
-//! The limit depends on the mode of the *fleet* (all workers). During a *trial*, for example, each
-//! worker takes one message at a time. The worker checks the mode before and after each receive,
-//! because it can change during a long poll.
+//! The limit depends on the mode of the *fleet* (all workers). For example, in *trial* mode each
+//! worker takes one message at a time, to find out which message causes a crash. The worker checks
+//! the mode before and after each receive, because the mode can change during a long poll.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -13,7 +13,8 @@ use crate::store::StoreError;
 use crate::store::dependencies::Dependency;
 use crate::store::fleet::{Fleet, OPERATOR, SEVERAL_CRASHES};
 
-/// The number of messages in flight, and whether a trial was running at the last check.
+/// The number of messages in flight, and whether the fleet was in trial mode when the worker last
+/// read the mode.
 #[derive(Default)]
 pub(super) struct InFlight {
     count: AtomicUsize,
@@ -47,7 +48,8 @@ impl Worker {
     /// While the fleet is paused, this also probes dependencies and ends the pause when they
     /// recover.
     pub(super) async fn wait_for_slots(&self) -> Result<usize, StoreError> {
-        // At the concurrency limit, wait for a message to finish before reading the fleet's mode.
+        // If the worker is already at its concurrency limit, the fleet's mode does not matter yet.
+        // Wait before querying it.
         if self.in_flight.count.load(Ordering::Relaxed) >= self.settings.concurrency as usize {
             self.wait_for_slot_or_poll().await;
         }

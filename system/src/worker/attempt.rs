@@ -1,5 +1,5 @@
-//! Runs a started attempt: reads the document, extracts its text, notifies the external service and
-//! commits.
+//! Runs an attempt: reads the document, extracts its text, notifies the external service and
+//! commits the result.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::store::attempts::{AttemptKey, AttemptOutcome, StepOutcome};
 use crate::store::dependencies::{Blame, Dependency};
 use crate::store::external::KnownOutcome;
 
-/// The inputs of a started attempt.
+/// The data needed to run an attempt.
 pub(super) struct Work<'a> {
     pub(super) job: Uuid,
     pub(super) attempt: &'a AttemptKey,
@@ -43,8 +43,8 @@ enum Abort {
     Superseded,
 }
 
-/// The result of a step. The outer error is fatal to the worker, while the inner one ends only the
-/// attempt.
+/// The result of one step of an attempt. A `StoreError` is fatal to the worker, while an `Abort`
+/// ends only this attempt.
 type StepResult<T> = Result<Result<T, Abort>, StoreError>;
 
 macro_rules! advance {
@@ -117,7 +117,8 @@ impl Worker {
         }
     }
 
-    /// Probes a dependency after a failed call. Then records either a failed attempt or an outage.
+    /// Checks the health of a dependency after a call to it failed. Then records either a failed
+    /// attempt or an outage.
     async fn record_failure(
         &self,
         attempt: &AttemptKey,
@@ -200,8 +201,8 @@ impl Worker {
 
     /// Performs the external write at most once.
     ///
-    /// The worker first commits a record that it is about to send the request. After that, neither
-    /// the deadline nor a shutdown cancels the attempt.
+    /// The worker first records in the database that it is about to send the request. From then on,
+    /// neither the job's deadline nor a shutdown cancels the attempt.
     async fn write_external(&self, work: &Work<'_>, text: &str) -> StepResult<()> {
         let (attempt, job) = (work.attempt, work.job);
         let characters = text.chars().count();
@@ -264,8 +265,9 @@ impl Worker {
         .await
     }
 
-    /// Runs a database update that requires this worker's lock and lease. If either was lost,
-    /// restores it and tries again.
+    /// Runs a database update that succeeds only while this worker holds its liveness lock and
+    /// lease. If the worker has lost either one, this function reacquires it and retries the
+    /// update.
     async fn step<F>(&self, mut run: impl FnMut() -> F) -> StepResult<()>
     where
         F: Future<Output = Result<StepOutcome, StoreError>>,

@@ -21,11 +21,12 @@ const MAX_BACKOFF: Duration = Duration::from_mins(15);
 /// The action to take on a queue message after handling it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Disposition {
-    /// Delete the message, because its final state is committed.
+    /// Delete the message, because its outcome has been committed to the database.
     Delete,
     /// Make the message visible again after this delay.
     Release(Duration),
-    /// Let the visibility timeout expire, because another attempt owns the job.
+    /// Do nothing and let the visibility timeout expire, because another attempt has taken over the
+    /// job or is still running it.
     Leave,
 }
 
@@ -126,8 +127,8 @@ impl Worker {
 
     /// Returns the message's job ID. If there is no usable ID, returns what to do with the message.
     ///
-    /// A body that keeps crashing the decoder is not decoded again once it reaches the attempt
-    /// limit. The job ID is then looked up in the outbox.
+    /// If decoding the body has crashed workers as many times as the attempt limit allows, the body
+    /// is not decoded again. The job ID is looked up in the outbox instead.
     async fn resolve_job(
         &self,
         delivery: &Delivery,

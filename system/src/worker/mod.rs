@@ -1,4 +1,5 @@
-//! The worker, which records each receive, processes the job, commits and then deletes the message.
+//! The worker. For each message, it records an attempt, processes the job, commits the result and
+//! then deletes the message.
 //!
 //! ```text
 //! receive ─► record ─► decode ─► decide ─┬─► start ─► read ─► extract ─► write ─► commit ─► delete
@@ -9,7 +10,7 @@
 //!
 //! - `admission` limits the number of messages in flight.
 //! - `receiver` receives messages and spawns a task for each.
-//! - `handler` takes one message through the diagram.
+//! - `handler` runs the steps in the diagram for one message.
 //! - `attempt` runs the top branch, from `start` to `commit`.
 
 mod admission;
@@ -59,7 +60,8 @@ struct Worker {
     probes: Probes,
     heartbeat: Heartbeat,
     in_flight: InFlight,
-    /// Canceled when the shutdown grace period ends, so that unfinished work is released.
+    /// A token that is canceled when the shutdown grace period ends. Unfinished attempts then stop
+    /// and release their messages.
     grace_expired: CancellationToken,
 }
 

@@ -1,4 +1,5 @@
-//! The receive loop. It spawns a task for each message, and waits for the tasks on SIGTERM.
+//! The receive loop. It spawns a task for each message. On SIGTERM, it stops receiving and waits
+//! for those tasks to finish.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,7 +18,8 @@ type Tasks = JoinSet<Result<(), StoreError>>;
 type ReceiveResult = Result<Result<Vec<Delivery>, QueueError>, StoreError>;
 type PendingReceive = Pin<Box<dyn Future<Output = ReceiveResult> + Send>>;
 
-/// Receives messages until `requested` signals a stop, then waits for the work in flight.
+/// Receives messages until the `requested` token is canceled, then waits for the messages in flight
+/// to finish.
 pub(super) async fn run(
     worker: Arc<Worker>,
     requested: CancellationToken,
@@ -59,8 +61,9 @@ async fn request_stop(worker: &Worker) {
 
 /// Receives messages until `stop` is canceled.
 ///
-/// A pending receive is kept across iterations. Dropping it could leave messages invisible until
-/// their visibility timeout expires.
+/// An unfinished receive call is kept across loop iterations instead of being restarted. If it were
+/// dropped, SQS might already have taken messages for it, and they would stay invisible until their
+/// visibility timeout expires.
 async fn receive(
     worker: &Arc<Worker>,
     stop: &CancellationToken,
@@ -110,8 +113,8 @@ async fn wait_for_batch(pending: &mut Option<PendingReceive>) -> ReceiveResult {
     }
 }
 
-/// Releases any messages beyond the worker's current limit. The limit can drop during a receive,
-/// for example if all workers are paused.
+/// Releases the messages in `batch` that would put the worker over its limit on messages in flight.
+/// That limit can drop during a receive, for example if all workers are paused.
 async fn release_excess(worker: &Worker, batch: &mut Vec<Delivery>) -> Result<(), StoreError> {
     let free_slots = worker.free_slots().await?;
     for surplus in batch.split_off(free_slots.min(batch.len())) {

@@ -1,7 +1,7 @@
 //! Extends a message's visibility timeout while its job runs.
 //!
-//! Stop the background task before you delete or release the message. Otherwise a late extension
-//! could hide a released message again.
+//! A background task sends the extensions. Stop that task before you delete or release the message.
+//! Otherwise a late extension could make a released message invisible again.
 
 use std::time::Duration;
 
@@ -16,10 +16,10 @@ pub(super) struct Extension {
 }
 
 impl Extension {
-    /// Renews the visibility timeout three times per `visibility` period, until `deadline`.
+    /// Starts a task that renews the visibility timeout every `visibility / 3`, until `deadline`.
     ///
-    /// A call that hangs is abandoned when the next renewal is due, so the message stays invisible
-    /// even if one call is lost.
+    /// If a renewal call hangs, it is abandoned when the next one is due. The message therefore
+    /// stays invisible even if one call is lost.
     pub(super) fn start(
         queue: Queue,
         receipt: String,

@@ -54,8 +54,9 @@ impl AmqpProvider {
 }
 
 impl Provider for AmqpProvider {
-    /// Only an embedded server is shared. Sharing needs the management API, which a container image
-    /// may lack.
+    /// Only an embedded server is shared between rehearsals. Each rehearsal then needs its own
+    /// virtual host, which is created through the management API. A container image may not include
+    /// that API.
     fn is_shared(&self, provide: &Provide) -> bool {
         *provide == Provide::Embedded
     }

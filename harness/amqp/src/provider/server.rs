@@ -22,15 +22,17 @@ use rehearsal_proxy::dependency::server::{
 
 use crate::proxy::{AmqpCredentials, BrokerError};
 
-/// The directory that contains the real start script. Linux distributions also install a wrapper in
-/// `/usr/sbin`, but the wrapper switches to another user.
+/// The directory in which Linux packages install the `rabbitmq-server` script. The packages also
+/// install a wrapper in `/usr/sbin`. The harness avoids that wrapper, because it runs the server as
+/// another user.
 const PACKAGE_DIRECTORY: &str = "/usr/lib/rabbitmq/bin";
 const WRAPPER_DIRECTORIES: [&str; 4] = ["/usr/sbin", "/sbin", "/usr/bin", "/bin"];
 const START_TIMEOUT: Duration = Duration::from_mins(2);
-/// Erlang VM flags: two schedulers, no busy waiting, and distribution on loopback only.
+/// Flags that make the Erlang VM use two scheduler threads, avoid busy waiting, and accept
+/// connections from other Erlang nodes only on the loopback interface.
 const ERLANG_FLAGS: &str = "+S 2:2 +sbwt none +sbwtdcpu none +sbwtdio none \
     -kernel inet_dist_use_interface {127,0,0,1}";
-/// How long to wait for the helper processes of a killed node to exit.
+/// How long to wait for the server's child processes to exit after the server is killed.
 const HELPER_EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct RabbitServer {
@@ -147,7 +149,8 @@ impl ManagedServer for RabbitServer {
 
     fn kill(&self) -> BoxFuture<'_, Result<String, String>> {
         Box::pin(async {
-            // The helper processes run in their own sessions and exit when their pipes close.
+            // The server's child processes run in their own sessions, so the kill does not reach
+            // them. They exit when their pipes to the server close, so wait for that.
             let pids = self.processes().into_iter();
             let processes: Vec<_> = pids
                 .filter_map(|pid| Some((pid, procfs::stat(pid)?.started)))
@@ -177,7 +180,7 @@ impl ManagedServer for RabbitServer {
     }
 }
 
-/// Returns the source ports of all connections to `vhost` in the server's log.
+/// Searches the server's `log` for connections to `vhost`, and returns their client ports.
 pub(super) fn client_ports(log: &str, vhost: &str) -> BTreeSet<u16> {
     let granted = format!("granted access to vhost '{vhost}'");
     let lines = log.lines().filter(|line| line.contains(&granted));
@@ -214,8 +217,8 @@ impl Setup {
             ),
         };
         // Use the Erlang term format, because the newer `.conf` format adds seconds to each start.
-        // Bind the bundled syslog client to loopback, because it opens a UDP socket even when
-        // unused.
+        // `RabbitMQ` includes a syslog client that opens a UDP socket even if syslog is not used.
+        // Bind that socket to the loopback interface.
         let config = format!(
             r#"[{{rabbit, [{{tcp_listeners, [{{"127.0.0.1", {}}}]}},
                 {{default_user, <<"{user}">>}}, {{default_pass, <<"{password}">>}}]}},
@@ -223,8 +226,8 @@ impl Setup {
             self.port
         );
         fs::write(self.home.join("rabbitmq.config"), config)?;
-        // Anyone who knows the cookie can run code on the node. Erlang's default cookie is
-        // guessable, so write a random one.
+        // The Erlang cookie is a password that lets its holder run code in the server. The default
+        // cookie is guessable, so write a random one.
         let cookie = self.home.join(".erlang.cookie");
         fs::write(&cookie, uuid::Uuid::new_v4().simple().to_string())?;
         fs::set_permissions(&cookie, fs::Permissions::from_mode(0o400))?;
@@ -252,13 +255,15 @@ impl Setup {
             ("RABBITMQ_LOG_BASE", file("log")),
             ("RABBITMQ_LOGS", "-".into()),
             ("RABBITMQ_SERVER_ERL_ARGS", ERLANG_FLAGS.into()),
-            // Makes the script `exec` the node instead of starting it as a child.
+            // Makes the start script `exec` the Erlang VM instead of starting the VM as a child
+            // process.
             ("RUNNING_UNDER_SYSTEMD", "true".into()),
         ];
         variables.map(|(name, value)| (name.into(), value)).into()
     }
 
-    /// Starts the node and waits until its AMQP port is open. The node opens that port last.
+    /// Starts the server and waits until its AMQP port is open. Opening that port is the last step
+    /// of the server's start-up.
     async fn launch_node(&self) -> Result<Child, BrokerError> {
         self.launch("RabbitMQ", &self.program, self.port).await
     }

@@ -29,10 +29,10 @@ pub struct AmqpRequest {
 /// message.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Operation {
-    /// The method name. In a transaction, this is the method that is being committed, not
-    /// `tx.commit`.
+    /// The method name. For an operation in a transaction, this is the operation's own method, such
+    /// as `basic.publish`, and not `tx.commit`.
     pub method: &'static str,
-    /// The manifest queues that the operation affects.
+    /// The queues that the operation affects. Queues that are not in the manifest are omitted.
     pub queues: Vec<String>,
     /// The message, with its headers and properties as fields.
     pub item: Option<Item>,
@@ -43,10 +43,10 @@ pub struct Operation {
 /// The outcome of a call.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AmqpReply {
-    /// The error text, which starts with the error name.
+    /// The error text, which starts with an AMQP error name such as `NOT_FOUND`.
     pub error: Option<String>,
-    /// Whether no message was enqueued or delivered, as with `basic.get-empty` or a returned
-    /// publish.
+    /// Whether the call neither enqueued nor delivered a message. For example, `basic.get` found
+    /// the queue empty, or the broker returned a published message as unroutable.
     pub empty: bool,
     /// The changes to queues that this reply confirms. If a method has no reply, its changes are
     /// recorded as soon as the proxy forwards the method.
@@ -54,14 +54,15 @@ pub struct AmqpReply {
 }
 
 impl AmqpRequest {
-    /// Returns the first manifest queue that the request affects.
+    /// Returns the first queue that the request affects and that is in the manifest.
     pub(crate) fn queue(&self) -> Option<&String> {
         self.operations
             .iter()
             .find_map(|operation| operation.queues.first())
     }
 
-    /// Returns the manifest queue that the request consumes or receives from.
+    /// Returns the queue that the request subscribes to or receives from, if that queue is in the
+    /// manifest.
     pub(crate) fn receive_queue(&self) -> Option<&String> {
         let is_receive = self.method == CONSUME || method::is_receive(self.method);
         self.queue().filter(|_| is_receive)
@@ -81,7 +82,7 @@ impl AmqpRequest {
 }
 
 impl AmqpReply {
-    /// Creates an error reply. `error` must start with the error name.
+    /// Creates an error reply. `error` must start with an AMQP error name such as `NOT_FOUND`.
     pub fn failed(error: impl Into<String>) -> Self {
         Self {
             error: Some(error.into()),

@@ -1,4 +1,5 @@
-//! The harness's own AMQP client, which declares queues, publishes messages and counts them.
+//! The harness's own AMQP client. It declares queues, publishes messages and counts the messages in
+//! a queue.
 
 use std::io;
 use std::net::SocketAddr;
@@ -201,7 +202,8 @@ impl AmqpClient {
             .map(drop)
     }
 
-    /// Returns the number of ready messages in a queue, or 0 if the queue is missing or exclusive.
+    /// Returns the number of messages that are waiting for delivery in `queue`. Returns 0 if the
+    /// queue does not exist or is exclusive to another connection.
     pub(super) async fn ready_count(&mut self, queue: &str) -> Result<usize, BrokerError> {
         let channel = self.channel().await?;
         let passive = |it: Writer| it.u16(0).name(queue).u8(0b1).table(&[]);

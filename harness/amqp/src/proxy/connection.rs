@@ -1,11 +1,12 @@
 //! One proxied AMQP connection.
 //!
-//! The proxy *holds* each call, and later its reply, until the `Interceptor` decides whether to
-//! inject a fault. Frames stay in order in each direction, and a hold in one direction does not
-//! block the other.
+//! The proxy *holds* (pauses) each call until the `Interceptor` has decided whether to inject a
+//! fault. It holds the reply in the same way. Frames stay in order in each direction. While the
+//! proxy holds a frame in one direction, frames still flow in the other direction.
 //!
-//! The *gate* is a switch that stops all traffic from a process, for example just before a kill. A
-//! *receipt* is the ID that the harness gives to one delivery.
+//! Each process has a *gate*. The harness closes the gate to stop all traffic from the process, for
+//! example just before it kills the process. A *receipt* is the ID that the harness gives to one
+//! delivery.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
@@ -38,10 +39,11 @@ use super::view::{BrokerView, Disconnector};
 /// The maximum number of bytes buffered in one direction. Further bytes stay in the socket.
 const MAX_BUFFERED_BYTES: usize = 16 << 20;
 
-/// The maximum number of broker commands queued for the client.
+/// The maximum number of commands from the broker that can wait to be sent to the client.
 const MAX_QUEUED_COMMANDS: usize = 4096;
 
-/// The interval of the proxy's own heartbeats: half of the shortest heartbeat timeout.
+/// The interval at which the proxy sends its own heartbeats. It is half of one second, the shortest
+/// heartbeat timeout that AMQP allows.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) enum Decision {
@@ -56,7 +58,8 @@ pub(super) struct HeldCall {
     pub(super) decision: BoxFuture<'static, Decision>,
 }
 
-/// Waits for the decision on the held call, or forever if there is none. This is cancel safe.
+/// Waits for the `Interceptor`'s decision on the call in `slot`. Never resolves if `slot` is empty.
+/// This function is cancel safe.
 async fn next_decision(slot: &mut Option<HeldCall>) -> (Arc<Call>, Decision) {
     let Some(held) = slot else {
         return std::future::pending().await;
@@ -66,10 +69,11 @@ async fn next_decision(slot: &mut Option<HeldCall>) -> (Arc<Call>, Decision) {
     next_decision
 }
 
-/// Resolves when a black-hole fault drops a held call.
+/// Resolves when one of the `held` calls is *black-holed*, which means that a fault blocks the call
+/// forever.
 ///
-/// This future registers no waker. Poll it after the decision futures, because it relies on them to
-/// wake the task.
+/// This future registers no waker and relies on the futures from `next_decision` to wake the task.
+/// It must therefore be polled after those futures.
 fn black_holed(
     interceptor: &dyn Interceptor,
     held: [Option<CallId>; 2],
@@ -87,7 +91,7 @@ fn black_holed(
     })
 }
 
-/// One end of the connection.
+/// The proxy's connection to either the client or the broker.
 pub(super) struct Peer {
     pub(super) socket: BufferedSocket,
     pub(super) commands: CommandParser,
@@ -107,11 +111,12 @@ impl Peer {
         }
     }
 
-    /// Returns `true` if the proxy should send this peer a heartbeat now, and restarts the
-    /// interval.
+    /// Returns `true` if the proxy should send this peer a heartbeat now. In that case, the method
+    /// also resets `last_write`.
     ///
-    /// A peer sends no heartbeats while it is sending other frames. If the proxy holds or consumes
-    /// those frames, the opposite peer receives nothing and would time out.
+    /// The proxy needs its own heartbeats because an AMQP peer sends none while it is sending other
+    /// frames. If the proxy holds or drops those frames, the opposite peer receives nothing and
+    /// would time out.
     fn claim_heartbeat(&mut self) -> bool {
         let is_due = self.last_write.elapsed() >= HEARTBEAT_INTERVAL;
         if is_due {
@@ -149,7 +154,8 @@ pub(super) struct AmqpConnection {
     pub(super) from_client_bytes: usize,
     pub(super) current: Option<Box<CurrentCall>>,
     pub(super) held_call: Option<HeldCall>,
-    /// Frames that are waiting to go to the client. A held delivery stays at the front.
+    /// Frames that are waiting to be sent to the client. While a delivery is held, it stays at the
+    /// front of this queue.
     pub(super) to_client: VecDeque<Outbound>,
     pub(super) held_delivery: Option<HeldCall>,
     /// Bytes that are ready to be written to the client's socket.
@@ -159,7 +165,7 @@ pub(super) struct AmqpConnection {
     wrote_to_broker: bool,
 }
 
-/// Serves a connection until both sides are closed, and returns the reason.
+/// Serves a connection until both sides are closed. Returns the reason why the connection closed.
 pub(super) async fn serve(
     client: Stream,
     context: ConnectionContext,
@@ -174,7 +180,8 @@ pub(super) async fn serve(
     let broker = match broker {
         Ok(broker) => broker,
         Err(error) => {
-            // The connection is already accepted and cannot be refused, so reset it instead.
+            // The proxy has already accepted the client's connection and can no longer refuse it,
+            // so reset the connection instead.
             let _ = client.stream.reset_on_close();
             return format!("the dependency could not be reached: {error}");
         }
@@ -253,8 +260,8 @@ impl AmqpConnection {
         }
     }
 
-    /// Processes all buffered input. Repeats after every write, because a blocked write buffers
-    /// more input while it waits.
+    /// Processes all buffered input. While a write to the broker is blocked, more input can arrive
+    /// in the buffers, so this method repeats until it completes a pass without a write.
     async fn process_input(&mut self) -> Result<(), CloseReason> {
         loop {
             self.wrote_to_broker = false;
@@ -267,10 +274,11 @@ impl AmqpConnection {
         }
     }
 
-    /// Returns the reason to close the connection, if it is finished.
+    /// Returns the reason to close the connection, or `None` if the connection should stay open.
     ///
     /// If the client disconnects, the commands that it already sent are still forwarded, as they
-    /// would be without a proxy. Held commands are the exception.
+    /// would be without a proxy. However, a call that is being held is dropped, unless the hold
+    /// simulates network delay.
     fn close_reason(&self) -> Option<CloseReason> {
         if let Some(reason) = &self.client.socket.close_reason {
             let is_delayed = |held: &HeldCall| self.interceptor().is_delayed(&held.call);
@@ -329,8 +337,8 @@ impl AmqpConnection {
 
     /// Forwards bytes that are not part of a call.
     ///
-    /// The future is boxed because it is large. It would otherwise be copied with the futures of
-    /// all its callers on every loop iteration.
+    /// The future is boxed because it is large. Without the box, it would be embedded in the future
+    /// of every caller and copied on each iteration of the loop in `run`.
     fn forward<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<(), CloseReason>> {
         let to_result = |(_, interrupted): (_, Option<Interrupted>)| {
             interrupted.map_or(Ok(()), |it| Err(it.into()))
@@ -387,8 +395,8 @@ impl AmqpConnection {
 
     /// Forwards queued client commands, and stops at the first command that counts as a call.
     async fn next_call(&mut self) -> Result<(), CloseReason> {
-        // Wait for pending channel closes, because the client may reopen a channel that the broker
-        // is still closing.
+        // Forward nothing while the broker is still closing a channel, because the next command
+        // might reopen that channel.
         while self.current.is_none()
             && self.broker.is_connected()
             && self.broker.closing.is_empty()
@@ -408,10 +416,10 @@ impl AmqpConnection {
         Ok(())
     }
 
-    /// Starts a call and submits it to the `Interceptor`. Returns `command` if it does not count as
-    /// a call.
+    /// Starts a call for `command` and asks the `Interceptor` for a decision. If `command` does not
+    /// count as a call, it is returned to the caller instead.
     fn begin_call(&mut self, mut command: AmqpCommand) -> Option<AmqpCommand> {
-        // The broker ignores commands on a channel that it has closed.
+        // A command on a closed channel does not count as a call, because the broker ignores it.
         let channel = self.channels.get_mut(&command.channel);
         let (Some(channel), Some(method)) = (channel, method::name(command.id)) else {
             return Some(command);
@@ -478,7 +486,8 @@ impl AmqpConnection {
         self.forward(&command.bytes).await
     }
 
-    /// Applies a decision to the current call. Returns the call if it should be sent now.
+    /// Applies the `Interceptor`'s decision to the current call. Returns the call if it should now
+    /// be sent to the broker.
     async fn resume_call(
         &mut self,
         decision: Decision,
@@ -498,8 +507,8 @@ impl AmqpConnection {
             | Decision::After(ReplyAction::Disconnect(mode)) => {
                 return Err(CloseReason::Discarded(mode));
             }
-            // If the broker closed the channel, the client must receive the broker's
-            // `channel.close` instead of the replacement reply.
+            // A fault wants to replace the reply, but the broker has closed the channel. Send the
+            // broker's `channel.close` anyway, so that the client knows about the close.
             Decision::After(ReplyAction::Replace(_))
                 if !self.channels.contains_key(&current.command.channel) =>
             {
@@ -519,8 +528,9 @@ impl AmqpConnection {
                 return Ok(Some(current));
             }
         };
-        // Put the reply in its placeholder. Search from the back, because the placeholder is near
-        // the end: only frames that arrived during the hold come after it.
+        // `complete_call` reserved a position for the reply with `Outbound::Reply`. Search for that
+        // placeholder from the back, because it is followed only by frames that arrived while the
+        // reply was held.
         let mut from_back = self.to_client.iter_mut().rev();
         if current.is_deliverable
             && !current.reply_bytes.is_empty()
@@ -647,8 +657,8 @@ impl AmqpConnection {
         self.current = Some(current);
     }
 
-    /// Consumes a broker command if it is a reply to the current call. Returns `true` if the
-    /// command was consumed.
+    /// If `reply_frame` is the broker's reply to the current call, completes that call. Returns
+    /// `true` if the frame needs no further handling.
     fn consume_reply(&mut self, reply_frame: &AmqpCommand) -> bool {
         let Some(current) = self.current.as_mut().filter(|it| it.awaited.is_some()) else {
             return false;
@@ -697,7 +707,7 @@ impl AmqpConnection {
         true
     }
 
-    /// Updates the channel and the view after the broker has accepted a command.
+    /// Updates the channel's state and the `BrokerView` after the broker has accepted a command.
     fn on_accepted(
         &mut self,
         call: &Arc<Call>,
@@ -754,8 +764,8 @@ impl AmqpConnection {
             .map_err(malformed)?
         {
             let is_heartbeat = command.method == Method::Heartbeat;
-            // A confirm does not need the `order` lock. It refers to a publish on this connection,
-            // and that publish is already recorded.
+            // A publisher confirm does not need the `BrokerView::order` lock. The confirm refers to
+            // a publish on this connection, and that publish is already recorded.
             let is_confirm = matches!(command.method, Method::Settle { .. });
             if !is_heartbeat && !is_confirm && order_guard.is_none() {
                 order_guard = Some(view.order.write().await);
@@ -768,7 +778,8 @@ impl AmqpConnection {
                 self.output.extend_from_slice(HEARTBEAT);
             }
             if self.broker.closing.contains(&command.channel) {
-                // A call that was in flight on this channel still gets its reply.
+                // The channel is closing, but this command may be the reply to a call that was sent
+                // earlier.
                 self.consume_reply(&command);
                 if let Some(reply_frame) = self.broker.handle_while_closing(&command) {
                     self.forward(&reply_frame).await?;
@@ -861,8 +872,8 @@ impl AmqpConnection {
         }
     }
 
-    /// Removes channels like [`Self::release`], but does not notify the `Interceptor`. Returns the
-    /// call and the receipt of each requeued delivery.
+    /// Removes channels like [`Self::release`], but does not notify the `Interceptor`. For each
+    /// requeued message, returns the call that delivered it and the receipt of that delivery.
     pub(super) fn forget(&mut self, channel: u16) -> Vec<(Arc<Call>, String)> {
         let removed: Vec<_> = match channel {
             0 => std::mem::take(&mut self.channels).into_values().collect(),
@@ -878,7 +889,8 @@ impl AmqpConnection {
             .collect()
     }
 
-    /// Moves queued frames to the output buffer until it reaches a delivery or a held reply.
+    /// Moves frames from `to_client` to `output`. Stops at the first delivery or held reply,
+    /// because the `Interceptor` must decide on those first.
     fn next_delivery(&mut self) {
         while self.held_delivery.is_none() && self.client.is_connected() {
             match self.to_client.front() {
@@ -931,7 +943,8 @@ impl AmqpConnection {
             | Decision::After(ReplyAction::Replace(reply)) => {
                 let (channel, receipt) = (delivery.command.channel, delivery.receipt.clone());
                 self.reject(channel, &reply).await?;
-                // The channel does not track `no_ack` deliveries, so release this one explicitly.
+                // Closing the channel does not release a `no_ack` delivery, because `Channel` does
+                // not track such deliveries. Release the delivery here.
                 receipt.and_then(|receipt| self.view.queues().release(&receipt));
             }
             Decision::After(ReplyAction::Deliver) => {
@@ -969,14 +982,16 @@ impl AmqpConnection {
     async fn close(&mut self, cause: &CloseReason) {
         let _closed_guard = self.disconnector.closed.clone().drop_guard();
         if let CloseReason::Revoked = cause {
-            // Close the broker side first. The fault that requested the close may be holding a call
-            // on this connection.
+            // Close the connection to the broker before waiting for decisions. A decision may
+            // depend on the fault that requested this close, and that fault is waiting for the
+            // close.
             self.close_broker(false).await;
             self.finish_decisions().await;
             return self.close_client(cause).await;
         }
         if let CloseReason::BlackHoled = cause {
-            // Without heartbeats, neither side ever notices that traffic is being dropped.
+            // If heartbeats are disabled, neither the client nor the broker would notice the
+            // dropped traffic, so the connection does not time out.
             tokio::select! {
                 () = tokio::time::sleep(HEARTBEAT_TIMEOUT), if self.heartbeats_enabled => {}
                 () = self.client.socket.drain() => {}
@@ -990,8 +1005,8 @@ impl AmqpConnection {
         }
         self.abandon();
         if let CloseReason::GateClosed = cause {
-            // The client is about to be killed. Keep its connection open until then, so that it
-            // cannot react to the close.
+            // The client is about to be killed. Keep its connection open until then, so that the
+            // client cannot react to a closed connection.
             tokio::select! {
                 () = self.client.socket.drain() => {}
                 () = self.context.closing.cancelled() => {}
@@ -1020,8 +1035,8 @@ impl AmqpConnection {
             .into_iter()
             .flatten()
         {
-            // Poll the decision once, because the first poll records the stages that the reply
-            // reached.
+            // For a held reply, poll the decision future once before dropping it. The first poll
+            // records the stages that the process reached with this call.
             if held.side == Side::Before || held.decision.now_or_never().is_none() {
                 self.interceptor().on_abandoned(&held.call, held.side);
             }
@@ -1089,7 +1104,8 @@ impl AmqpConnection {
                 .write_buffered(&mut self.output, &mut self.unsent)
                 .await;
             self.client.socket.shutdown().await;
-            // Unread bytes would turn the close into a reset.
+            // Read all remaining input, because closing a socket with unread input sends a TCP
+            // reset.
             self.client.socket.drain().await;
         };
         let _ = tokio::time::timeout(
@@ -1108,11 +1124,11 @@ pub(super) const BARRIER_TAG: &str = "rehearsal.barrier";
 pub(super) struct CurrentCall {
     pub(super) call: Arc<Call>,
     command: AmqpCommand,
-    /// The sequence number that the client expects in the confirm. After a fault, the broker's
-    /// number can differ.
+    /// The sequence number that the client expects in the publisher confirm. The broker's number
+    /// can differ if a fault has dropped or duplicated a publish.
     confirm: Option<u64>,
-    /// Whether the request is being sent twice and this is the first send. The client never sees
-    /// the first reply.
+    /// Whether a fault sends this request twice and this is the first copy. The client never sees
+    /// the reply to the first copy.
     is_first_of_duplicate: bool,
     /// The changes to queues that depend on the broker's reply. `Some` only while the proxy waits
     /// for that reply.
@@ -1121,7 +1137,7 @@ pub(super) struct CurrentCall {
     returned: bool,
     /// Whether the reply can be delivered to the client.
     is_deliverable: bool,
-    /// The reply bytes, which are sent once the `Interceptor` releases them.
+    /// The bytes of the reply. They are sent to the client once the `Interceptor` allows it.
     reply_bytes: Bytes,
     in_transit: Option<Arc<()>>,
 }
@@ -1140,17 +1156,18 @@ pub(super) enum Outbound {
 
 pub(super) struct Delivery {
     command: AmqpCommand,
-    /// The receipt, if the message comes from a manifest queue.
+    /// The receipt, or `None` if the message's queue is not in the manifest.
     pub(super) receipt: Option<String>,
     no_ack: bool,
 }
 
-/// How long the proxy waits for the client to read the remaining bytes and close the connection. An
-/// idle client may never close it.
+/// How long the proxy waits for the client to read the remaining bytes and close the connection.
+/// The limit is needed because an idle client may never close the connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a black-holed connection stays open if heartbeats are enabled. The negotiated timeout
-/// is often a minute, which would slow down tests.
+/// How long a connection stays open after a fault has blocked it forever, if heartbeats are
+/// enabled. The proxy does not use the heartbeat timeout that the client and broker negotiated.
+/// That timeout is often a minute, which would slow down tests.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The reason why a connection closed.

@@ -53,8 +53,8 @@ impl Correlate for AmqpRequest {
 
     fn matches(&self, _: CallContext<'_>, pattern: &Pattern) -> bool {
         match pattern {
-            // Patterns use the SQS name `ReceiveMessage` for every protocol. In AMQP, it matches
-            // any call that receives from a queue or subscribes to one.
+            // Stage patterns use the SQS name `ReceiveMessage` for every protocol. In AMQP, this
+            // name matches any call that receives from a queue or subscribes to one.
             Pattern::Action { action, queue } if action == "ReceiveMessage" => self
                 .receive_queue()
                 .is_some_and(|name| queue.as_ref().is_none_or(|it| it == name)),
@@ -129,7 +129,8 @@ fn stage_hits(
             });
         let ids = ids(context.manifest, context.dependency, item);
         match subjects.first_mut() {
-            // A commit reaches a stage only once, no matter how many operations it contains.
+            // If the pattern matches `tx.commit` itself, the whole transaction reaches the stage
+            // once. Merge its operations into one `Subject`.
             Some(commit) if operation.method != action => {
                 commit.ids.extend(ids);
                 commit.captured.extend(captured);
@@ -167,7 +168,7 @@ fn ids(manifest: &Manifest, dependency: &DependencyName, item: Option<&Item>) ->
     ids
 }
 
-/// Returns the candidate IDs in a message.
+/// Returns the values in a message that could be job IDs.
 fn ids_in_item(manifest: &Manifest, dependency: &DependencyName, item: &Item) -> Vec<IdCandidate> {
     match manifest.messages.correlate.get(dependency) {
         Some(CorrelationRule::AnyValue) => {

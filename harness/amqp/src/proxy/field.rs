@@ -2,8 +2,8 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
-/// A field table with its values as text. An array becomes one entry per element, and a nested
-/// table keeps its raw bytes.
+/// An AMQP field table whose values are converted to text. An array becomes one entry per element.
+/// A nested table is not converted and stays as raw bytes.
 pub(super) type Table = Vec<(Bytes, Bytes)>;
 
 pub(super) fn text(bytes: &[u8]) -> String {
@@ -40,7 +40,7 @@ impl FieldReader {
         self.0.try_get_u64().ok()
     }
 
-    /// Reads eight flags, with the lowest bit at index 0.
+    /// Reads one byte as eight flags. Index 0 of the result is the lowest bit.
     pub(super) fn bits(&mut self) -> Option<[bool; 8]> {
         let octet = self.u8()?;
         Some(std::array::from_fn(|bit| octet >> bit & 1 == 1))
@@ -78,8 +78,8 @@ impl FieldReader {
         Some(table)
     }
 
-    /// Reads a value as text. Uses the type tags of `RabbitMQ`, which differ from those in the AMQP
-    /// specification.
+    /// Reads a value and converts it to text. `kind` is a type tag as `RabbitMQ` defines it. These
+    /// tags differ from those in the AMQP specification.
     fn value(&mut self, kind: u8) -> Option<Bytes> {
         let formatted = match kind {
             b'S' | b'x' | b'F' | b'A' => return self.long(),

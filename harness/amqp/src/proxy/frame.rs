@@ -1,5 +1,6 @@
-//! Parses and builds AMQP frames, and assembles them into commands. A command is a method together
-//! with its content.
+//! Parses and builds AMQP frames, and assembles them into commands. A *command* is a method frame,
+//! such as `basic.publish`, together with any header and body frames that follow it. Those frames
+//! are the command's *content*.
 
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
@@ -20,11 +21,12 @@ const METHOD: u8 = 1;
 const HEADER: u8 = 2;
 const BODY: u8 = 3;
 const FRAME_END: u8 = 0xCE;
-/// The length of a frame header: type, channel and size.
+/// The length of a frame header, which contains the frame's type, channel and size.
 const FRAME_HEADER_LEN: usize = 7;
 /// The largest message size that `RabbitMQ` can be configured to accept.
 const MAX_MESSAGE_LEN: usize = 512 << 20;
-/// The maximum payload of a body frame. Every broker accepts frames of 4096 bytes.
+/// The maximum payload length of the body frames that the harness builds. It keeps each frame
+/// within 4096 bytes, a size that every broker accepts.
 const MAX_BODY_FRAME_LEN: usize = 4096 - FRAME_HEADER_LEN - 1;
 
 /// An AMQP 0-9-1 framing error.
@@ -55,7 +57,7 @@ pub(super) struct AmqpCommand {
 
 /// A command whose content is incomplete.
 struct Partial {
-    /// The command so far. Its `bytes` hold only the method frame.
+    /// The command without its content. Its `bytes` field holds only the method frame.
     command: AmqpCommand,
     content: Option<Content>,
 }

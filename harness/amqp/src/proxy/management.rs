@@ -1,4 +1,4 @@
-//! A client for the `RabbitMQ` management API, which creates and removes virtual hosts.
+//! Creates and removes virtual hosts through the `RabbitMQ` management API.
 
 use std::error::Error;
 use std::net::SocketAddr;

@@ -7,7 +7,8 @@ use rehearsal_proxy::call::Item;
 
 use super::field::{FieldReader, Table, Writer};
 
-/// The property names in flag order, starting at the highest bit.
+/// The names of the message properties, in the order of their bits in the property flags. The first
+/// name corresponds to the highest bit.
 const PROPERTIES: [&str; 13] = [
     "content_type",
     "content_encoding",
@@ -24,8 +25,8 @@ const PROPERTIES: [&str; 13] = [
     "app_id",
 ];
 
-/// Fields that a broker may add or remove in transit. It may also change any header that starts
-/// with `x-`.
+/// Fields that a broker may add to a message or remove from it. A broker may also change any header
+/// that starts with `x-`.
 const UNSTABLE_FIELDS: [&str; 4] = ["expiration", "CC", "BCC", "timestamp_in_ms"];
 
 #[derive(Debug, PartialEq)]
@@ -56,8 +57,9 @@ impl AmqpMessage {
         Self::new(&properties.0, body.to_owned().into())
     }
 
-    /// Returns a hash that identifies the message, because AMQP does not assign message IDs. The
-    /// hash does not change between the publish and any delivery.
+    /// Returns a hash that identifies the message. The harness needs this hash because AMQP brokers
+    /// do not assign message IDs. The hash is the same when the message is published and when it is
+    /// delivered.
     pub(super) fn fingerprint(&self) -> u64 {
         let is_stable = |name: &Bytes| {
             !name.starts_with(b"x-") && !UNSTABLE_FIELDS.iter().any(|unstable| name == unstable)

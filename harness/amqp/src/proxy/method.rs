@@ -87,8 +87,9 @@ pub(super) enum Method {
 }
 
 impl Method {
-    /// Parses a method. Malformed arguments yield [`Self::Other`], so that the broker decides
-    /// whether to close the connection.
+    /// Parses a method. If its arguments are malformed, returns [`Self::Other`] instead of an
+    /// error. The proxy then forwards the method, and the broker decides whether to close the
+    /// connection.
     pub(super) fn parse(id: Id, mut fields: FieldReader) -> Self {
         arguments(id, &mut fields).unwrap_or(Self::Other { no_wait: false })
     }
@@ -182,12 +183,13 @@ fn arguments(id: Id, fields: &mut FieldReader) -> Option<Method> {
     })
 }
 
-/// Skips the reserved field at the start of many methods and reads the name after it.
+/// Skips the reserved field with which many methods start, and reads the name that follows.
 fn first_name(fields: &mut FieldReader) -> Option<String> {
     fields.u16().and(fields.name())
 }
 
-/// Parses a topology method. Returns the change and the `no-wait` flag.
+/// Parses a method that changes an exchange, a queue or a binding. Returns the change and the
+/// method's `no-wait` flag.
 fn change(id: Id, fields: &mut FieldReader) -> Option<(TopologyChange, bool)> {
     let name = first_name(fields)?;
     Some(match id {

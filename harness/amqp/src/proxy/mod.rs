@@ -6,19 +6,22 @@
 //! client ◀─ after? ◀─ before? ◀─ basic.deliver ─     one delivery at a time, in order
 //! ```
 //!
-//! At `before?` and `after?`, the `Interceptor` decides whether to inject a fault. The gate stops
-//! all traffic from a process, for example just before a kill.
+//! At `before?` and `after?`, the `Interceptor` decides whether to inject a fault. The harness
+//! closes the `gate` to stop all traffic from a process, for example just before it kills the
+//! process.
 //!
-//! **Calls.** A call is one client method with its content. For a transaction, the call is its
-//! `tx.commit`. A delivery that the broker pushes counts as a call by the consumer. Opening or
-//! closing a connection or channel is not a call.
+//! **Calls.** A call is one AMQP method that the client sends, including any message that the
+//! method carries. A whole transaction counts as one call, which happens at `tx.commit`. When the
+//! broker pushes a message to a consumer, that delivery counts as a call made by the consumer.
+//! Opening or closing a connection or channel is not a call.
 //!
-//! **Barriers.** Some methods have no reply, such as `basic.ack` or a publish without confirms.
-//! After such a method, the proxy sends a *barrier*: a `basic.cancel` for a consumer that does not
-//! exist. A channel processes methods in order, so the reply to the barrier proves that the broker
-//! handled the method. The client never sees the barrier.
+//! **Barriers.** Some methods have no reply, such as `basic.ack`, or `basic.publish` if publisher
+//! confirms are off. After such a method, the proxy sends a *barrier*: a `basic.cancel` for a
+//! consumer that does not exist. The broker processes the methods of a channel in order, so its
+//! reply to the barrier proves that it has handled the earlier method. The client never sees the
+//! barrier or its reply.
 //!
-//! **Heartbeats** are forwarded immediately, even while a call is held.
+//! **Heartbeats** are forwarded immediately, even while a call waits for the `Interceptor`.
 
 mod call;
 mod client;

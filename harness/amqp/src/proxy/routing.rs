@@ -24,11 +24,11 @@ pub(super) struct Binding {
     pub(super) target: BindingTarget,
 }
 
-/// A change to the topology.
+/// A change to an exchange, a queue or a binding.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum TopologyChange {
-    /// An exchange declaration. `kind` is `None` for a passive one, which only checks for
-    /// existence.
+    /// An exchange declaration. `kind` is `None` for a passive declaration, which only checks that
+    /// the exchange exists.
     Exchange {
         name: String,
         kind: Option<String>,
@@ -63,8 +63,8 @@ impl TopologyChange {
 
 #[derive(Default)]
 pub(super) struct DeclaredQueue {
-    /// Whether the queue is exclusive or auto-delete. Such queues carry replies and broadcasts, not
-    /// jobs.
+    /// Whether the queue is exclusive or auto-delete. The harness assumes that such queues carry
+    /// replies and broadcasts instead of jobs.
     pub(super) temporary: bool,
     pub(super) arguments: Table,
 }
@@ -73,8 +73,9 @@ pub(super) struct DeclaredQueue {
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Route {
     pub(super) queues: BTreeSet<String>,
-    /// An exchange on the route whose routing the harness cannot predict. Either its type comes
-    /// from a plugin, or the proxy did not see its declaration.
+    /// The name of an exchange that the message passes through, if the harness cannot predict how
+    /// that exchange routes messages. Either a plugin defines the exchange's type, or the proxy did
+    /// not see the exchange being declared.
     pub(super) unknown: Option<String>,
 }
 
@@ -179,14 +180,16 @@ impl Topology {
         route
     }
 
-    /// Returns the route of a message that is rejected from `queue`.
+    /// Returns the queues to which the broker sends a message after a consumer of `queue` has
+    /// rejected the message.
     pub(super) fn dead_letter(&self, queue: &str, key: &str, headers: &Table) -> Route {
         let Some(exchange) = self.argument(queue, DEAD_LETTER_EXCHANGE) else {
             return Route::default();
         };
         let override_key = self.argument(queue, DEAD_LETTER_KEY);
         let mut route = self.route(&exchange, override_key.as_deref().unwrap_or(key), headers);
-        // The broker silently drops dead letters if their exchange does not exist.
+        // If the dead-letter exchange does not exist, the broker silently drops the message. The
+        // route is then empty instead of unknown.
         route
             .unknown
             .take_if(|exchange| !self.exchanges.contains_key(exchange));
@@ -200,7 +203,8 @@ fn topic_matches(pattern: &str, key: &str) -> bool {
         text.split('.').filter(move |_| !text.is_empty())
     }
     let key: Vec<&str> = words(key).collect();
-    // The possible positions in `key`, counted in words, after matching the pattern so far.
+    // Each element is a number of leading words of `key` that the pattern so far can match. There
+    // can be several elements, because `#` matches any number of words.
     let mut matched = vec![0];
     for word in words(pattern) {
         let is_match = |position: &&usize| {

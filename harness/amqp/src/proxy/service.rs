@@ -1,4 +1,5 @@
-//! The harness's own access to the virtual host of one rehearsal.
+//! Lets the harness set up the virtual host of a rehearsal, publish messages to it and count the
+//! messages in its queues.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -19,8 +20,9 @@ use super::view::BrokerView;
 
 /// How long to wait for a message that is in transit between queues or to a consumer.
 ///
-/// The broker's counts omit messages in transit. A message is considered lost if it stays missing
-/// for this long while the queues do not change.
+/// The broker does not count messages in transit, so its counts can be lower than the harness
+/// expects. If they stay lower for this long while the proxies see no change to any queue, the
+/// harness assumes that the missing messages are gone.
 const TRANSIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The delay before the queues are counted again.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -40,18 +42,21 @@ pub(crate) struct Broker {
 
 #[derive(Default)]
 struct BrokerState {
-    /// An idle connection for reuse. A connection that fails or is interrupted is discarded.
+    /// An idle connection that can be reused. A connection is stored here only after a successful
+    /// operation.
     client: Option<AmqpClient>,
     /// The local ports of the harness's own connections.
     ports: BTreeSet<u16>,
     /// The number of messages that disappeared without being consumed.
     vanished: usize,
-    /// The number of messages in transit or in delay queues at the last count.
+    /// The number of messages that were in transit or in delay queues when `Broker::counts` last
+    /// ran.
     in_transit: usize,
 }
 
 impl Broker {
-    /// Creates a virtual host if the broker is shared, and otherwise uses the default one.
+    /// Prepares the broker for a rehearsal. If the broker is shared between rehearsals, this
+    /// creates a new virtual host. Otherwise the default virtual host is used.
     pub(crate) async fn open(
         dependency: &str,
         (address, credentials): (SocketAddr, AmqpCredentials),
@@ -133,7 +138,7 @@ impl Broker {
     }
 
     /// Returns the values of manifest placeholders, such as `url`, for a client that connects to
-    /// `address`. Host and port are not included.
+    /// `address`. The result omits the `host` and `port` placeholders.
     pub(crate) fn placeholder_values(&self, address: SocketAddr) -> Vec<(String, String)> {
         let AmqpCredentials { user, password } = &self.credentials;
         let url = format!(
@@ -162,8 +167,9 @@ impl Broker {
         self.state().ports.clone()
     }
 
-    /// Returns the queues that received messages but are not in the manifest, ignoring temporary
-    /// queues. Each maps to `true` if messages are consumed or dead-lettered from it.
+    /// Returns the queues that received messages but are not in the manifest. Exclusive and
+    /// auto-delete queues are omitted. The value for a queue is `true` if a consumer has received
+    /// from the queue or the queue has a dead-letter exchange.
     pub(crate) fn unlisted(&self) -> BTreeMap<String, bool> {
         self.view.queues().unlisted.clone()
     }
@@ -178,8 +184,9 @@ impl Broker {
         }
     }
 
-    /// Publishes a message to a queue and returns its queue message ID. If the body was seen
-    /// before, the original headers and properties are reused.
+    /// Publishes a message to a queue and returns the ID that the harness gave to the message. If
+    /// an earlier message had the same body, the new message gets the headers and properties of the
+    /// earlier one.
     pub(crate) async fn put(&self, queue: &str, body: &str) -> Result<String, BrokerError> {
         let mut client = self.client().await?;
         let previous = self.view.queues().find_by_body(body);
@@ -233,8 +240,9 @@ impl Broker {
             .all(|other| other.dead_letter.as_deref() != Some(queue))
     }
 
-    /// Returns the number of messages that the broker will still move by itself, for example out of
-    /// a delay queue. The number is updated by [`Self::counts`].
+    /// Returns the number of messages that are in transit, or that the broker will move later
+    /// without a call, for example out of a delay queue. Call [`Self::counts`] first to update this
+    /// number.
     pub(crate) fn in_transit(&self) -> usize {
         self.state().in_transit + Arc::strong_count(&self.view.in_transit) - 1
     }

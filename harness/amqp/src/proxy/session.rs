@@ -1,4 +1,4 @@
-//! Tracks the state of one channel and the effects of its methods on queues.
+//! Tracks the state of one AMQP channel, and how the commands on that channel change the queues.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -12,9 +12,11 @@ use super::view::QueueTracker;
 /// An open channel.
 #[derive(Default)]
 pub(super) struct Channel {
-    /// The number of messages that the client has published, if confirm mode is on.
+    /// The number of messages that the client has published, or `None` if publisher confirms are
+    /// off.
     pub(super) published: Option<u64>,
-    /// The commands that are waiting for the commit, if transaction mode is on.
+    /// The commands that are waiting for `tx.commit`, or `None` if the channel does not use
+    /// transactions.
     pub(super) transaction: Option<Vec<AmqpCommand>>,
     pub(super) consumers: HashMap<String, Source>,
     /// Unacknowledged deliveries by delivery tag. The value is the harness's ID for the delivery
@@ -29,9 +31,11 @@ pub(super) struct Channel {
 pub(super) struct ForwardedEffects {
     /// Changes that apply immediately.
     pub(super) effects: Vec<QueueEffect>,
-    /// Indexes of queue messages that count as sent once the broker confirms them.
+    /// The published messages that count as sent only after the broker confirms them. Each is an
+    /// index into the `QueueTracker`'s messages.
     pub(super) unconfirmed: Vec<usize>,
-    /// Ambiguous observations to record if the broker accepts the command.
+    /// Publishes for which the harness cannot tell which queues receive the message. They are
+    /// recorded only if the broker accepts the command.
     pub(super) ambiguous: Vec<QueueEffect>,
 }
 
@@ -48,8 +52,8 @@ impl Channel {
         }
     }
 
-    /// Returns the delivery tags that an acknowledgement covers. An unknown `tag` covers nothing,
-    /// because the broker rejects it.
+    /// Returns the delivery tags that an ack, nack or reject applies to. The result is empty for an
+    /// unknown `tag`, because the broker treats such a tag as an error.
     ///
     /// If `multiple` is set, tags below `from` are skipped.
     fn tags(&self, tag: u64, multiple: bool, from: u64) -> Vec<u64> {
@@ -114,8 +118,8 @@ impl Channel {
 
     fn commit_operations(&self, queues: &QueueTracker) -> Vec<Operation> {
         let mut operations = Vec::new();
-        // Track what is already settled, because an ack with `multiple` can cover a delivery that
-        // an earlier command in the transaction acknowledged.
+        // Remember which deliveries the transaction has already acked, nacked or rejected. A later
+        // command with the `multiple` flag can include them again, and they must count only once.
         let (mut settled, mut settled_up_to) = (HashSet::new(), 0);
         for command in self.transaction.iter().flatten() {
             let Method::Settle { tag, multiple, .. } = command.method else {

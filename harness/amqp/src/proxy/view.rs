@@ -1,4 +1,5 @@
-//! Tracks the messages in the manifest's queues, based on the traffic of all proxies for a broker.
+//! Tracks the messages in the queues that the manifest lists. All proxies for one broker report
+//! their traffic to the same `BrokerView`.
 //!
 //! A queue message is identified by its queue and its content. Identical messages are assumed to be
 //! delivered in the order in which they were published.
@@ -34,8 +35,9 @@ pub(crate) struct BrokerView {
     /// method's changes are recorded. It takes the write lock to process broker frames, except for
     /// confirms and heartbeats.
     pub(super) order: tokio::sync::RwLock<()>,
-    /// A counter of the calls that are moving messages. Each such call holds a clone of this `Arc`
-    /// until its outcome is recorded.
+    /// Counts the unfinished calls that add or remove queue messages. Each such call holds a clone
+    /// of this `Arc` until the call's outcome is recorded, so the reference count shows how many
+    /// there are.
     pub(super) in_transit: Arc<()>,
     queues: Mutex<QueueTracker>,
 }
@@ -59,11 +61,12 @@ impl BrokerView {
     }
 }
 
-/// A handle for closing a connection so that the broker requeues its deliveries.
+/// A handle for closing a consumer's connection, which makes the broker requeue the consumer's
+/// unacknowledged messages.
 #[derive(Clone, Default)]
 pub(super) struct Disconnector {
     pub(super) revoked: CancellationToken,
-    /// Canceled once the broker has seen the connection close.
+    /// The proxy cancels this token once the broker has noticed that the connection is closed.
     pub(super) closed: CancellationToken,
 }
 
@@ -73,10 +76,10 @@ struct Unacknowledged {
     /// The routing key, which is reused if the message is dead-lettered.
     key: String,
     disconnector: Disconnector,
-    /// The call that delivered the message, once it is recorded.
+    /// The call that delivered the message, or `None` until `record_delivery` has run.
     call: Option<Arc<Call>>,
-    /// The receipt of this message's previous delivery, if the broker requeued the message by
-    /// itself.
+    /// The receipt of this message's previous delivery, if the broker delivered the message again
+    /// before the harness knew that it had been requeued.
     displaced: Option<String>,
 }
 
@@ -87,8 +90,8 @@ pub(super) struct QueueTracker {
     pub(super) topology: Topology,
     messages: MessageTable,
     deliveries: HashMap<String, Unacknowledged>,
-    /// Non-temporary queues that are not in the manifest. The value is `true` if messages are
-    /// consumed or dead-lettered from the queue.
+    /// Queues that are not in the manifest, except for exclusive and auto-delete queues. The value
+    /// is `true` if a consumer has received from the queue or the queue has a dead-letter exchange.
     pub(super) unlisted: BTreeMap<String, bool>,
     /// Incremented whenever a message is added or changes state.
     pub(super) version: u64,
@@ -117,7 +120,8 @@ impl QueueTracker {
         }
     }
 
-    /// Returns the manifest queues on a route, and records any other queues as unlisted.
+    /// Returns the queues of `route` that are in the manifest, and adds the other queues to
+    /// `unlisted`.
     fn manifest_queues_on(&mut self, route: &Route) -> Vec<String> {
         let mut listed = Vec::new();
         for queue in &route.queues {
@@ -144,14 +148,16 @@ impl QueueTracker {
         message.item(queue, &format!("{}#{}", self.dependency, index + 1))
     }
 
-    /// Adds one message to each manifest queue on the route, and returns their indexes.
+    /// Adds a copy of `message` to each queue of `route` that is in the manifest. Returns the
+    /// indexes of the copies.
     pub(super) fn publish(&mut self, route: &Route, message: &Arc<AmqpMessage>) -> Vec<usize> {
         let queues = self.manifest_queues_on(route).into_iter();
         queues.map(|queue| self.add(queue, message)).collect()
     }
 
-    /// Sets whether a message is waiting for its publisher confirm. An unconfirmed message keeps
-    /// its body even if it is consumed, because the body is needed to record the confirm.
+    /// Sets whether a message is waiting for its publisher confirm. The tracker normally drops the
+    /// body of a consumed message. It keeps the body until the confirm arrives, because the publish
+    /// is recorded with its body at that point.
     pub(super) fn set_unconfirmed(&mut self, index: usize, unconfirmed: bool) {
         self.messages
             .update(index, |index| index.unconfirmed = unconfirmed);
@@ -164,7 +170,8 @@ impl QueueTracker {
         }
     }
 
-    /// Returns an ambiguous observation if the route is unknown and could lead to a manifest queue.
+    /// Returns `QueueEffect::Unobservable` if the harness cannot tell where `route` leads. Returns
+    /// `None` if the route is known or the manifest lists no queues.
     pub(super) fn ambiguous_effect(&self, route: &Route) -> Option<QueueEffect> {
         Some(QueueEffect::Unobservable {
             command: format!(
@@ -175,7 +182,7 @@ impl QueueTracker {
         })
     }
 
-    /// Applies a change that the broker accepted. Returns an ambiguous observation if the change
+    /// Applies a change that the broker accepted. Returns `QueueEffect::Unobservable` if the change
     /// purges or deletes a queue that has messages, because the broker does not say which messages
     /// it dropped.
     pub(super) fn apply_change(
@@ -197,8 +204,8 @@ impl QueueTracker {
         })
     }
 
-    /// Records a delivery from a broker queue. Returns the delivery's receipt if the queue is in
-    /// the manifest.
+    /// Records a delivery from `queue`, which is the queue's name on the broker. Returns the
+    /// delivery's receipt if the queue is in the manifest.
     pub(super) fn deliver(
         &mut self,
         (queue, key): (&str, &str),
@@ -239,8 +246,8 @@ impl QueueTracker {
         let rank = |index: &QueuedMessage| match (&index.state, index.queue == queue) {
             (MessageState::Fresh, true) => Some(u8::from(redelivered)),
             (MessageState::Requeued, true) => Some(u8::from(!redelivered)),
-            // The broker dead-lettered the message because it expired or exceeded the delivery
-            // limit.
+            // The message was last seen in another queue. The broker dead-lettered it from there,
+            // because it expired or exceeded the delivery limit.
             (MessageState::Fresh | MessageState::Requeued, false) if is_dead_lettered => {
                 let from = &self.listed[&index.queue].name;
                 self.topology
@@ -250,7 +257,8 @@ impl QueueTracker {
             // The broker closed the previous consumer's channel, but that consumer's proxy has not
             // seen the close yet.
             (MessageState::InFlight(_), true) if redelivered => Some(3),
-            // The broker crashed before it persisted the acknowledgement.
+            // The message was already acknowledged, but the broker crashed before it saved the
+            // acknowledgement.
             (MessageState::Gone, true) if redelivered => Some(4),
             _ => None,
         };
@@ -294,7 +302,8 @@ impl QueueTracker {
         delivery.call
     }
 
-    /// Settles a delivery. A dead-lettered message keeps its ID, as in SQS.
+    /// Settles a delivery. If this moves the message to a dead-letter queue, the message keeps its
+    /// ID, as it would in SQS.
     pub(super) fn settle(&mut self, receipt: &str, settlement: Settlement) -> Vec<QueueEffect> {
         let released = QueueEffect::Released(receipt.to_owned());
         if settlement == Settlement::Requeued {
@@ -328,7 +337,7 @@ impl QueueTracker {
         additional.chain([released]).collect()
     }
 
-    /// Returns the number of ready messages that the broker should have across all queues.
+    /// Returns the number of messages that should be waiting for delivery, summed over all queues.
     pub(super) fn ready(&self) -> usize {
         self.messages.waiting()
     }
@@ -337,8 +346,8 @@ impl QueueTracker {
         self.messages.totals(queue).in_flight
     }
 
-    /// Returns `true` if this is a delay queue, whose messages are dead-lettered when their TTL
-    /// expires.
+    /// Returns `true` if `queue` is a *delay queue*. Messages in such a queue expire after a set
+    /// time, and the broker then moves them to another queue through the dead-letter exchange.
     pub(super) fn is_delay_queue(&self, queue: &str) -> bool {
         let has = |name| {
             self.topology

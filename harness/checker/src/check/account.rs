@@ -17,18 +17,18 @@ pub struct Account {
     pub(crate) accepted: Option<u64>,
     /// The entry at which each generation started.
     pub(crate) generations: Vec<u64>,
-    /// The entries at which the message reached a terminal stage, each with the name of the
-    /// terminal state.
+    /// The entries at which the message reached a terminal state, each with the name of that state.
     pub terminals: Vec<(u64, String)>,
-    /// The calls that reached a terminal stage.
+    /// The calls with which the message reached a terminal state.
     pub(crate) terminal_calls: Vec<CallId>,
-    /// The entry at which each queue message was sent, by the queue's message ID.
+    /// The entry at which each queue message was sent. The key is the ID of the queue message.
     pub sent: SmallMap<u64>,
-    /// The entry at which each queue message was deleted, by the queue's message ID.
+    /// The entry at which each queue message was deleted. The key is the ID of the queue message.
     pub(crate) deleted: SmallMap<u64>,
     pub delivered: Vec<u64>,
     pub deletions: Vec<Deletion>,
-    /// The entry at which the message was parked (`parked` in the manifest).
+    /// The entry at which the message reached one of the stages that the manifest lists under
+    /// `parked`.
     pub(crate) parked_at: Option<u64>,
     /// The writes that external services performed for the message.
     pub writes: Vec<u64>,
@@ -41,12 +41,12 @@ pub struct Account {
 pub struct Deletion {
     /// The entry that records the queue's reply.
     pub(crate) at: u64,
-    /// The entry at which the call started.
+    /// The entry at which the delete call started.
     pub(crate) started_at: u64,
     pub(crate) call: CallId,
-    /// The queue's message ID, if the delivery was observed.
+    /// The ID of the deleted queue message, or `None` if the harness did not see its delivery.
     pub(crate) message_id: Option<Text>,
-    /// The process that made the call, or `None` if the harness did.
+    /// The process that deleted the queue message, or `None` if the harness deleted it.
     pub deleter: Option<Incarnation>,
 }
 
@@ -118,8 +118,9 @@ impl Account {
             .collect()
     }
 
-    /// Records a queue event. Events can arrive out of order, because the harness may learn only
-    /// later which message an event belongs to. This method keeps them sorted by sequence number.
+    /// Records a send, delivery or deletion. Events can be recorded out of order, because the
+    /// harness may need some time to learn which message an event belongs to. This method keeps
+    /// `delivered` and `deletions` sorted by sequence number.
     pub(super) fn record(&mut self, message_id: Option<&Text>, event: QueueEvent) {
         match event {
             QueueEvent::Sent(seq) => {

@@ -1,5 +1,6 @@
-//! Finds gaps in the harness's observations. One example is an event that matches no message.
-//! Another is a stage that the system apparently reached without the harness noticing.
+//! Finds *ambiguities*, which are signs that the harness missed or misread something that the
+//! system did. One example is an event that the harness could not match to any message. Another is
+//! a stage that the system apparently reached without the harness noticing.
 
 mod ids;
 mod stages;

@@ -1,8 +1,8 @@
-//! Counts the observed attempts of each message. The counts are updated one entry at a time, so
-//! they can be queried at any point without rescanning the history.
+//! Counts the attempts that the harness observed for each message. The counts are updated after
+//! each history entry, so they can be queried at any point without reading the history again.
 //!
-//! Only the current *generation* counts, which is the time since the message was submitted or last
-//! replayed.
+//! Only attempts in a message's current *generation* are counted. The current generation began when
+//! the message was submitted or, if it has been replayed, at the latest replay.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,9 +14,12 @@ use rustc_hash::FxHashMap;
 use super::{Evidence, read_counter};
 use crate::history::{Captured, Entry, Event};
 
-/// Returns the messages that exhausted their attempts in their current generation. Each value is
-/// the sequence number at which the message reached the terminal stage. If `attempts.exhausted`
-/// specifies a label, the stage must have captured that label.
+/// Returns the messages that used up all their attempts in their current generation. Such a message
+/// has reached the terminal state that the manifest names under `attempts.exhausted`. Each value is
+/// the sequence number of the entry at which that happened.
+///
+/// If `attempts.exhausted` also specifies a label, a message is included only if the terminal stage
+/// captured that label from the call.
 pub fn exhausted(evidence: Evidence<'_>) -> BTreeMap<MessageName, u64> {
     let mut attempts = Attempts::new(evidence.manifest);
     for entry in evidence.entries {
@@ -39,8 +42,8 @@ pub(super) struct Attempts<'m> {
     /// The roles and dependencies whose calls can start an attempt.
     starting: BTreeSet<(&'m RoleName, &'m DependencyName)>,
     by_message: FxHashMap<MessageName, Generation>,
-    /// The unanswered calls that may have started an attempt. `open_at` lists the sequence numbers
-    /// of these calls in order.
+    /// The calls that may have started an attempt and have no reply yet, each with its sequence
+    /// number. `open_at` contains the same sequence numbers in ascending order.
     open: FxHashMap<CallId, u64>,
     open_at: Vec<u64>,
     /// The entries at which an attempt started for an unknown message, in order.
@@ -50,11 +53,11 @@ pub(super) struct Attempts<'m> {
 /// The current generation of a message.
 #[derive(Default)]
 struct Generation {
-    /// The start of the generation, if it was observed.
+    /// The entry at which the generation started, or `None` if the history has no such entry yet.
     started_at: Option<u64>,
     /// The entry at which the message exhausted its attempts.
     exhausted_at: Option<u64>,
-    /// The number of attempts that were observed to start.
+    /// The number of attempts that the harness saw starting.
     started: i64,
     labels: BTreeSet<Option<String>>,
 }
@@ -179,9 +182,9 @@ impl<'m> Attempts<'m> {
         self.by_message.get(message)?.exhausted_at
     }
 
-    /// Returns the number of attempts that `message` certainly started, and the number of further
-    /// attempts that it may have started. An attempt is uncertain if its call got no reply or its
-    /// message is unknown.
+    /// Returns the number of attempts that certainly started for `message`, and the number of
+    /// further attempts that may have started. An attempt is uncertain if the call that would start
+    /// it got no reply, or if the harness does not know which message the attempt was for.
     pub(super) fn started(&self, message: &MessageName) -> Option<(i64, i64)> {
         self.counter?;
         let generation = self.by_message.get(message)?;
@@ -217,8 +220,7 @@ impl<'m> Attempts<'m> {
 }
 
 impl Generation {
-    /// Starts the first generation. An earlier terminal state still counts, but earlier attempts do
-    /// not.
+    /// Starts the first generation. This resets the count of attempts but keeps `exhausted_at`.
     fn begin_first(&mut self, at: u64) {
         self.started_at = Some(at);
         self.started = 0;

@@ -1,5 +1,5 @@
-//! Combines the checker's result with the result of the scenario's steps. This is needed to check a
-//! saved history file, where the steps cannot run again.
+//! Combines the checker's result with the result of the scenario's steps. When a saved history file
+//! is checked, the steps cannot run again, so their result is read from the history.
 
 use super::totals::last_snapshot;
 use super::{
@@ -7,8 +7,9 @@ use super::{
 };
 use crate::history::{Conclusion, CountSource, Event};
 
-/// Checks a complete history, including the recorded result of its steps. A violation takes
-/// precedence over an error, and an error over an inconclusive result.
+/// Checks a complete history, including the recorded result of the scenario's steps. In the
+/// verdict, a violation takes precedence over an error, and an error takes precedence over an
+/// inconclusive result.
 pub fn check_with_conclusion(evidence: Evidence<'_>) -> CheckResult {
     let mut result = check_history(evidence);
     result.errors.extend(recount_totals(evidence));
@@ -54,8 +55,8 @@ fn apply_conclusion(result: &mut CheckResult, seq: u64, verdict: Conclusion, rea
     }
 }
 
-/// Recounts the latest observed totals from the history. Reports each total whose recount differs
-/// from the recorded value.
+/// Recomputes the last recorded value of each total that the harness observed, using the earlier
+/// entries of the history. Reports each total for which the two values differ.
 fn recount_totals(evidence: Evidence<'_>) -> Vec<Finding> {
     let mut errors = Vec::new();
     let observed = last_snapshot(evidence)

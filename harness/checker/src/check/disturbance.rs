@@ -26,7 +26,7 @@ impl Disturbance {
                 self.outages.insert(*fault);
                 return;
             }
-            // An outage stays active until it is disarmed.
+            // An outage is in progress from its `Triggered` event until its `Disarmed` event.
             Event::Triggered { fault, .. } => {
                 if self.outages.contains(fault) {
                     self.active.insert(*fault);

@@ -4,8 +4,8 @@ use std::fmt;
 
 macro_rules! kinds {
     ($($kind:ident $id:literal)*) => {
-        /// The reason why a history can neither pass nor fail. `docs/rules/diagnostics.md`
-        /// describes each ID.
+        /// The reason why a history can neither pass nor fail. Each kind is described under its ID
+        /// in `docs/rules/diagnostics.md`.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum FindingKind {
             $(#[doc = concat!("`", $id, "`")] $kind,)*

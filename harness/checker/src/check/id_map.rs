@@ -19,13 +19,14 @@ pub(super) struct IdMap {
     queue_messages: ById<MessageName>,
     /// Whether one ID was assigned to two messages.
     has_conflict: bool,
-    /// Whether the map was built from the whole history. A final map ignores further IDs.
+    /// Whether the map was built by `from_history`. Such a map is *final*, and the `insert_*`
+    /// methods do not change it.
     is_final: bool,
 }
 
 impl IdMap {
-    /// Builds a final map from the whole history. If an ID was assigned to several messages, the
-    /// last assignment wins.
+    /// Builds a map from the whole history. If an ID was assigned to several messages, the last
+    /// assignment wins.
     pub(super) fn from_history(evidence: Evidence<'_>) -> Self {
         let mut map = Self::default();
         for entry in evidence.entries {

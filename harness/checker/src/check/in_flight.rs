@@ -9,22 +9,22 @@ use super::Evidence;
 use crate::history::Event;
 use crate::model::Deliveries;
 
-/// One poll by a consumer.
+/// One request by a consumer to receive messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Poll {
     pub at: u64,
     pub incarnation: Incarnation,
     /// The maximum number of messages that the poll requested.
     pub max_messages: u32,
-    /// The highest in-flight count since the previous poll.
+    /// The largest number of messages that the process had in flight since its previous poll.
     pub peak_in_flight: usize,
 }
 
 /// The in-flight counts and polls of a whole history.
 #[derive(Clone, Debug, Default)]
 pub struct InFlightHistory {
-    /// The changes of the in-flight counts. Each has a sequence number, a process and the new
-    /// count.
+    /// One element for each time that a process's number of in-flight messages changed. An element
+    /// contains the sequence number, the process and the new count.
     changes: Vec<(u64, Incarnation, usize)>,
     pub(crate) polls: Vec<Poll>,
 }
@@ -35,7 +35,7 @@ impl InFlightHistory {
         let mut table = Deliveries::default();
         // The processes that have messages in flight, each with its latest count.
         let mut busy: BTreeMap<&Incarnation, usize> = BTreeMap::new();
-        // The highest count of each process since its last poll.
+        // The largest number of messages that each process had in flight since its last poll.
         let mut peaks: BTreeMap<&Incarnation, usize> = BTreeMap::new();
         for entry in evidence.entries {
             table.apply(entry);
@@ -65,7 +65,8 @@ impl InFlightHistory {
                         peak_in_flight: peak.max(now),
                     });
                 }
-                // These events make up most of a history and never change a delivery.
+                // Skip the update below for these events. They make up most of a history and never
+                // change the number of messages in flight.
                 Event::Called { .. } | Event::Replied { .. } | Event::Stage { .. } => continue,
                 _ => {}
             }
@@ -80,8 +81,8 @@ impl InFlightHistory {
         in_flight
     }
 
-    /// Returns the most messages that a single process of `role` had in flight. Only entries after
-    /// `from` and before `to` count.
+    /// Returns the largest number of messages that a single process of `role` had in flight at
+    /// once. Only entries after `from` and before `to` are considered.
     pub fn peak(&self, role: &RoleName, from: u64, to: u64) -> usize {
         self.changes
             .iter()
@@ -113,8 +114,8 @@ mod tests {
             .exited(crate::history::ExitCause::Requested, &["M1", "M2"])
             .delivered("M2", "two")
             .delivered("M1", "one");
-        // Give the last delivery to a live process. The previous delivery still goes to the exited
-        // process.
+        // Change the last delivery so that it goes to a running process. The delivery before it
+        // still goes to the process that has exited.
         let mut events = history.events().to_vec();
         if let Some(Event::Delivered { caller, .. }) = events.last_mut() {
             *caller = Caller::Process(packer(2));

@@ -27,8 +27,9 @@ use crate::model::Deliveries;
 pub struct Ledger {
     /// The accounts, sorted by message name.
     pub accounts: IndexMap<MessageName, Account, FxBuildHasher>,
-    /// External writes that belong to no message. Each has its sequence number and the job ID from
-    /// the request. The set omits writes that belong to a group of jobs or match a `global: true`
+    /// External writes that could not be matched to a message. Each element contains the write's
+    /// sequence number and the job ID in the request, if any. The set omits writes that are not
+    /// meant for a single job: those that belong to a group of jobs or match a `global: true`
     /// stage.
     pub(crate) unattributed_writes: BTreeSet<(u64, Option<Text>)>,
     /// The sequence number of the last entry that was read.
@@ -36,8 +37,9 @@ pub struct Ledger {
     id_map: IdMap,
     /// Every queue message that was sent or delivered, including those of unknown jobs.
     queue_messages: ById<QueueMessage>,
-    /// Queue messages whose job is not known yet, keyed by each possible job ID in their body. When
-    /// a client receives one of these IDs, the queue message is assigned to that job.
+    /// The IDs of queue messages whose job is not known yet. The key is a value from the message
+    /// body that could be a job ID. If a client later receives that value as its job ID, the queue
+    /// message is assigned to that job.
     pending_sends: FxHashMap<Text, Vec<Text>>,
     /// External writes whose job is not known yet, keyed by job ID. When a client receives the ID,
     /// the writes are assigned to that job.
@@ -51,13 +53,15 @@ pub struct Ledger {
 #[derive(Clone, Debug, Default)]
 struct QueueMessage {
     deleted: bool,
-    /// Whether `deleted` is uncertain because the delete used a stale receipt. The queue reports
-    /// success for such a delete even if it keeps the message.
+    /// Whether the harness cannot tell if the queue message was really deleted. This happens if a
+    /// delete used the receipt handle of an expired delivery. The queue reports success for such a
+    /// delete even if it keeps the message.
     uncertain: bool,
-    /// The events that cannot be assigned to a job yet. If the queue message carries several jobs,
-    /// this list is never cleared, because each job needs a copy of the events.
+    /// The events of this queue message that cannot be assigned to a job yet. If the queue message
+    /// contains several job IDs, this list is never cleared, because each job that is identified
+    /// later needs a copy of the events.
     pending_events: Vec<QueueEvent>,
-    /// The jobs identified so far, if the queue message carries several jobs.
+    /// The jobs identified so far, if the queue message contains several job IDs.
     jobs: Option<BTreeSet<MessageName>>,
 }
 
@@ -69,12 +73,13 @@ impl Ledger {
         ledger
     }
 
-    /// Reads the entries that were appended since the last call.
+    /// Reads the entries that were appended to the history since this method last ran.
     pub fn catch_up(&mut self, evidence: Evidence<'_>) {
         if self.last_read >= evidence.last() {
             return;
         }
-        // An `Attributed` event changes an entry that was already read, so start over.
+        // An `Attributed` event names the message that an earlier entry belongs to. The ledger may
+        // have read that entry already, so rebuild the ledger from the start.
         let new = evidence.since(self.last_read);
         if self.last_read > 0
             && new
@@ -86,8 +91,8 @@ impl Ledger {
         if !self.id_map.is_final() {
             self.apply_new(evidence);
         }
-        // If one ID was assigned to two messages, earlier events may be in the wrong account.
-        // Resolve the IDs from the whole history and start over.
+        // If one ID was assigned to two messages, earlier events may be in the wrong account. Build
+        // the `IdMap` from the whole history, and then rebuild the ledger with that map.
         if self.id_map.is_final() || self.id_map.has_conflict() {
             *self = Self {
                 id_map: IdMap::from_history(evidence),
@@ -109,7 +114,8 @@ impl Ledger {
         self.subscribers
             .split_changed(evidence, &self.accounts, &self.deliveries);
         if self.accounts.len() > account_count {
-            // Accounts are large, and this sort moves each of them only once.
+            // Use `sort_by_cached_key`, because it moves each of the large `Account` values only
+            // once.
             self.accounts
                 .sort_by_cached_key(|message, _| message.clone());
         }
@@ -279,7 +285,9 @@ impl Ledger {
     ) {
         let queued = self.queue_messages.entry(id.clone()).or_default();
         let known_jobs = queued.jobs.get_or_insert_default();
-        // The message may have been delivered before its sender got the reply.
+        // The history can show the delivery before the send, because a send is recorded only when
+        // the queue replies. Copy the earlier events to `pending_events`, so that the other jobs
+        // get them too.
         if let Some(first) = self.id_map.by_message_id(id)
             && let Some(latest) = self.deliveries.by_message_id(id).next_back()
             && known_jobs.insert(first.clone())
@@ -307,8 +315,9 @@ impl Ledger {
         queued.uncertain = false;
     }
 
-    /// Returns whether the delete had no effect. That happens if the message was delivered again
-    /// with a new receipt before the delete started.
+    /// Returns whether `deletion` had no effect because its `receipt` was out of date. That is the
+    /// case if the queue delivered the message again, with a new receipt, before the deletion
+    /// started.
     fn is_stale_delete(&mut self, deletion: &Deletion, receipt: &str) -> bool {
         let Some(id) = &deletion.message_id else {
             return false;
@@ -451,8 +460,8 @@ impl Ledger {
         deliveries
     }
 
-    /// Returns the messages that reached this terminal state in their current generation. If a
-    /// message has several subscribers, it is enough that one subscriber reached the state.
+    /// Returns the messages that reached this terminal state in their current generation. A message
+    /// with several subscribers is included if at least one subscriber reached the state.
     pub fn finished_as(&self, terminal_name: &str) -> BTreeSet<&MessageName> {
         self.subscriber_accounts()
             .filter(|SubscriberAccount { account, .. }| {
@@ -466,7 +475,7 @@ impl Ledger {
     }
 
     /// Returns the messages that `subscriber` has not finished yet. If `subscriber` is `None`,
-    /// returns the messages that any subscriber has not finished.
+    /// returns the messages that are unfinished for at least one subscriber.
     pub fn unsettled(&self, subscriber: Option<&str>) -> Vec<&MessageName> {
         let is_selected = |view: &SubscriberAccount<'_>| {
             subscriber.is_none() || view.subscriber.is_none() || view.subscriber == subscriber
@@ -479,14 +488,14 @@ impl Ledger {
         messages
     }
 
-    /// Returns the subscriber accounts of all jobs.
+    /// Returns the accounts of all jobs, with each job's events split by subscriber.
     pub fn subscriber_accounts(&self) -> impl Iterator<Item = SubscriberAccount<'_>> {
         let accounts = self.accounts.iter();
         accounts.flat_map(|(message, account)| self.subscribers.accounts_for(message, account))
     }
 
-    /// Returns the subscriber accounts of one job. The first account holds the events that belong
-    /// to no subscriber.
+    /// Returns the events of one job, split into one account per subscriber. An additional account
+    /// comes first and holds the events that belong to no subscriber.
     pub(crate) fn subscriber_accounts_of<'l>(
         &'l self,
         message: &MessageName,
@@ -504,8 +513,8 @@ impl Ledger {
 /// The calls that were made to queues. Later entries refer to these calls by call ID.
 #[derive(Clone, Debug, Default)]
 struct QueueCalls {
-    /// The sequence number at which each call started. A `BTreeMap` is fast here, because calls
-    /// arrive almost in order and most lookups are for recent calls.
+    /// The sequence number at which each call started. A `BTreeMap` is fast here, because call IDs
+    /// are inserted in almost ascending order and most lookups are for recent calls.
     calls: BTreeMap<CallId, (u64, QueueSupport)>,
     support_by_dependency: FxHashMap<DependencyName, QueueSupport>,
 }
@@ -516,8 +525,8 @@ struct QueueCalls {
 enum QueueSupport {
     NoQueues,
     Queues,
-    /// The dependency has queues and selectors under `messages.correlate`. Every selected value is
-    /// a job ID.
+    /// The dependency has queues, and the manifest has selectors for it under `messages.correlate`.
+    /// Every value that these selectors find is treated as a job ID.
     WithSelectors,
 }
 

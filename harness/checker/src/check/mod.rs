@@ -1,4 +1,4 @@
-//! The checker: pure functions from a history to a verdict.
+//! The checker, which computes a verdict from a history. Its functions have no side effects.
 //!
 //! These functions order events by sequence number and never by time. Each violation lists the
 //! history entries that prove it.
@@ -18,8 +18,8 @@ mod property_tests;
 mod read_counter;
 mod rules;
 mod subscriber_account;
-// Tests in other crates use this module too. Putting it behind a feature flag would make `cargo
-// test` rebuild those crates.
+// The `story` module is public because tests in other crates use it too. Putting it behind a
+// feature flag would make `cargo test` rebuild those crates.
 #[doc(hidden)]
 pub mod story;
 mod totals;
@@ -44,7 +44,7 @@ use crate::history::{Entry, Event};
 /// The name of the built-in total that counts the messages in all queues.
 pub const QUEUE_MESSAGES: &str = "queue messages";
 
-/// The name of the built-in total that counts open attempts without a live owner.
+/// The name of the built-in total that counts unfinished attempts that no running process owns.
 pub const ORPHANED_ATTEMPTS: &str = "orphaned attempts";
 
 /// The input of the checker: a history and its manifest.
@@ -55,8 +55,8 @@ pub struct Evidence<'a> {
 }
 
 impl<'a> Evidence<'a> {
-    /// Returns the entries after `seq`. Long histories drop some entries from memory, so a sequence
-    /// number cannot be used as an index.
+    /// Returns the entries after sequence number `seq`. This needs a search, because some entries
+    /// of a long history are dropped from memory and sequence numbers then no longer match indexes.
     fn since(self, seq: u64) -> &'a [Entry] {
         &self.entries[self.entries.partition_point(|entry| entry.seq <= seq)..]
     }

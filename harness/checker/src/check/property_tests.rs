@@ -1,8 +1,8 @@
 //! Property tests on random histories of a correct system. The histories include crashes at any
 //! stage, duplicates, redeliveries, replays and interleaved messages.
 //!
-//! The checker must accept every such history. It must reject the history after an essential event
-//! is removed or duplicated.
+//! The checker must accept every such history. It must report a violation if a test removes or
+//! duplicates an essential event, such as an external write.
 
 use proptest::prelude::*;
 use rehearsal_core::ids::{CallId, Caller, ConnectionId};
@@ -12,7 +12,7 @@ use super::{Evidence, check_history};
 use crate::check::Rule;
 use crate::history::{Attribution, Entry, Event, ExitCause, Text};
 
-/// The outcome of one delivery.
+/// What happens after the worker, which is named `packer`, receives a queue message.
 #[derive(Clone, Copy, Debug)]
 enum Outcome {
     /// The packer crashes right after the receive.
@@ -21,19 +21,20 @@ enum Outcome {
     CrashAfterAttempt,
     /// The packer crashes after the external write.
     CrashAfterWrite,
-    /// The packer crashes between the terminal state and the deletion.
+    /// The packer crashes after the job reaches its terminal state, but before deleting the queue
+    /// message.
     CrashBeforeDelete,
     Success,
     PutAside,
 }
 
-/// The planned events for one message.
+/// Describes what happens to one message in a generated history.
 #[derive(Clone, Debug)]
 struct Plan {
     outcomes: Vec<Outcome>,
     /// Whether the publisher crashes after sending, and so sends the message again.
     sent_twice: bool,
-    /// Whether an operator replays the message after it was put aside.
+    /// Whether an operator replays the job if it finishes in the terminal state `put-aside`.
     replayed: bool,
 }
 
@@ -88,7 +89,8 @@ impl Job {
         if !job.finished {
             history = job.delivery(history, Outcome::Success, "first");
         }
-        // Any remaining queue message belongs to a finished job and is deleted without an attempt.
+        // The job has finished, so the packer deletes any remaining queue message without starting
+        // an attempt.
         for id in ids {
             let id = job.message_id(id);
             if !is_deleted(&history, &id) {
@@ -295,8 +297,8 @@ proptest! {
     }
 }
 
-/// Inserts ordinary database calls between the events. Each element of `calls` gives the position,
-/// whether the call belongs to M1, and whether the call writes.
+/// Inserts ordinary database calls between the events. Each element of `calls` is a tuple
+/// `(position, has_message, wrote)`. If `has_message` is true, the inserted call belongs to M1.
 fn with_calls(history: &HistoryBuilder, calls: &[(prop::sample::Index, bool, bool)]) -> Vec<Entry> {
     let mut events = history.events().to_vec();
     for (number, (position, has_message, wrote)) in (1_000_000..).zip(calls) {

@@ -102,7 +102,7 @@ impl HistoryBuilder {
             .collect()
     }
 
-    /// Makes the next call ID `call + 1`.
+    /// Sets the last used call ID, so that the next call gets the ID `call + 1`.
     pub fn with_last_call_id(mut self, call: u64) -> Self {
         self.calls = call;
         self
@@ -180,7 +180,7 @@ impl HistoryBuilder {
         })
     }
 
-    /// Appends a send by this process.
+    /// Appends a call in which `process` sends `message` to `queue`.
     pub fn sent_by(self, process: &Incarnation, queue: &str, message: &str, id: &str) -> Self {
         let history = self.called(process, "SendMessage");
         let call = CallId(history.calls);
@@ -222,7 +222,8 @@ impl HistoryBuilder {
         self.reached_capturing(stage, None, BTreeMap::new())
     }
 
-    /// Appends an event in which `message` reaches `stage` and the stage captures one value.
+    /// Appends an event in which `message` reaches `stage`. The event's `captured` map contains
+    /// `value` under the key `name`.
     pub fn reached_with(self, stage: &str, message: &str, name: &str, value: &str) -> Self {
         let captured = BTreeMap::from([(name.to_owned(), value.to_owned())]);
         self.reached_capturing(stage, Some(message), captured)
@@ -337,7 +338,8 @@ impl HistoryBuilder {
         })
     }
 
-    /// Appends all events of a successful message, from submission to deletion.
+    /// Appends all events for a message that is processed successfully, from submission to
+    /// deletion.
     pub fn shipped(self, message: &str) -> Self {
         let id = format!("copy-of-{message}");
         self.accepted(message)

@@ -16,10 +16,12 @@ pub struct SubscriberAccount<'l> {
     pub message: &'l MessageName,
     /// The subscriber, or `None` for the events that belong to no subscriber.
     pub subscriber: Option<&'l str>,
-    /// The queue messages and terminal states. External writes are not split by subscriber, so look
-    /// them up in the account of the whole job.
+    /// The job's queue messages and terminal states that belong to `subscriber`. External writes
+    /// are not split by subscriber. To find them, use the job's entry in `Ledger::accounts`.
     pub account: &'l Account,
-    /// Whether the job was handed to its subscribers. If so, this account needs no terminal state.
+    /// Whether the job was passed on to at least one subscriber. This can be true only if
+    /// `subscriber` is `None`. The subscribers must then finish the job, so this account needs no
+    /// terminal state.
     pub(crate) is_fanned_out: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Computes totals by counting how often their stages were reached.
+//! Computes totals, such as `attempts started`, by counting how often certain stages were reached.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,18 +8,19 @@ use rehearsal_manifest::StageCount;
 use super::Evidence;
 use crate::history::{Captured, CountSource, Entry, Event};
 
-/// The values of one total by label. A total without labels uses the empty string.
+/// Maps each label of a total to its count. A total without labels has one count, whose key is the
+/// empty string.
 pub type TotalValues = BTreeMap<String, i64>;
 
-/// Counts a total over a history.
+/// Computes the total that `counter` defines, using the whole history.
 pub fn count(evidence: Evidence<'_>, counter: &StageCount) -> TotalValues {
     let mut count = RunningTotal::default();
     count.catch_up(evidence, counter);
     count.values
 }
 
-/// Counts a total separately for each message, in one pass. Messages that reached none of the
-/// total's stages are omitted.
+/// Computes the total that `counter` defines separately for each message. Omits messages that
+/// reached none of the stages in `counter`.
 pub fn count_each(
     evidence: Evidence<'_>,
     counter: &StageCount,
@@ -46,7 +47,8 @@ pub struct RunningTotal {
 }
 
 impl RunningTotal {
-    /// Counts the entries that were appended since the last call.
+    /// Adds the entries that were appended since this method last ran, and returns the updated
+    /// total.
     pub fn catch_up(&mut self, evidence: Evidence<'_>, counter: &StageCount) -> &TotalValues {
         if counter.by.is_none() {
             self.values.entry(String::new()).or_default();
@@ -82,8 +84,8 @@ impl RunningTotal {
     }
 }
 
-/// One time that a total's stage was reached: the message, the captured values and the amount to
-/// add.
+/// A `Stage` event that changes a total. The fields are the event's message, the values captured
+/// from its call, and the amount to add to the total.
 type CountedHit<'e> = (Option<&'e MessageName>, &'e Captured, i64);
 
 fn counted_hits<'e>(
@@ -106,10 +108,13 @@ fn counted_hits<'e>(
     })
 }
 
-/// The values of one total by label, each with the sequence number of its entry.
+/// Maps each label of a total to its count and the sequence number of the entry that recorded the
+/// count.
 pub(super) type SnapshotValues<'a> = BTreeMap<&'a str, (i64, u64)>;
 
-/// Returns the values that were recorded when the system was last idle, by total and source.
+/// Returns the totals that were recorded when the system was last idle. The outer key is the
+/// total's name. The inner key says whether the harness observed the values or the system reported
+/// them.
 pub(super) fn last_snapshot(
     evidence: Evidence<'_>,
 ) -> BTreeMap<&str, BTreeMap<CountSource, SnapshotValues<'_>>> {

@@ -19,7 +19,8 @@ pub enum Verdict {
     Passed,
     /// The system violated a rule.
     Failed,
-    /// The harness or its environment failed, or an observation was ambiguous.
+    /// The harness or its environment failed, or the harness could not interpret something that it
+    /// saw.
     Error,
     /// The scenario did not test what it was meant to test, for example because a fault was not
     /// confirmed.
@@ -27,8 +28,8 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// Returns the most severe outcome. If an observation was ambiguous, the harness may have
-    /// missed events, so violations that report a missing event are ignored.
+    /// Returns the most severe verdict that applies. If `result` has ambiguities, the harness may
+    /// have overlooked events, so violations that report a missing event are ignored.
     pub(super) fn from_result(result: &CheckResult) -> Self {
         let CheckResult {
             violations,
@@ -57,7 +58,7 @@ pub struct FaultSummary {
     pub expected: u32,
     /// How often the fault was confirmed.
     pub confirmed: u32,
-    /// The reason for each failed confirmation.
+    /// One reason for each time that the harness could not confirm the fault.
     pub unconfirmed: Vec<String>,
     /// How often the fault was triggered.
     pub triggered: u32,
@@ -79,10 +80,11 @@ impl FaultSummary {
 pub struct CheckResult {
     pub verdict: Verdict,
     pub violations: Vec<Violation>,
-    /// Harness errors and ambiguous observations.
+    /// The failures of the harness itself, and everything that the harness saw but could not
+    /// interpret.
     pub errors: Vec<Finding>,
-    /// The subset of `errors` that are ambiguous observations. For example, an event matches no
-    /// message, or the manifest contradicts the observed traffic.
+    /// The subset of `errors` that describe something the harness could not interpret. For example,
+    /// an event matches no message, or the manifest contradicts the observed traffic.
     pub ambiguities: Vec<Finding>,
     /// The reasons why the scenario is inconclusive.
     pub inconclusive: Vec<Finding>,
@@ -92,7 +94,7 @@ pub struct CheckResult {
 }
 
 impl CheckResult {
-    /// Returns whether a violation may be caused by a gap in the harness's observations. Such a
+    /// Returns whether a violation may be false because the harness overlooked an event. Such a
     /// violation does not make the verdict `Failed`.
     pub fn is_ambiguous(&self, violation: &Violation) -> bool {
         !self.ambiguities.is_empty() && violation.rule.rests_on_absence()
@@ -101,16 +103,17 @@ impl CheckResult {
 
 /// Checks a complete history.
 ///
-/// A violation takes precedence over an error, and an error over an inconclusive result. There is
-/// one exception. If any observation was ambiguous, a violation that reports a missing event gives
-/// the verdict `error`.
+/// The verdict is `Failed` if there is a violation. Otherwise, `Error` takes precedence over
+/// `Inconclusive`. There is one exception: if the harness saw something that it could not
+/// interpret, a violation that reports a missing event leads to `Error` instead of `Failed`.
 pub fn check_history(evidence: Evidence<'_>) -> CheckResult {
     check_with_ledger(evidence, &Ledger::new(evidence))
 }
 
 /// Like [`check_history`], but reuses a ledger that has read the whole history.
 pub fn check_with_ledger(evidence: Evidence<'_>, ledger: &Ledger) -> CheckResult {
-    // The thread that finishes first runs the remaining checks.
+    // `run_both` may run its two closures on different threads. Whichever finishes its own checks
+    // first also runs `check_remaining`.
     let remaining = OnceLock::new();
     let check_remaining = || {
         let faults = faults(evidence);
@@ -191,8 +194,8 @@ fn inconclusive(evidence: Evidence<'_>, faults: &BTreeMap<FaultId, FaultSummary>
     inconclusive
 }
 
-/// Runs two passes over a history. They run in parallel if the history is long enough to justify a
-/// thread.
+/// Runs `one` and `other`, and returns their results. They run in parallel if the history is long
+/// enough to justify starting a thread.
 fn run_both<A, B: Send>(
     evidence: Evidence<'_>,
     one: impl FnOnce() -> A,
@@ -262,8 +265,8 @@ fn submitted_message(entry: &Entry) -> Option<&MessageName> {
     }
 }
 
-/// Returns the ambiguous observations that were recorded during the run. Includes harness errors
-/// unless `only_ambiguous` is set.
+/// Returns a finding for each `Ambiguous` event in the history. Also includes the `HarnessError`
+/// events, unless `only_ambiguous` is set.
 fn recorded_errors(evidence: Evidence<'_>, only_ambiguous: bool) -> impl Iterator<Item = Finding> {
     evidence
         .entries

@@ -1,11 +1,13 @@
-//! Call payloads. Short ones are stored inline, and long ones in a file named after their hash.
+//! Stores the payloads of calls. A short payload is stored inline in its history entry. A long
+//! payload is stored in a separate file that is named after the payload's hash.
 
 use base64::Engine as _;
 use rehearsal_core::text::hex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// Longer payloads are stored in a separate file.
+/// The maximum length of an inline payload, in bytes. Longer payloads are stored in a separate
+/// file.
 const MAX_INLINE_LEN: usize = 512;
 
 /// A payload that a history entry refers to.

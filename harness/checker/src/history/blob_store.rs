@@ -8,7 +8,8 @@ use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
-/// The number of queued payloads at which `put` blocks.
+/// The maximum number of payloads that can wait to be written. `put` blocks while this many are
+/// waiting.
 const MAX_QUEUED: usize = 256;
 
 /// A directory of large payloads.
@@ -22,7 +23,7 @@ enum Command {
         name: String,
         content: Vec<u8>,
     },
-    /// Signals the sender once all earlier payloads are written.
+    /// Asks the writer thread to reply on this channel once it has written all earlier payloads.
     Flush(SyncSender<()>),
 }
 
@@ -42,7 +43,7 @@ impl BlobStore {
     }
 
     pub(super) fn put(&self, name: String, content: Vec<u8>) {
-        // This cannot fail, because the thread runs until the sender is dropped.
+        // Sending cannot fail, because the writer thread runs until `self.commands` is dropped.
         let _ = self.commands.send(Command::Write { name, content });
     }
 

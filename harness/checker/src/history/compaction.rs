@@ -1,11 +1,12 @@
 //! Compacts the in-memory copy of a long history. The file always keeps every entry.
 //!
 //! Compaction drops only *routine* calls. A call is routine if it succeeded and the caller got the
-//! reply. A checkpoint is routine once its stage was recorded. The [`Tally`](super::Tally) still
-//! counts dropped calls. These calls are always kept:
+//! reply. A checkpoint request is routine once its `Stage` event was recorded. The
+//! [`Tally`](super::Tally) still counts dropped calls. The following calls are kept even if they
+//! are routine:
 //!
 //! - calls that another entry refers to;
-//! - the first time that each caller makes each normalized call;
+//! - each caller's first call with a given normalized form;
 //! - a call that is the only evidence that the system used a message's ID;
 //! - calls for a message that is in flight or was redelivered.
 //!
@@ -27,12 +28,12 @@ use super::{Attribution, Entry, Event, List, Shared};
 pub(crate) struct Compactor {
     /// The sequence number of the last entry that was read.
     last_read: u64,
-    /// The sequence number of the latest `Exhausted` entry. The `wrong-exhaustion-record` rule
-    /// needs the calls that were open at that point.
+    /// The sequence number of the latest `Exhausted` entry. Calls that had no reply at that point
+    /// are kept, because the `wrong-exhaustion-record` rule needs them.
     last_exhausted: u64,
     calls: FxHashMap<CallId, RoutineCall>,
     seen_calls: FxHashSet<(Caller, Option<Shared<NormalizedCall>>)>,
-    /// The messages whose ID the system has used, according to an entry that is kept.
+    /// The messages for which a kept entry already shows that the system used their ID.
     ids_used: FxHashSet<MessageName>,
     retention: RetentionTracker,
     /// The open connections that can be dropped once they close. Each value is the sequence number
@@ -46,7 +47,7 @@ struct RoutineCall {
     at: u64,
     /// The sequence number of the reply.
     replied_at: Option<u64>,
-    /// The sequence number at which the call reached a stage.
+    /// The sequence number of the call's `Stage` entry, if the call reached a stage.
     stage_hit: Option<u64>,
     is_checkpoint: bool,
     wrote: bool,
@@ -69,8 +70,9 @@ impl RoutineCall {
 }
 
 impl Compactor {
-    /// Drops the entries that are no longer needed. A call that completed after `until` is left for
-    /// the next pass, because entries that refer to it may still follow.
+    /// Drops the entries that are no longer needed. A call that completed after sequence number
+    /// `until` stays until the next compaction, because entries that refer to the call may still be
+    /// appended.
     pub(crate) fn compact(&mut self, entries: &mut Vec<Entry>, until: u64) {
         let mut first = u64::MAX;
         let mut closed = FxHashSet::default();
@@ -256,7 +258,8 @@ mod tests {
         sequence_numbers(&once)
     }
 
-    /// Rewrites the last call so that it is about M1 and has this caller and dependency.
+    /// Rewrites the last call so that it belongs to M1, is made by `new_caller` and goes to
+    /// `new_dependency`.
     fn with_last_call(
         history: &HistoryBuilder,
         new_caller: &Caller,

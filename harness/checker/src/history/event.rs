@@ -1,5 +1,5 @@
-//! The entries of a history. Each is one line of JSON, and together they are all that the checker
-//! needs.
+//! Defines the entries of a history. Each entry is stored as one line of JSON. The entries are the
+//! checker's only source of information about what happened in a run.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -47,7 +47,7 @@ pub struct Entry {
 pub enum Event {
     /// The first entry of a history.
     Began {
-        /// The [`SCHEMA`] of the writer.
+        /// The value of [`SCHEMA`] in the program that wrote the history.
         schema: u32,
         system: String,
         run: Text,
@@ -87,7 +87,8 @@ pub enum Event {
         lines: Vec<String>,
         log: String,
     },
-    /// All connections of an exited process are closed, both to the proxy and to the dependency.
+    /// The connections of an exited process are all closed, and so are the connections that the
+    /// proxies opened to dependencies on its behalf.
     Drained { incarnation: Incarnation },
 
     /// A proxy accepted a connection.
@@ -96,7 +97,8 @@ pub enum Event {
         caller: Caller,
         dependency: DependencyName,
     },
-    /// A connection was closed, both to the caller and to the dependency.
+    /// A proxy's connection to a caller was closed, and so was the matching connection to the
+    /// dependency.
     Disconnected {
         connection: ConnectionId,
         reason: String,
@@ -113,8 +115,8 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         statements: Option<Text>,
     },
-    /// A proxy has read a call but has not forwarded any of it yet. For a streamed call, the proxy
-    /// has read only the buffered part.
+    /// A proxy has read a call but has not forwarded any of it yet. If the call's body is streamed,
+    /// the proxy has read only the beginning.
     Called {
         call: CallId,
         connection: ConnectionId,
@@ -127,8 +129,9 @@ pub enum Event {
         /// A one-line description, such as `ReceiveMessage jobs`.
         #[serde(default, skip_serializing_if = "Text::is_empty")]
         summary: Text,
-        /// The queue action or the HTTP method. For SQL, these are the first three words of each
-        /// statement in lower case. Older histories have only the first word.
+        /// The queue action, such as `ReceiveMessage`, or the HTTP method. For SQL, the list has
+        /// one element per statement, which holds the statement's first three words in lower case.
+        /// Older histories have only the first word.
         #[serde(default, skip_serializing_if = "<[String]>::is_empty")]
         actions: StringList,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -139,8 +142,8 @@ pub enum Event {
         attribution: Attribution,
         #[serde(default, skip_serializing_if = "<[_]>::is_empty")]
         receipts: StringList,
-        /// The body or the parameters. Also includes the SQL statements if they differ from those
-        /// in the [`Event::Kind`].
+        /// The request body or the call's parameters. Also includes the SQL statements if they
+        /// differ from those in the [`Event::Kind`].
         #[serde(default, skip_serializing_if = "Option::is_none")]
         content: Content,
     },
@@ -164,7 +167,7 @@ pub enum Event {
         /// The new state of the connection's transaction, if this reply changed it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         transaction: Option<Transaction>,
-        /// The payload, unless other entries already describe it.
+        /// The reply's payload. It is omitted if other entries already describe it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         content: Content,
     },
@@ -177,7 +180,7 @@ pub enum Event {
         /// The messages whose known IDs appear in the payload.
         messages: List<MessageName>,
     },
-    /// A streamed body ended.
+    /// A proxy stopped streaming the body of a request or a reply.
     Streamed {
         call: CallId,
         side: Side,
@@ -186,8 +189,8 @@ pub enum Event {
         sha256: String,
         complete: bool,
     },
-    /// The harness interfered with a call. It answered or dropped the call, or it dropped or
-    /// replaced the reply.
+    /// The harness interfered with a call. It answered the call itself, dropped the call, or
+    /// dropped or replaced the reply.
     Injected {
         call: CallId,
         side: Side,
@@ -204,8 +207,8 @@ pub enum Event {
         queue: Text,
         message_id: Text,
         message: Option<MessageName>,
-        /// The IDs in the body. This is set only if the message is not known yet, or if the body
-        /// has several IDs.
+        /// The IDs that the harness found in the body. The list is filled only if `message` is
+        /// `None`, or if the body has several IDs.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         ids: Vec<String>,
     },
@@ -215,7 +218,8 @@ pub enum Event {
         queue: Text,
         message_id: String,
         group: String,
-        /// The queue's sequence number. Later messages have larger numbers.
+        /// The position that the queue assigned, which is unrelated to [`Entry::seq`]. Later
+        /// messages have larger numbers.
         sequence: String,
     },
     /// A queue delivered a message.
@@ -240,8 +244,8 @@ pub enum Event {
         receipt: Text,
         message_id: Option<Text>,
         message: Option<MessageName>,
-        /// Whether the queue kept the message anyway, if that is known. SQS reports success either
-        /// way.
+        /// Whether the queue kept the message anyway, if that is known. SQS reports success even if
+        /// it did not delete the message.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kept: Option<bool>,
     },
@@ -250,15 +254,16 @@ pub enum Event {
         call: CallId,
         receipt: Text,
         message: Option<MessageName>,
-        /// Seconds from now.
+        /// The new timeout in seconds, counted from this event.
         seconds: i64,
     },
     /// A fault overrode the visibility timeout that a call requested.
     VisibilityExtended { call: CallId, seconds: u64 },
-    /// A running process lost these deliveries, because the reply was dropped or a child process
-    /// was killed.
+    /// A process is still running but can no longer work on the deliveries in `receipts`. Either
+    /// the reply to its receive call was dropped, or one of its child processes was killed.
     Orphaned { receipts: Vec<String> },
-    /// The scenario ended the visibility timeout of deliveries that may still be in flight.
+    /// A scenario step made the visibility timeout of these deliveries expire early. Their
+    /// receivers may still be working on them.
     Revoked { receipts: Vec<String> },
     /// The harness made a message visible immediately, because its receiver can no longer work on
     /// it.
@@ -304,14 +309,15 @@ pub enum Event {
         message: Option<MessageName>,
         #[serde(default, skip_serializing_if = "Captured::is_empty")]
         captured: Captured,
-        /// Whether the call only repeated an idempotent terminal write. Such a repeat does not
-        /// count as a second terminal state.
+        /// Whether the call only repeated an idempotent write that had already finished the job.
+        /// The job does not count as finishing twice in that case.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         repeats: bool,
     },
 
-    /// A process made a call that matches a stage, but the message's ID may not be known yet. The
-    /// stage counts as reached only after an [`Event::Attributed`] names the message.
+    /// A process made a call that matches a stage, but the harness cannot tell yet which message
+    /// the call belongs to. The stage counts as reached only after an [`Event::Attributed`] names
+    /// the message.
     UnattributedStage {
         stage: StageName,
         incarnation: Incarnation,
@@ -319,8 +325,8 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Captured::is_empty")]
         captured: Captured,
     },
-    /// An earlier entry turned out to belong to `message`. Code that reads a history must update
-    /// the earlier entry.
+    /// The entry with the sequence number `entry` turned out to belong to `message`. Code that
+    /// reads a history must update that earlier entry.
     Attributed { entry: u64, message: MessageName },
 
     /// The scenario declared a message.
@@ -342,8 +348,8 @@ pub enum Event {
     /// The client started to submit a message.
     Submitting {
         message: MessageName,
-        /// Whether the request is sent only to check the response. No `accepted` or `rejected`
-        /// entry follows such a request.
+        /// Whether the client sends the request only to check how the system responds. No
+        /// `Accepted` or `Rejected` entry follows such a request.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         probe: bool,
     },
@@ -354,10 +360,10 @@ pub enum Event {
         message: MessageName,
         reason: String,
     },
-    /// The harness learned another ID of a message.
+    /// The harness learned that `id` also identifies `message`.
     Alias { id: Text, message: MessageName },
 
-    /// A fault was armed.
+    /// A fault was armed, which means that it can be triggered from now on.
     Armed {
         fault: FaultId,
         text: String,
@@ -377,16 +383,16 @@ pub enum Event {
     Confirmed { fault: FaultId, evidence: String },
     /// A fault was triggered, but its effect could not be observed.
     Unconfirmed { fault: FaultId, reason: String },
-    /// A fault was disarmed.
+    /// A fault was disarmed, which means that it is no longer active.
     Disarmed { fault: FaultId },
 
-    /// The harness ran an operator command or another query against the system.
+    /// The harness ran a command against the system, as an operator would.
     Operator {
         command: String,
         code: Option<i32>,
         output: Box<Blob>,
     },
-    /// A check before the run found that the scenario cannot run as intended.
+    /// The harness found a possible problem with the scenario or the manifest, and warned the user.
     Warned { warning: String },
     /// A consumer is about to poll a queue.
     Receiving {
@@ -397,13 +403,14 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         visibility_timeout: Option<u64>,
     },
-    /// The consumption mode, such as paused, that the system reported when it was idle.
+    /// The system reported whether it is consuming messages. `mode` is the system's own name for
+    /// its state, such as `paused`. The harness reads the mode when the system is idle.
     Consumption {
         mode: String,
         /// The number of messages that a consumer should have in flight in normal mode.
         configured: Option<u32>,
     },
-    /// The scenario expects consumption to stop.
+    /// The scenario expects the system to stop consuming messages.
     StopExpected,
     /// The scenario expects a process to exit on its own.
     ExitExpected {
@@ -474,7 +481,7 @@ pub enum Event {
 }
 
 impl Event {
-    /// Drops the payload, which is kept only in the history file.
+    /// Removes the payload from the in-memory event. The history file still has the payload.
     pub(super) fn drop_content(&mut self) {
         match self {
             Self::Called { content, .. }
@@ -484,8 +491,8 @@ impl Event {
         }
     }
 
-    /// Replaces IDs and names with shared copies from `pool`, to save memory. This applies only to
-    /// events that stay in memory, so `pool` never holds unused strings.
+    /// Replaces IDs and names with shared copies from `pool`, to save memory. Only events that
+    /// compaction never drops are changed, so `pool` never holds unused strings.
     pub(super) fn intern_strings(&mut self, pool: &mut FxHashSet<Text>) {
         let texts = match self {
             Self::Sent {
@@ -525,8 +532,8 @@ impl Event {
 
 #[cfg(test)]
 mod tests {
-    /// A run with 10,000 messages keeps 370,000 entries in memory. Box any field that would make an
-    /// event larger.
+    /// Entries must stay small, because a run with 10,000 messages keeps 370,000 of them in memory.
+    /// If a new field makes this test fail, put the field in a `Box`.
     #[test]
     fn entry_stays_small() {
         assert!(size_of::<super::Entry>() <= 112);

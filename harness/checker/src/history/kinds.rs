@@ -24,13 +24,13 @@ struct CallKind {
 /// The call kinds that a history writer has seen.
 #[derive(Debug, Default)]
 pub(super) struct KindWriter {
-    /// The kinds, by normalized call and actions. Actions can contain Redis keys, so one normalized
-    /// call can have thousands of kinds.
+    /// Looks up a kind first by its normalized call and then by its actions. Actions can contain
+    /// Redis keys, so one normalized call can have thousands of kinds.
     kinds: FxHashMap<Shared<NormalizedCall>, FxHashMap<StringList, CallKind>>,
     count: u32,
 }
 
-/// The result of comparing a call with its kind.
+/// Says which fields of a call equal those that are stored for its kind.
 pub(super) struct KindMatch {
     /// The entry that defines the kind, if the kind is new. It must be written before the call.
     pub(super) definition: Option<Event>,

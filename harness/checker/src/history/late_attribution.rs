@@ -1,7 +1,7 @@
 //! Updates earlier entries once the harness learns which message they belong to.
 //!
-//! The harness learns a job ID from the reply to the client, but the system may start working on
-//! the job before it replies.
+//! The harness learns a job ID when the system replies to the client's submission. The system may
+//! start working on the job before that, so the first events of a job may have no message yet.
 
 use rehearsal_core::ids::MessageName;
 use rustc_hash::FxHashMap;
@@ -22,7 +22,8 @@ pub(super) enum Change {
 /// The role that each message is expected to crash.
 pub(super) type CrashedRoles = FxHashMap<MessageName, String>;
 
-/// Processes a new `entry`. If it names the message of an earlier entry, updates the earlier entry.
+/// Processes a new `entry`. If it is an `Attributed` event, updates the earlier entry that it
+/// refers to.
 pub(super) fn apply(
     entries: &mut [Entry],
     entry: &Entry,
@@ -98,8 +99,8 @@ fn attribute(earlier: &mut Entry, message: &MessageName, crashed_role: Option<&s
             if !in_flight.contains(message) {
                 in_flight.push(message.clone());
             }
-            // The exit was expected after all, because the scenario declared that this message
-            // crashes the role.
+            // If the scenario declared that this message crashes the role, the exit was expected
+            // after all.
             if *cause == ExitCause::Unexpected && crashed_role == Some(incarnation.role.as_str()) {
                 *cause = ExitCause::Expected;
             }

@@ -1,7 +1,7 @@
 //! The append-only log of everything that the harness observed and did.
 //!
-//! Entries have one global order. Each is written to the file before the bytes that it describes
-//! are forwarded.
+//! All entries are in a single order. When an entry describes a call or a reply, the entry is
+//! written to the file before the proxy forwards that call or reply.
 
 mod blob;
 mod blob_store;

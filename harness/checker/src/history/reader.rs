@@ -105,8 +105,8 @@ pub fn read_partial(
         .fuse();
     let mut entries: Vec<Entry> = Vec::new();
     let parse_error = parse_lines(path, &mut lines, &mut entries).err();
-    // Read to the end. A corrupt gzip file may report its error only there, and that error is more
-    // useful than the parse error.
+    // Read the rest of the file. If a gzip file is corrupt, the decoder may notice only at the end,
+    // and its error is more useful than the parse error.
     lines.for_each(drop);
     if let Some(source) = io_error {
         return Err(unreadable(source));
@@ -117,8 +117,8 @@ pub fn read_partial(
     }
 }
 
-/// Opens a history. Falls back to `<path>.gz`, because the file may have been compressed after its
-/// path was printed.
+/// Opens a history file. If `path` does not exist, tries `<path>.gz`, because the harness may have
+/// compressed the file after showing its path to the user.
 fn open(path: &Path) -> io::Result<Box<dyn BufRead>> {
     let compressed = path.with_added_extension("gz");
     let path = if !path.exists() && compressed.is_file() {

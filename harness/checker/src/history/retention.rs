@@ -9,7 +9,7 @@ use rustc_hash::FxHashMap;
 use super::late_attribution::index_of;
 use super::{Entry, Event, Text};
 
-/// The maximum number of deliveries to track per message. A message that reaches this limit is
+/// The maximum number of deliveries to track per message. A message with this many deliveries is
 /// assumed to have been redelivered.
 const MAX_DELIVERIES: usize = 16;
 
@@ -27,9 +27,9 @@ pub(super) enum Retention {
 #[derive(Default)]
 pub(super) struct RetentionTracker {
     deliveries: FxHashMap<MessageName, Vec<Delivery>>,
-    /// Whether any queue message carries several jobs. A delivery entry names only one of those
-    /// jobs, so redeliveries of the others would be missed. To be safe, every message then counts
-    /// as redelivered.
+    /// Whether any queue message contains several jobs. A `Delivered` entry names only one of those
+    /// jobs, so this tracker would not notice that the other jobs were redelivered. To be safe,
+    /// every message counts as redelivered once this flag is set.
     has_multi_job_messages: bool,
 }
 
@@ -87,7 +87,7 @@ impl RetentionTracker {
         }
     }
 
-    /// Returns the strongest reason that applies to any of `messages`.
+    /// Returns the strongest reason to keep the calls of any of `messages`.
     pub(super) fn strongest(&self, messages: &[MessageName]) -> Retention {
         let reasons = messages.iter().map(|message| self.for_message(message));
         reasons.max().unwrap_or(Retention::None)

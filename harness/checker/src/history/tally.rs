@@ -11,7 +11,7 @@ use rehearsal_core::normalized::NormalizedCall;
 use super::late_attribution::{CrashedRoles, index_of};
 use super::{Entry, Event, Shared, Text, Timestamps};
 
-/// Counts over all entries of a history so far.
+/// The running counts for the entries that a history contains so far.
 #[derive(Debug, Default)]
 pub struct Tally {
     /// The sequence number at which each stage was last reached.
@@ -19,12 +19,13 @@ pub struct Tally {
     stage_hits: HashMap<MessageName, Vec<StageHits>>,
     extensions: HashMap<MessageName, usize>,
     calls: HashMap<RoleName, usize>,
-    /// The calls of each process, grouped by the number of their [`Event::Kind`].
+    /// The calls of each process. Repeats of the same call have the same `kind` field in
+    /// [`Event::Called`], which is the key of the inner map.
     call_groups: IndexMap<Incarnation, IndexMap<NonZeroU32, StoredCallGroup>>,
     jobs: HashMap<MessageName, Text>,
     aliases: HashMap<MessageName, Text>,
-    /// The role that each message is expected to crash. An exit is reclassified as expected if the
-    /// harness later learns that the process held such a message.
+    /// The role that each message is expected to crash. If the harness learns only later that a
+    /// crashed process held such a message, it reclassifies the crash as expected.
     pub(super) crashed_roles: CrashedRoles,
 }
 
@@ -61,7 +62,8 @@ impl Tally {
         tally
     }
 
-    /// Moves the counts for the entry `seq` from `old_message` to the entry's current message.
+    /// Corrects the counts after entry `seq` has been reassigned from `old_message` to another
+    /// message.
     pub(super) fn reattribute(&mut self, entries: &[Entry], seq: u64, old_message: &MessageName) {
         let (earlier, rest) = entries.split_at(index_of(entries, seq));
         let Some(entry) = rest.first() else { return };
@@ -102,8 +104,8 @@ impl Tally {
         }
     }
 
-    /// Counts an entry. Entries normally arrive in order, but an old entry is applied again once
-    /// its message becomes known.
+    /// Adds an entry to the counts. Entries normally arrive in order. However, if the harness
+    /// learns later which message an entry belongs to, that entry is passed to this method again.
     pub(super) fn apply(&mut self, entry: &Entry) {
         match &entry.event {
             Event::Stage { stage, message, .. } => {
@@ -216,8 +218,8 @@ impl Tally {
         self.calls.get(role).copied().unwrap_or_default()
     }
 
-    /// Returns the job ID that the client received. If there is none, returns the first ID that was
-    /// seen for the message.
+    /// Returns the job ID that the client received for `message`. If the client received none,
+    /// returns the first ID that the harness learned for the message.
     pub fn job(&self, message: &MessageName) -> Option<&Text> {
         self.jobs.get(message).or_else(|| self.aliases.get(message))
     }

@@ -1,4 +1,4 @@
-//! Strings and lists that entries share.
+//! Reference-counted strings and lists that history entries can share.
 //!
 //! Each type is the size of one pointer. Size matters because about 40 entries per message stay in
 //! memory, and every entry is as large as the largest `Event` variant.

@@ -1,6 +1,7 @@
 //! Compact storage for the timestamps of many calls.
 
-/// Timestamps in microseconds, stored as varint-encoded deltas.
+/// A list of timestamps in microseconds. Each timestamp is stored as its difference (delta) from
+/// the previous one, encoded as a variable-length integer.
 #[derive(Debug, Default)]
 pub struct Timestamps {
     bytes: Vec<u8>,

@@ -1,11 +1,11 @@
-//! Field types of history events.
+//! Types that are used in the fields of history events.
 
 use rehearsal_core::ids::MessageName;
 use serde::{Deserialize, Serialize};
 
 use super::{Blob, SmallMap, Text};
 
-/// The source of a total's value.
+/// Whether the value of a total came from the harness or from the system under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum CountSource {
@@ -27,7 +27,7 @@ pub enum Conclusion {
     Invalid,
     /// The harness or its environment failed.
     Error,
-    /// A step was inconclusive.
+    /// A step could not determine whether the system behaved correctly.
     Inconclusive,
     /// The run was interrupted.
     Interrupted,
@@ -39,19 +39,20 @@ impl std::fmt::Display for Conclusion {
     }
 }
 
-/// An additional job in a request that contains several jobs.
+/// A job other than the first one in a request that contains several jobs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OtherJob {
     /// The job ID or message name as it appeared in the request.
     pub job: Text,
-    /// The message, if known.
+    /// The message that the job belongs to, if known.
     pub message: Option<MessageName>,
 }
 
-/// The payload of a call or reply, if any. It is written to the file but not kept in memory.
+/// The payload of a call or reply, if any. Payloads are written to disk but not kept in memory.
 pub type Content = Option<Box<Blob>>;
 
-/// The values that a stage captured, by their names in the manifest.
+/// The values that were captured when a process reached a stage. The keys are the names that the
+/// manifest gives to these values.
 pub type Captured = SmallMap<String>;
 
 pub(super) fn default_true() -> bool {
@@ -76,15 +77,16 @@ impl Attribution {
     }
 }
 
-/// The way in which a call was correlated with its messages.
+/// How the harness determined which messages a call belongs to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Attribution {
     /// The call contains an ID of the message.
     Id,
-    /// The caller had exactly one message in flight.
+    /// The caller had exactly one message in flight, so the call is assumed to belong to that
+    /// message.
     InFlight,
-    /// The call was not correlated.
+    /// The call was not matched to any message.
     #[default]
     None,
 }
@@ -95,7 +97,8 @@ pub enum Attribution {
 pub enum ExitCause {
     /// A fault or a scenario step caused the exit.
     Requested,
-    /// The scenario expected the exit, for example because an in-flight message crashes this role.
+    /// The scenario expected the exit. For example, the process was working on a message that the
+    /// scenario declared would crash it.
     Expected,
     /// The harness shut the system down at the end of the rehearsal.
     Shutdown,
@@ -119,7 +122,7 @@ pub enum Transaction {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Handling {
-    /// The caller got a reply from the harness.
+    /// The caller got a reply from the harness instead of from the dependency.
     Answered,
     /// The caller lost its connection.
     Dropped,

@@ -1,5 +1,6 @@
-//! Appends entries to the history file, and keeps a copy in memory for the running rehearsal. In a
-//! long run, *compaction* drops the entries that are no longer needed from that copy.
+//! Appends entries to the history file. The entries are also kept in memory, where the running
+//! rehearsal can read them. In a long run, *compaction* frees memory by dropping the entries that
+//! are no longer needed.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -24,17 +25,18 @@ use super::{Blob, Content, Entry, Event, StringList, Tally, Text, late_attributi
 
 /// The number of entries in memory that triggers the first compaction.
 const FIRST_COMPACTION: usize = 100_000;
-/// The number of new entries between later compactions.
+/// The number of entries to append after one compaction before the next one starts.
 const COMPACTION_INTERVAL: usize = 10_000;
-/// Compaction keeps calls that completed within this many entries, because later entries may still
-/// refer to them.
+/// The number of most recent entries that compaction treats as too new to drop. A call that
+/// completed in one of these entries is kept, because a future entry may still refer to the call.
 const RECENT_ENTRIES: u64 = 5_000;
 
 /// The initial size of a line buffer in bytes. Most lines fit.
 const LINE_CAPACITY: usize = 512;
 
-/// The fields of an entry that the checker compares. Redaction never replaces them with digests, so
-/// checking the saved file gives the same verdict as the original run.
+/// The fields of an entry that the checker compares. Redaction can replace sensitive values with
+/// hashes, but it never does so in these fields. Checking the saved file therefore gives the same
+/// verdict as the original run.
 const IDENTIFIERS: &[&str] = &[
     "caller",
     "captured",
@@ -171,8 +173,8 @@ impl History {
         seq
     }
 
-    /// Appends the last line. It holds a digest of all earlier lines, so that readers can detect
-    /// changes.
+    /// Appends the last line of the file. That line contains a hash of all earlier lines, so that
+    /// readers can detect whether the file was modified.
     pub fn finish(&self) {
         let mut inner = self.inner();
         let digest = hex(&inner.digest.clone().finalize());
@@ -254,7 +256,8 @@ impl History {
             }
         }
         tally.apply(&entry);
-        // A `Kind` entry is needed only in the file. In memory, each call keeps all its fields.
+        // `Kind` entries save space in the file by storing the fields that repeated calls share.
+        // They are not needed in memory, where each call keeps all its fields.
         if !matches!(entry.event, Event::Kind { .. }) {
             entries.push(entry);
         }
@@ -264,13 +267,14 @@ impl History {
         inner.count
     }
 
-    /// Creates a blob for an entry. A payload that is too long to inline goes to the blob store.
+    /// Creates a `Blob` for `content`. If the content is too long to store in the entry itself, it
+    /// is written to the blob store.
     pub fn blob(&self, content: &[u8]) -> Blob {
         let redacted = redactor().content(content);
         let mut blob = Blob::new(&redacted);
-        // The checker compares the length and the hash, so both must describe the unredacted
-        // content. If the content may include sensitive values, use a keyed hash. With a plain
-        // hash, anyone who reads the file could find a short secret by brute force.
+        // The checker compares blobs by length and hash, so these two fields must describe the
+        // unredacted content. If the content may include sensitive values, use a keyed hash. With a
+        // plain hash, anyone who reads the file could find a short secret by brute force.
         blob.len = content.len() as u64;
         if redactor().has_digests() {
             blob.sha256 = redactor().keyed_hash(content);
@@ -309,7 +313,7 @@ impl History {
         self.inner().observers.push(Box::new(observer));
     }
 
-    /// Subscribes to the latest sequence number.
+    /// Returns a receiver that is updated with the sequence number of each new entry.
     pub fn watch(&self) -> watch::Receiver<u64> {
         self.last.subscribe()
     }
@@ -330,13 +334,15 @@ impl History {
         self.inner().entries.clone()
     }
 
-    /// Calls the closure with the entries in memory. The entries have no call payloads, and
-    /// compaction may have dropped some. Appending from the closure deadlocks.
+    /// Calls `f` with the entries that are in memory. These entries do not include the payloads of
+    /// calls, and compaction may have dropped some entries. `f` must not append to the history,
+    /// because that would deadlock.
     pub fn read<T>(&self, f: impl FnOnce(&[Entry]) -> T) -> T {
         f(&self.inner().entries)
     }
 
-    /// Calls the closure with the running counts. Appending from the closure deadlocks.
+    /// Calls `f` with the running counts. `f` must not append to the history, because that would
+    /// deadlock.
     pub fn tally<T>(&self, f: impl FnOnce(&Tally) -> T) -> T {
         f(&self.inner().tally)
     }
@@ -351,9 +357,9 @@ impl History {
             .or_else(|| self.probe_disk())
     }
 
-    /// Detects a full disk, which can also make the processes under test fail. A nearly full disk
-    /// may have room for a short history line but not for the process logs, so this function writes
-    /// a larger test file.
+    /// Checks whether the disk is full, because a full disk can make the processes under test fail.
+    /// A nearly full disk may have room for a short history line but not for the process logs, so
+    /// this function writes a larger test file.
     fn probe_disk(&self) -> Option<String> {
         let probe = self.path.with_extension("probe");
         let written = fs::write(&probe, vec![0; 64 * 1024]);
@@ -373,7 +379,7 @@ struct OmittedFields {
     summary: bool,
 }
 
-/// The fields that are removed from a call while it is serialized.
+/// The fields that are temporarily removed from a call, so that they are not serialized.
 #[derive(Default)]
 struct TakenFields {
     kind: Option<(

@@ -12,14 +12,15 @@ use crate::history::{Event, Handling, Transaction};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OpenCalls {
     calls: BTreeMap<CallId, (ConnectionId, Caller)>,
-    /// Never contains [`Transaction::Closed`].
+    /// The open transaction on each connection. The state is never [`Transaction::Closed`].
     transactions: BTreeMap<ConnectionId, (Caller, Transaction)>,
 }
 
 impl OpenCalls {
     pub(super) fn apply(&mut self, event: &Event) {
         match event {
-            // A checkpoint has no reply, so it would stay open forever.
+            // Ignore checkpoint requests. The history records no reply for them, so they would stay
+            // in `calls` forever.
             Event::Called {
                 call,
                 connection,
@@ -49,7 +50,8 @@ impl OpenCalls {
             } if *handling != Handling::Pending => {
                 let connection = self.calls.remove(call).map(|(connection, _)| connection);
                 let open = connection.and_then(|it| self.transactions.get_mut(&it));
-                // An injected error aborts the transaction's writes.
+                // An injected error aborts the transaction, so its uncommitted writes are
+                // discarded.
                 if let (Some((_, open)), Handling::Answered) = (open, handling) {
                     *open = Transaction::Open;
                 }

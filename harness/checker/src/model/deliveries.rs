@@ -1,24 +1,27 @@
 //! Tracks which process holds which queue message, and when and why each delivery ended. The
-//! process that received a message is its *owner*. The engine keeps one [`Deliveries`] table during
-//! a run. The rules and the timeline use a second table in the `Ledger`.
+//! process that received a message is called the *owner* of that delivery. The engine updates one
+//! [`Deliveries`] table during a run. The checker builds a second table from the history, and uses
+//! it for the rules and the timeline.
 //!
-//! Every delivery has a permanent [`DeliveryRecord`], and every receipt has a list of [`End`]s.
-//! Users of the table disagree about which events end a delivery, so there is a separate query
-//! method for each use.
+//! The table keeps a [`DeliveryRecord`] for every delivery. For every receipt handle (*receipt* for
+//! short), it also lists the events that ended the delivery. Which of these events matter depends
+//! on the question, so each question has its own method. For example, [`Deliveries::in_flight`]
+//! treats a delivery as ended once its owner exits, but the receipt is still valid according to
+//! `is_stale`.
 //!
 //! A delivery is **orphaned** if its owner never got the message or can no longer work on it.
 //!
-//! The engine looks at **unsettled** deliveries to find the messages that it must make visible
-//! again. A delivery is unsettled until one of these things happens:
+//! A delivery is **unsettled** while the engine may still have to make its message visible again. A
+//! new delivery is unsettled until one of these things happens:
 //!
 //! - The message is deleted, released or delivered again.
 //! - The delivery is orphaned.
 //! - The owner is suspended permanently.
 //! - The owner has exited and all its connections are closed.
 //!
-//! An unsettled delivery is **in flight** until its owner exits or the harness makes the message
-//! visible again. Changing or ending the visibility timeout leaves the delivery in flight, because
-//! the owner may still be working.
+//! An unsettled delivery is also **in flight**, unless its owner has exited or the harness has made
+//! the message visible again. If the owner changes the visibility timeout, or a scenario step ends
+//! that timeout early, the delivery stays in flight because the owner may still be working.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,8 +47,9 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Extracts a delivery to a process from an event. Also returns whether the process was still
-    /// connected and could receive the message.
+    /// Converts a `Delivered` event into a `Delivery`. Returns `None` for other events, or if the
+    /// receiver is not a process. The boolean is true if the process was still connected and could
+    /// receive the message.
     pub fn from_event(event: &Event) -> Option<(Self, bool)> {
         let Event::Delivered {
             call,
@@ -75,7 +79,8 @@ impl Delivery {
         Some((delivery, *deliverable))
     }
 
-    /// Returns the message's name, or the queue's message ID if the message is unknown.
+    /// Returns the name of the message, such as `M1`. If the name is unknown, returns the ID that
+    /// the queue assigned to the message.
     pub fn describe(&self) -> String {
         let message = self.message.as_ref();
         message.map_or_else(|| self.message_id.clone(), ToString::to_string)
@@ -87,13 +92,13 @@ impl Delivery {
 pub enum DeliveryState {
     /// The owner holds the message.
     Held,
-    /// The owner changed the visibility timeout. It may be extending the timeout, or it may be
-    /// releasing the message for a delayed retry. The message counts as released once the owner
-    /// polls again.
+    /// The visibility timeout was changed. The owner may have extended the timeout to keep working,
+    /// or it may have given up the message so that it is retried after a delay. If the owner polls
+    /// the queue again, the harness assumes that it gave up the message.
     VisibilityChanged,
 }
 
-/// One delivery to any receiver. The record is kept after the delivery has ended.
+/// A delivery to a process or to the client. The record is kept after the delivery has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DeliveryRecord {
     /// The sequence number of the `Delivered` entry.
@@ -106,8 +111,8 @@ pub(crate) struct DeliveryRecord {
     pub message: Option<MessageName>,
 }
 
-/// An entry that ended a delivery. One receipt can have several such entries, for example an expiry
-/// followed by a late delete.
+/// A history entry that ended a delivery. One receipt can have several such entries. For example,
+/// the harness may make the message visible again, and the owner may then try to delete it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct DeliveryEnd {
     at: u64,
@@ -116,7 +121,8 @@ struct DeliveryEnd {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum EndCause {
-    /// The queue confirmed a delete. It may have kept the message anyway.
+    /// The queue replied that a delete succeeded. If the receipt was stale, the queue may have kept
+    /// the message anyway.
     Deleted { call: CallId, by: Caller },
     /// The visibility timeout was set to 0.
     Released { call: CallId },
@@ -128,8 +134,8 @@ enum EndCause {
     Orphaned,
 }
 
-/// The deliveries that used one receipt, and how they ended. `records` is empty if the harness did
-/// not observe the delivery.
+/// The deliveries that used one receipt, and how they ended. `records` is empty if the harness saw
+/// the receipt being used but never saw it in a delivery.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct ReceiptLog {
     /// Positions in `Deliveries::records`. There are several positions only if a queue reuses the
@@ -138,13 +144,13 @@ struct ReceiptLog {
     ends: Vec<DeliveryEnd>,
 }
 
-/// All deliveries of a rehearsal. The engine's queries use indexes, so their cost does not grow
-/// with the length of the history.
+/// All deliveries in a rehearsal. The methods that the engine calls use indexes, so they do not get
+/// slower as the history grows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Deliveries {
     /// All deliveries, in history order.
     records: Vec<DeliveryRecord>,
-    /// Positions in `records`, by the queue's message ID.
+    /// Positions in `records`, keyed by the ID that the queue assigned to the message.
     records_by_message_id: FxHashMap<Text, Vec<usize>>,
     /// Positions in `records`, by the process that received the message.
     records_by_process: FxHashMap<Incarnation, Vec<usize>>,
@@ -152,15 +158,17 @@ pub struct Deliveries {
     /// The unsettled deliveries, by receipt.
     open: BTreeMap<Text, Delivery>,
     by_owner: Index<Incarnation, Text>,
-    /// The unsettled deliveries that are [`DeliveryState::Held`].
+    /// The receipts of the unsettled deliveries whose state is [`DeliveryState::Held`], by owner.
     held_by: Index<Incarnation, Text>,
-    /// The unsettled deliveries that the harness made visible again.
+    /// The receipts of the unsettled deliveries whose message the harness made visible again, by
+    /// owner.
     expired: Index<Incarnation, Text>,
     by_message: Index<MessageName, Text>,
-    /// When and why each process exited. A process's deliveries stay unsettled until all its
-    /// connections are closed.
+    /// When and why each process exited. After a process exits, its deliveries stay unsettled until
+    /// all its connections are closed.
     exits: BTreeMap<Incarnation, (u64, ExitCause)>,
-    /// The sequence number at which each process first exited or had a child process killed.
+    /// For each process, the sequence number at which it exited or one of its child processes was
+    /// killed, whichever happened first.
     first_exits: BTreeMap<Incarnation, u64>,
     /// The processes that are suspended permanently.
     left_suspended: BTreeSet<Incarnation>,
@@ -287,20 +295,21 @@ impl Deliveries {
                     self.expired.insert(delivery.owner.clone(), receipt.clone());
                 }
             }
-            // `open` settles the earlier delivery, but only if the new one goes to a process.
+            // Nothing to do here. If the new delivery goes to a process, `Self::open` settles the
+            // earlier delivery.
             EndCause::Redelivered => {}
         }
         let ends = &mut self.receipts.entry(receipt.clone()).or_default().ends;
-        // Most receipts have only one `End`.
+        // Most receipts have only one `DeliveryEnd`, so avoid allocating room for more.
         if ends.is_empty() {
             ends.reserve_exact(1);
         }
         ends.push(DeliveryEnd { at, cause });
     }
 
-    /// Returns whether a new delivery is orphaned immediately, because its owner has disconnected
-    /// or is suspended permanently. Returns `false` if the owner has exited, because those
-    /// deliveries are settled once its connections are closed.
+    /// Returns whether a new delivery is orphaned immediately, because `owner` has disconnected or
+    /// is suspended permanently. Returns `false` if `owner` has exited. In that case, the delivery
+    /// is settled later, when all of the owner's connections are closed.
     pub fn is_lost(&self, owner: &Incarnation, deliverable: bool) -> bool {
         (!deliverable || self.is_left_suspended(owner)) && !self.exits.contains_key(owner)
     }
@@ -341,7 +350,7 @@ impl Deliveries {
         (!has_ended).then_some(delivery)
     }
 
-    /// Returns the number of deliveries that are in flight in a process.
+    /// Returns the number of deliveries that `owner` has in flight.
     pub(crate) fn in_flight_count(&self, owner: &Incarnation) -> usize {
         if self.exits.contains_key(owner) {
             return 0;
@@ -359,7 +368,7 @@ impl Deliveries {
         })
     }
 
-    /// Records that the delivery with the sequence number `entry` belongs to `message`.
+    /// Records that the delivery in history entry number `entry` belongs to `message`.
     fn attribute(&mut self, entry: u64, message: &MessageName) {
         let record = self.position(entry).map(|at| &mut self.records[at]);
         let Some(record) = record.filter(|it| it.message.is_none()) else {
@@ -393,7 +402,7 @@ impl Deliveries {
         }
     }
 
-    /// Returns the deliveries that a process definitely holds.
+    /// Returns the deliveries to `owner` whose state is [`DeliveryState::Held`].
     fn held_by(&self, owner: &Incarnation) -> impl Iterator<Item = &Delivery> + use<'_> {
         self.held_by
             .get(owner)
@@ -401,8 +410,8 @@ impl Deliveries {
             .map(|receipt| &self.open[receipt])
     }
 
-    /// Returns the deliveries that `owner` holds or has released for a delayed retry. These
-    /// messages would stay invisible if `owner` crashed.
+    /// Returns all unsettled deliveries to `owner`, including those whose visibility timeout was
+    /// changed. If `owner` crashed, their messages would stay invisible until the timeout expired.
     pub fn unsettled_by_owner(
         &self,
         owner: &Incarnation,
@@ -413,11 +422,12 @@ impl Deliveries {
             .map(|receipt| &self.open[receipt])
     }
 
-    /// Returns the delivery that `owner` holds, if there is exactly one. If `owner` holds none,
-    /// falls back to the deliveries that it released for a delayed retry.
+    /// Returns the only delivery to `owner` whose state is [`DeliveryState::Held`], or `None` if
+    /// there are several. If no delivery is in that state, applies the same test to all unsettled
+    /// deliveries to `owner`.
     ///
-    /// This method runs for every call that contains no ID, and a process may hold thousands of
-    /// messages. It therefore looks at no more than two deliveries.
+    /// This method looks at no more than two deliveries, because it must be fast. It runs for every
+    /// call that contains no ID, and a process may hold thousands of messages.
     pub fn sole_delivery(&self, owner: &Incarnation) -> Option<&Delivery> {
         let mut first: Vec<&Delivery> = self.held_by(owner).take(2).collect();
         if first.is_empty() {
@@ -426,7 +436,8 @@ impl Deliveries {
         first.pop().filter(|_| first.is_empty())
     }
 
-    /// Returns the unsettled deliveries of a message, at most one per queue message.
+    /// Returns the unsettled deliveries of `message`. There can be several if the message was sent
+    /// to a queue more than once.
     pub fn unsettled_by_message(&self, message: &MessageName) -> Vec<Delivery> {
         let receipts = self.by_message.get(message).iter();
         receipts.map(|receipt| self.open[receipt].clone()).collect()
@@ -443,7 +454,7 @@ impl Deliveries {
             .collect()
     }
 
-    /// Returns the deliveries that any process definitely holds.
+    /// Returns all deliveries whose state is [`DeliveryState::Held`].
     pub fn held(&self) -> impl Iterator<Item = &Delivery> {
         let held = |delivery: &&Delivery| delivery.state == DeliveryState::Held;
         self.open.values().filter(held)
@@ -454,7 +465,7 @@ impl Deliveries {
         &self.records
     }
 
-    /// Returns the delivery in the entry with this sequence number.
+    /// Returns the delivery that history entry `seq` recorded, if any.
     pub(crate) fn at(&self, seq: u64) -> Option<&DeliveryRecord> {
         Some(&self.records[self.position(seq)?])
     }
@@ -493,8 +504,8 @@ impl Deliveries {
         Some(&self.records[positions[before.checked_sub(1)?]])
     }
 
-    /// Returns the unsettled delivery of a queue message. The filter is needed because a queue may
-    /// reuse a receipt for another message.
+    /// Returns the unsettled delivery of a queue message. The lookup is by receipt, and a queue may
+    /// reuse a receipt for another message, so the message ID is checked again.
     fn unsettled(&self, message_id: &str) -> Option<&Delivery> {
         self.get(&self.latest_to_process(message_id)?.receipt)
             .filter(|it| it.message_id == message_id)
@@ -515,9 +526,10 @@ impl Deliveries {
         log.flat_map(|log| &log.ends)
     }
 
-    /// Returns whether the queue may ignore a delete with this receipt, because the message became
-    /// visible or was redelivered. A receipt stays valid if its owner exits or loses the message,
-    /// because the queue does not know about that.
+    /// Returns whether the queue may ignore a delete request that uses this receipt. That is the
+    /// case once the message has become visible again or has been redelivered. A receipt stays
+    /// valid if its owner exits or never gets the message, because the queue does not know about
+    /// either event.
     pub(crate) fn is_stale(&self, receipt: &str) -> bool {
         self.ends(receipt).any(|end| {
             matches!(
@@ -527,8 +539,8 @@ impl Deliveries {
         })
     }
 
-    /// Returns the calls that deleted or released a message with this receipt, each with a sequence
-    /// number.
+    /// Returns the calls that used this receipt to delete or release a message. Each call is paired
+    /// with the sequence number of the entry that recorded the deletion or release.
     pub(crate) fn settling_calls(&self, receipt: &str) -> impl Iterator<Item = (u64, CallId)> {
         self.ends(receipt).filter_map(|end| match end.cause {
             EndCause::Deleted { call, .. } | EndCause::Released { call } => Some((end.at, call)),
@@ -556,9 +568,10 @@ impl Deliveries {
         })
     }
 
-    /// Returns the sequence number at which the timeline stops drawing a delivery. Drawing
-    /// continues past a redelivery with a new receipt, so that the timeline shows when two owners
-    /// overlap. An orphaned delivery is drawn until it expires.
+    /// Returns the sequence number at which a delivery's bar ends in the timeline. A redelivery
+    /// with a new receipt does not end the bar, so the timeline can show two processes holding the
+    /// same message. The bar also continues if the delivery is orphaned, for example until the
+    /// harness makes the message visible again.
     pub(crate) fn held_until(&self, record: &DeliveryRecord) -> Option<u64> {
         let ends = self
             .ends(&record.receipt)
@@ -570,7 +583,8 @@ impl Deliveries {
         end_seqs.filter(|at| *at > record.at).min()
     }
 
-    /// Returns whether `owner` or one of its child processes exited before the entry `seq`.
+    /// Returns whether `owner` exited, or one of its child processes was killed, before entry
+    /// `seq`.
     pub(crate) fn exited_before(&self, owner: &Incarnation, seq: u64) -> bool {
         self.first_exits.get(owner).is_some_and(|at| *at < seq)
     }
@@ -646,8 +660,8 @@ mod tests {
         table
     }
 
-    /// Applies `event`, and lists the query methods that still say that the first process has
-    /// receipt `r1`.
+    /// Delivers a message with receipt `r1` and then applies `event`. Returns a label for each
+    /// method that still treats the delivery as active.
     fn remaining(event: Event) -> String {
         let (table, owner) = (table([delivered("r1", "m", 1), event]), packer(1));
         let in_flight = table.in_flight("m").is_some_and(|it| it.receipt == "r1");

@@ -18,7 +18,8 @@ use crate::history::{Entry, Event, History};
 use rehearsal_core::ids::{Caller, DependencyName, FaultId, Incarnation, MessageName, RoleName};
 use rehearsal_manifest::Manifest;
 
-/// The current state of calls, deliveries, faults, messages, processes and consumption.
+/// The current state of calls, deliveries, faults, messages and processes. The model also tracks
+/// whether the system has paused consuming messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Model {
     calls: OpenCalls,
@@ -27,37 +28,40 @@ pub struct Model {
     faults: BTreeMap<FaultId, FaultCounts>,
     ambiguities: BTreeSet<String>,
 
-    /// Messages whose client is waiting for a response.
+    /// The messages that the client has submitted and is still waiting to get a response for.
     submitting: BTreeSet<MessageName>,
     /// Messages with at least one known ID.
     identified: BTreeSet<MessageName>,
-    /// Messages whose submission ended without an ID.
+    /// The messages whose submission failed before the harness learned any ID for them.
     unanswered: BTreeSet<MessageName>,
     /// The union of `submitting` and `unanswered`. The set can have thousands of elements and is
-    /// cloned whenever a stage is reached, so it is in an `Arc`.
+    /// cloned whenever a stage is reached, so it is wrapped in an `Arc` to make cloning cheap.
     awaiting_id: Arc<BTreeSet<MessageName>>,
     /// The role that each message is expected to crash.
     kills: BTreeMap<MessageName, String>,
-    /// The number of messages that the system created, by parent message.
+    /// The number of messages that the system itself created from each parent message, for example
+    /// by splitting a job into parts.
     created: BTreeMap<Option<MessageName>, u32>,
 
-    /// Roles or single instances that are expected to exit on their own.
+    /// The processes that are expected to exit on their own, as a role and an instance number.
+    /// `None` means every instance of the role.
     expected_exits: BTreeSet<(RoleName, Option<u32>)>,
     terminated: BTreeSet<Incarnation>,
     connected: BTreeSet<(Incarnation, DependencyName)>,
 
-    /// Whether consumption is currently paused or stopped.
+    /// Whether the system has currently paused or stopped consuming messages.
     paused: bool,
     /// Which process first stopped consuming messages, and why.
     stop_reason: Option<String>,
 }
 
-/// Counts for one fault.
+/// How often one fault was triggered and confirmed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FaultCounts {
     pub triggered: u32,
     pub confirmed: u32,
-    /// The number of times that the fault was triggered but is not confirmed yet.
+    /// The number of times that the fault was triggered and the harness is still waiting to see the
+    /// effect.
     pub pending: u32,
 }
 
@@ -91,7 +95,8 @@ impl Model {
             Event::Confirmed { fault, .. } | Event::Unconfirmed { fault, .. } => {
                 let fault_counts = self.faults.entry(*fault).or_default();
                 fault_counts.confirmed += u32::from(matches!(event, Event::Confirmed { .. }));
-                // A fault can be reported as unconfirmed without having been triggered.
+                // The count can already be 0, because an `Unconfirmed` event does not always follow
+                // a `Triggered` event.
                 fault_counts.pending = fault_counts.pending.saturating_sub(1);
             }
             Event::Ambiguous { reason } => {
@@ -200,7 +205,8 @@ impl Model {
         &self.deliveries
     }
 
-    /// Returns the messages whose client is waiting for a response.
+    /// Returns the messages that the client has submitted and is still waiting to get a response
+    /// for.
     pub fn submitting(&self) -> &BTreeSet<MessageName> {
         &self.submitting
     }
@@ -209,7 +215,7 @@ impl Model {
         self.paused
     }
 
-    /// Returns which process first stopped consumption, and why.
+    /// Returns a description of which process first stopped consuming messages, and why.
     pub fn stop_reason(&self) -> Option<&str> {
         self.stop_reason.as_deref()
     }
@@ -222,17 +228,18 @@ impl Model {
         self.ambiguities.contains(reason)
     }
 
-    /// Returns the messages whose submission ended without an ID.
+    /// Returns the messages whose submission failed before the harness learned any ID for them.
     pub fn unanswered(&self) -> &BTreeSet<MessageName> {
         &self.unanswered
     }
 
-    /// Returns the messages whose client has not received a job ID.
+    /// Returns the messages that are in either [`Model::submitting`] or [`Model::unanswered`].
     pub fn awaiting_id(&self) -> Arc<BTreeSet<MessageName>> {
         Arc::clone(&self.awaiting_id)
     }
 
-    /// Returns the name for the next message that the system creates for `parent`.
+    /// Returns the name for the next message that the system creates from `parent`. For example,
+    /// the first message created from `M1` is named `M1.1`.
     pub fn next_created_name(&self, parent: Option<&MessageName>) -> MessageName {
         let created = self
             .created
@@ -266,12 +273,13 @@ impl Model {
         self.deliveries.is_left_suspended(incarnation)
     }
 
-    /// Returns each process together with each dependency that the process has connected to.
+    /// Returns a `(process, dependency)` pair for each dependency that a process has connected to.
     pub fn connected(&self) -> impl Iterator<Item = &(Incarnation, DependencyName)> {
         self.connected.iter()
     }
 
-    /// Describes everything that is still in progress, one line each.
+    /// Returns one line of text for each submission, delivery, call, transaction or fault that is
+    /// still in progress.
     pub fn describe_unfinished(&self) -> Vec<String> {
         let submitting = self.submitting.iter();
         let mut lines: Vec<String> = submitting
@@ -299,8 +307,8 @@ impl Model {
     }
 }
 
-/// A [`Model`] that follows a history while it is being written. The model is updated before
-/// `History::append` returns.
+/// A [`Model`] that is updated whenever an entry is appended to a history. The update happens
+/// before `History::append` returns.
 #[derive(Clone, Default)]
 pub struct LiveModel(Arc<Mutex<Model>>);
 

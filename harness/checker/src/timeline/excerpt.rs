@@ -8,18 +8,19 @@ use super::line::describer;
 use super::{Importance, Line, LineKind, format_lines};
 use crate::history::Entry;
 
-/// The maximum length of an excerpt.
+/// The maximum number of lines in an excerpt.
 const MAX_LINES: usize = 10;
 
-/// Formats the `cited` entries, which are the evidence for a failure. If there is room, adds
-/// earlier events for the same messages. If `cited` is empty, shows the latest notable events.
+/// Formats the entries that are the evidence for a failure. `cited` contains their sequence
+/// numbers. If there is room, adds earlier events for the messages that those entries mention. If
+/// `cited` is empty, shows the latest important events instead.
 pub fn failure_excerpt(entries: &[Entry], cited: &[u64]) -> Vec<String> {
     let describe = describer(entries);
     let index_of = |seq: u64| entries.partition_point(|entry| entry.seq < seq);
     let at = |seq: u64| entries.get(index_of(seq)).filter(|entry| entry.seq == seq);
     let shown: BTreeSet<u64> = cited.iter().copied().collect();
     let mut shown: Vec<&Entry> = shown.into_iter().filter_map(at).collect();
-    // If too many entries are cited, keep the first and the last ones.
+    // If too many entries are cited, drop entries from the middle of the list.
     if shown.len() > MAX_LINES {
         shown.drain(MAX_LINES / 2..shown.len() - (MAX_LINES - MAX_LINES / 2));
     }
@@ -28,7 +29,8 @@ pub fn failure_excerpt(entries: &[Entry], cited: &[u64]) -> Vec<String> {
     let messages: BTreeSet<&MessageName> = shown.iter().flat_map(|line| &line.messages).collect();
     let until = cited.last().copied().unwrap_or(u64::MAX);
     let is_relevant = |line: &Line| {
-        // Skip process output, because the violation's text already shows more of it.
+        // Skip process output, because the description of the violation already includes more
+        // output than this line would.
         line.kind != LineKind::OutputTail
             && !cited.contains(&line.seq)
             && match line.importance {

@@ -12,7 +12,7 @@ use crate::check::{Evidence, Ledger, SubscriberAccount};
 use crate::history::{Entry, Event};
 use crate::model::Deliveries;
 
-/// A kind of location for a message.
+/// The kind of place where a message can be at the end of a rehearsal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LocationKind {
@@ -26,7 +26,8 @@ pub enum LocationKind {
     InFlight,
     /// The message is in a dead-letter queue.
     DeadLetters,
-    /// The message is parked outside of any queue.
+    /// The message is parked, which means that it is waiting for an operator and is not in any
+    /// queue.
     Parked,
     /// The message reached a terminal state.
     Finished,
@@ -193,7 +194,7 @@ fn external_writes(entries: &[Entry]) -> impl Iterator<Item = (&DependencyName, 
     })
 }
 
-/// Returns the location for a queue in the manifest.
+/// Returns the location kind and name for a queue that the manifest declares.
 fn queue_location(
     manifest: &Manifest,
     (dependency, name): (&DependencyName, &String),
@@ -207,9 +208,9 @@ fn queue_location(
     (kind, name.clone())
 }
 
-/// Moves queue messages to their dead-letter queue. SQS moves messages internally, so the harness
-/// knows only how many were moved. This function assumes that they were the most frequently
-/// received messages.
+/// Updates `queue_messages` to account for messages that SQS moved to a dead-letter queue. These
+/// moves do not pass through a proxy, so the harness knows only how many messages were moved. This
+/// function assumes that SQS moved the messages that were received most often.
 fn move_dead_letters<'e>(
     evidence: Evidence<'e>,
     queue_messages: &mut BTreeMap<&'e str, QueueMessage<'e>>,
@@ -251,8 +252,8 @@ fn move_dead_letters<'e>(
     }
 }
 
-/// Returns the location of a queue. `server_name` is the queue's name on the server, including the
-/// rehearsal's prefix.
+/// Returns the location kind and name for a queue. `server_name` is the queue's name on the server,
+/// which includes a prefix that is unique to the rehearsal.
 pub(super) fn server_queue_location(
     manifest: &Manifest,
     server_name: &str,

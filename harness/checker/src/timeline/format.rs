@@ -1,4 +1,5 @@
-//! Formats timeline lines for a terminal: sequence number, time, actor, messages and description.
+//! Formats timeline lines for a terminal. The columns are the sequence number, the time, the actor
+//! (such as a process), the messages and the description.
 
 use rehearsal_core::ids::MessageName;
 
@@ -9,21 +10,21 @@ use super::{Importance, Line, LineKind};
 pub enum Highlight {
     /// A line that is evidence for a violation or finding.
     Cited,
-    /// A crash, a fault, an outage or an ambiguous observation.
+    /// A crash, a fault, an outage or an `Ambiguous` event.
     Critical,
     /// A scenario step.
     Step,
-    /// The progress of a message.
+    /// An event in which a message makes progress, such as a delivery.
     Notable,
     /// A call or a low-level event.
     Dim,
 }
 
-/// The maximum width to which the actor and message columns are padded.
+/// The maximum width of the actor and message columns. Longer values overflow the column.
 const MAX_COLUMN_WIDTH: usize = 18;
 
 /// Formats lines as aligned columns. Lines that are evidence for a failure start with `▶`. Other
-/// critical lines start with `!`.
+/// lines start with `!` if their importance is `Critical`.
 pub fn format_lines(
     lines: &[&Line],
     is_cited: impl Fn(u64) -> bool,

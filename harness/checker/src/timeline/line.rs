@@ -18,9 +18,9 @@ pub enum Importance {
     Noise,
     /// A call.
     Normal,
-    /// The progress of a message, such as being delivered or reaching a stage.
+    /// An event in which a message makes progress, such as being delivered or reaching a stage.
     Notable,
-    /// A crash, a fault, an outage or an ambiguous observation.
+    /// A crash, a fault, an outage or an `Ambiguous` event.
     Critical,
 }
 
@@ -28,11 +28,11 @@ pub enum Importance {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LineKind {
-    /// The progress of the scenario itself.
+    /// An event in the scenario as a whole, such as its start or end.
     Scenario,
     /// A scenario step.
     Step,
-    /// The declaration or submission of a message.
+    /// The scenario declared a message, or the client submitted one.
     Client,
     Call,
     Reply,
@@ -44,7 +44,7 @@ pub enum LineKind {
     Delivered,
     /// A message was deleted from its queue.
     Deleted,
-    /// The visibility of a message changed.
+    /// The visibility timeout of a message changed or ended.
     Visible,
     /// A request to an external service.
     Performed,
@@ -62,7 +62,7 @@ pub enum LineKind {
     Injected,
     /// The value of a total.
     Counted,
-    /// A harness error, a warning or an ambiguous observation.
+    /// A harness error, a warning or an `Ambiguous` event.
     Problem,
     /// A low-level event.
     Detail,
@@ -77,7 +77,8 @@ pub struct Line {
     pub at_us: u64,
     pub kind: LineKind,
     pub importance: Importance,
-    /// The name of the process or dependency that acted. This can also be `client` or `harness`.
+    /// The name of the process or dependency that caused the event, or a label such as `client` or
+    /// `harness`.
     pub actor: String,
     pub text: String,
     /// The messages that the entry is about.
@@ -86,7 +87,7 @@ pub struct Line {
     pub process: Option<Incarnation>,
 }
 
-/// The details of a call that are needed to describe later entries.
+/// The details of a call. They are needed to describe the entries that refer to the call by ID.
 struct CallInfo<'e> {
     call: CallId,
     caller: &'e Caller,
@@ -95,13 +96,14 @@ struct CallInfo<'e> {
     reply: Option<&'e Text>,
 }
 
-/// The information from other entries that is needed to describe an entry.
+/// Information collected from the whole history, because describing one entry can require details
+/// from other entries.
 struct Context<'e> {
     /// The calls, sorted by ID.
     calls: Vec<CallInfo<'e>>,
     faults: HashMap<FaultId, &'e str>,
-    /// The prefix of this run's queue names on the server. In a queue name, the rehearsal's number
-    /// follows this prefix.
+    /// The run ID followed by `-`. On the server, each queue is named `RUN-NUMBER-QUEUE`, where
+    /// `NUMBER` identifies the rehearsal.
     prefix: String,
 }
 
@@ -157,7 +159,7 @@ impl<'e> Context<'e> {
         self.calls[self.index_of(call)?].reply
     }
 
-    /// Removes the rehearsal's queue name prefix from `text`.
+    /// Shortens a queue name in `text` from `RUN-NUMBER-QUEUE` to `QUEUE`.
     fn strip_queue_prefix(&self, text: &str) -> String {
         let Some((before, after)) = (!self.prefix.is_empty())
             .then(|| text.split_once(&self.prefix))
@@ -193,7 +195,8 @@ pub fn lines(entries: &[Entry]) -> Vec<Line> {
     entries.iter().map(describer(entries)).collect()
 }
 
-/// Returns a function that describes single entries of this history, in any order.
+/// Returns a function that describes one entry of this history. Entries can be passed to the
+/// function in any order.
 pub(super) fn describer(entries: &[Entry]) -> impl Fn(&Entry) -> Line {
     let context = Context::new(entries);
     move |entry| line(entry, &context)
@@ -267,8 +270,8 @@ fn line(entry: &Entry, context: &Context<'_>) -> Line {
     }
 }
 
-/// Keeps only the first line. The text can include process output, which is still available in the
-/// history.
+/// Truncates `text` to its first line. Text with several lines is usually process output, and the
+/// history still contains all of it.
 fn first_line(text: String) -> String {
     match text.split_once('\n') {
         Some((first, _)) => format!("{first} …"),
@@ -289,7 +292,7 @@ fn describe(event: &Event, context: &Context<'_>) -> LineBuilder {
         .unwrap_or_else(|| describe_scenario(event))
 }
 
-/// Describes the lifecycle of processes.
+/// Describes process events, such as starts, signals and exits.
 fn describe_process(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
     use Importance::{Critical, Noise, Notable};
     Some(match event {
@@ -329,7 +332,7 @@ fn describe_process(event: &Event, context: &Context<'_>) -> Option<LineBuilder>
                 (None, None) => "exited".to_owned(),
             };
             let (importance, cause_suffix) = match cause {
-                // A command that ran to completion.
+                // The process finished successfully, so this exit is not a crash.
                 ExitCause::Requested if *code == Some(0) => (Notable, " (requested)"),
                 ExitCause::Requested => (Critical, " (requested)"),
                 ExitCause::Expected => (Critical, " (expected)"),
@@ -405,7 +408,8 @@ fn describe_stage_or_poll(event: &Event) -> Option<LineBuilder> {
     })
 }
 
-/// Describes connections and the actions of dependencies.
+/// Describes connection events, PostgreSQL `NOTIFY` messages and requests that an external service
+/// handled.
 fn describe_dependency(event: &Event) -> Option<LineBuilder> {
     use Importance::{Noise, Normal, Notable};
     Some(match event {
@@ -464,7 +468,8 @@ fn describe_call(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
         let (caller, messages) = context.call_info(call);
         builder.by_caller(caller).with_messages(messages)
     };
-    // An interrupted poll is unimportant, because every polling process causes one when it exits.
+    // Treat a call that belongs to no message as a poll. Interrupted polls are unimportant, because
+    // one occurs whenever a polling process exits.
     let interrupted = |text: &str, call: CallId| {
         let is_poll = context.call_info(call).1.is_empty();
         let importance = if is_poll { Noise } else { Normal };
@@ -480,14 +485,15 @@ fn describe_call(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
             messages,
             ..
         } => {
-            // A long statement's summary is truncated, often before it names the table.
+            // The summary of a long SQL statement is truncated and often lacks the table name, so
+            // show the normalized statement instead.
             let summary: &str = match normalized.as_ref().map(|it| &it.signature) {
                 Some(Signature::Statements(statements)) if summary.ends_with('…') => statements,
                 _ => summary,
             };
             let reply = context.reply(*call);
             let reply = reply.map_or_else(String::new, |reply| format!(" → {reply}"));
-            // Calls without a message are mostly polls and pings.
+            // Calls that belong to no message are mostly polls and pings.
             let importance = if messages.is_empty() { Noise } else { Normal };
             LineBuilder::new(
                 LineKind::Call,
@@ -604,7 +610,7 @@ fn one_line(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Describes messages that are sent to a queue.
+/// Describes the events in which a message is sent to a queue.
 fn describe_send(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
     use Importance::{Noise, Notable};
     let with_caller =
@@ -724,7 +730,7 @@ fn describe_delivery(event: &Event, context: &Context<'_>) -> Option<LineBuilder
     })
 }
 
-/// Describes the declaration and submission of messages.
+/// Describes the events in which the scenario declares a message or the client submits one.
 fn describe_client(event: &Event) -> Option<LineBuilder> {
     use Importance::{Noise, Notable};
     Some(match event {
@@ -769,7 +775,7 @@ fn describe_client(event: &Event) -> Option<LineBuilder> {
     })
 }
 
-/// Describes the values that are read when the system is idle.
+/// Describes the totals and other values that the harness reads once the system is idle.
 fn describe_count(event: &Event) -> Option<LineBuilder> {
     use Importance::Normal;
     Some(match event {

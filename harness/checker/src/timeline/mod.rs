@@ -1,5 +1,5 @@
-//! Turns a history into a readable timeline for the terminal and the HTML report. It has no effect
-//! on the verdict.
+//! Turns a history into a readable timeline for the terminal and the HTML report. Nothing in this
+//! module affects the verdict.
 
 mod excerpt;
 mod final_locations;

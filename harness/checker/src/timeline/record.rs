@@ -1,5 +1,6 @@
-//! The timeline data for the HTML report. A timeline has rows (*lanes*) that show events with a
-//! duration (*spans*) and events without one. The data is small enough to keep for every scenario.
+//! The timeline data for the HTML report. Each row of a timeline is called a *lane*. A lane shows
+//! *spans*, which have a duration, and events that happen at a single point in time. The data is
+//! small enough to keep for every scenario.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io::{self, Read as _, Write as _};
@@ -31,10 +32,11 @@ pub struct Record {
     pub(crate) took_us: u64,
     /// The number of entries in the history.
     pub entries: u64,
-    /// All messages in order of appearance. If there are too many to draw, the messages involved in
-    /// a failure come first.
+    /// All messages, in the order in which they first appear in the history. If there are too many
+    /// to draw, the messages that are involved in a failure are moved to the front.
     pub messages: Vec<MessageName>,
-    /// How many of the first `messages` are drawn, or `None` if all are drawn.
+    /// If this is `Some(n)`, only the first `n` elements of `messages` are drawn. If it is `None`,
+    /// all messages are drawn.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) drawn_messages: Option<usize>,
     /// The lanes, from top to bottom.
@@ -47,7 +49,7 @@ pub struct Record {
     pub locations: Vec<MessageLocation>,
     /// The latest value of each total.
     pub totals: Vec<CountedTotal>,
-    /// The last output of the processes.
+    /// The last lines of output from each process.
     pub logs: Vec<Log>,
 }
 
@@ -58,13 +60,13 @@ pub(crate) struct Lane {
     pub name: String,
 }
 
-/// The kind of actor that a lane shows.
+/// The part of the system whose events a lane shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum LaneKind {
     /// The scenario and the harness.
     Harness,
-    /// The client and operators.
+    /// The client, and the commands that the scenario runs as an operator.
     Client,
     /// One incarnation of a process.
     Process,
@@ -73,10 +75,17 @@ pub(crate) enum LaneKind {
     Dependency,
 }
 
-/// An entry on a lane. It is serialized as an array to save space.
+/// An event that happens at a single point in time. It is serialized as an array to save space.
 ///
-/// The fields are the sequence number, the time in microseconds, the lane, the kind, whether the
-/// entry is critical, its description, and the indexes of its messages.
+/// The fields are, in order:
+///
+/// - the sequence number of the history entry;
+/// - the time in microseconds;
+/// - an index into `Record::lanes`;
+/// - the kind of event;
+/// - whether the event's importance is `Critical`;
+/// - the description;
+/// - the event's messages, as indexes into `Record::messages`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct PointEvent(
     pub u64,
@@ -91,7 +100,7 @@ pub(crate) struct PointEvent(
 /// The observed and the reported value of a total.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CountedTotal {
-    /// The name of the total, with its label in parentheses.
+    /// The name of the total, followed by its label in parentheses if it has one.
     pub name: String,
     /// The value that the harness counted.
     pub observed: Option<i64>,
@@ -110,7 +119,7 @@ pub struct Log {
     pub lines: Vec<String>,
 }
 
-/// The lanes that have been found so far.
+/// The lanes that have been added so far while a timeline is being built.
 pub(super) struct Lanes {
     lanes: BTreeMap<(LaneKind, String), usize>,
     order: Vec<Lane>,
@@ -143,19 +152,21 @@ impl Record {
         Self::with_calls(evidence, &Ledger::new(evidence), &[])
     }
 
-    /// Like [`Record::new`], but reuses an up-to-date `Ledger`. Messages that appear in the `cited`
-    /// entries are always drawn.
+    /// Like [`Record::new`], but uses an existing `Ledger`, which must cover the whole history.
+    /// `cited` contains the sequence numbers of the entries that are evidence for a failure. If
+    /// there are too many messages to draw, the messages in those entries take priority.
     pub fn with_calls(evidence: Evidence<'_>, ledger: &Ledger, cited: &[u64]) -> Self {
         Self::build(evidence, ledger, cited, |_| true)
     }
 
-    /// Builds a timeline that omits ordinary calls. If a scenario passed, it is enough to show how
-    /// the messages moved.
+    /// Builds a timeline that omits calls. This is used for scenarios that passed, where readers
+    /// only need to see what happened to the messages.
     pub fn without_calls(evidence: Evidence<'_>, ledger: &Ledger) -> Self {
         Self::build(evidence, ledger, &[], |line| line.kind != LineKind::Call)
     }
 
-    /// Builds a timeline of the lines that `include` accepts. Critical lines are always included.
+    /// Builds a timeline from the lines for which `include` returns true. Lines whose importance is
+    /// `Critical` are always included.
     fn build(
         evidence: Evidence<'_>,
         ledger: &Ledger,
@@ -216,7 +227,8 @@ impl Record {
         record
     }
 
-    /// Sorts the lanes: harness, client, processes by name, queues, and then other dependencies.
+    /// Sorts the lanes into this order: the harness, the client, processes, queues and other
+    /// dependencies. Lanes of the same kind are sorted by name.
     fn sort_lanes(&mut self) {
         let mut order: Vec<usize> = (0..self.lanes.len()).collect();
         let key = |lane: &Lane| {
@@ -300,7 +312,8 @@ impl Record {
     }
 }
 
-/// Returns whether to draw an event. `positions` are the indexes of the event's messages.
+/// Returns whether to draw an event. `positions` lists the event's messages as indexes into
+/// `Record::messages`.
 pub(super) fn is_drawn(positions: &[usize]) -> bool {
     positions.is_empty()
         || positions

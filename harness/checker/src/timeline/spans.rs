@@ -23,21 +23,28 @@ pub(crate) enum SpanKind {
     InFlight,
     /// A message is waiting in a queue.
     Waiting,
-    /// A fault is holding a call.
+    /// A call is blocked by a fault.
     Held,
     /// A dependency is down.
     Outage,
     /// A process is suspended.
     Suspended,
-    /// The system is in a consumption mode, such as paused.
+    /// The system reports that its consumers are in a particular mode, such as paused.
     Mode,
 }
 
 /// An event with a duration. It is serialized as an array to save space.
 ///
-/// The fields are the lane, the start and end in microseconds, the kind, the description, the
-/// indexes of the messages, and the sequence numbers of the start and end. An end sequence number
-/// of 0 means that the span lasts until the end of the rehearsal.
+/// The fields are, in order:
+///
+/// - an index into `Record::lanes`;
+/// - the start time in microseconds;
+/// - the end time in microseconds;
+/// - the kind of span;
+/// - the description;
+/// - the span's messages, as indexes into `Record::messages`;
+/// - the sequence number of the entry that started the span;
+/// - the sequence number of the entry that ended the span, or 0 if no entry ended it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Span(
     pub usize,
@@ -76,11 +83,13 @@ struct SpanBuilder<'a, 'l> {
     lanes: &'l mut Lanes,
     positions: &'l HashMap<MessageName, usize>,
     open: HashMap<Key, OpenSpan>,
-    /// The calls that faults are holding, by lane. Their spans end when the lane's process exits.
+    /// The spans for calls that are blocked by a fault, keyed by the lane of the calling process.
+    /// These spans end when that process exits, if they have not ended already.
     held_by_lane: HashMap<usize, Vec<Key>>,
     spans: Vec<Span>,
     outages: HashMap<FaultId, (DependencyName, String)>,
-    /// The caller of each call that triggered a fault, or `None` until the call is seen.
+    /// The process that made each call that triggered a fault. The value is `None` until the
+    /// builder reaches the call's `Called` entry.
     callers: HashMap<CallId, Option<Incarnation>>,
 }
 
@@ -136,8 +145,8 @@ fn span(open: OpenSpan, ended: (u64, u64)) -> Span {
     )
 }
 
-/// Returns the timeline row for a dependency. A queue server that consumers poll is shown next to
-/// its queues.
+/// Returns the index of the lane (timeline row) for a dependency. If the dependency is a queue
+/// server that consumers poll, its lane is grouped with the lanes for queues.
 pub(super) fn dependency_lane(
     evidence: Evidence<'_>,
     lanes: &mut Lanes,

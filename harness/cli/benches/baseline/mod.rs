@@ -1,6 +1,6 @@
 //! Runs the reference system without the harness, as a point of comparison. The system uses the
-//! same servers as in a rehearsal, and connects to them directly or through Toxiproxy. Checkpoints
-//! are off, which saves two calls per message.
+//! same servers as in a rehearsal, and connects to them directly or through Toxiproxy. The system
+//! does not report checkpoints here, so it makes two fewer calls per message than in a rehearsal.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -21,11 +21,12 @@ use crate::{Load, http};
 const DOCUMENT: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-type: text/plain\r\nconnection: close\r\n\
     content-length: 40\r\n\r\nNothing in this document harms a parser.";
 const ACCEPTED: &[u8] = b"HTTP/1.1 202 Accepted\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
-/// Matches the harness's concurrency when it submits a large range of messages.
+/// The number of messages to submit at once. The harness uses the same number when a scenario
+/// submits many messages.
 const SUBMIT_CONCURRENCY: usize = 16;
 
-/// Returns the time to process `load`, or `None` if `proxied` is set and Toxiproxy is not
-/// installed.
+/// Returns how long the system takes to process the messages in `load`. Returns `None` if `proxied`
+/// is true and Toxiproxy is not installed.
 pub(crate) async fn measure(program: &Path, load: Load, proxied: bool) -> Option<Duration> {
     let Load { count, concurrency } = load;
     let mut toxiproxies = Vec::new();

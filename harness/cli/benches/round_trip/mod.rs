@@ -2,7 +2,8 @@
 //! (`relay`), through Toxiproxy, and through the harness's proxy. Toxiproxy is skipped unless
 //! `toxiproxy-server` is installed.
 //!
-//! Clients are blocking threads, so only the proxies use the async runtime.
+//! Each client runs on its own thread and uses blocking I/O, so only the proxies use the async
+//! runtime.
 
 #![expect(clippy::print_stdout, reason = "a benchmark prints its results")]
 
@@ -16,7 +17,7 @@ use tokio::runtime::Runtime;
 
 use self::proxies::Toxiproxy;
 
-/// The same allocator as `rehearse`.
+/// Use the same allocator as the `rehearse` binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -32,7 +33,8 @@ pub(crate) struct Routes {
     proxy: Proxy,
     /// The number of round trips per connection in each round.
     round_trips: usize,
-    /// The runtime of the proxies. It must be dropped after them.
+    /// The async runtime that the proxies run on. This field is last so that it is dropped after
+    /// the proxies.
     _runtime: Runtime,
 }
 
@@ -57,7 +59,7 @@ impl Routes {
         }
     }
 
-    /// Sets the number of round trips per round. Lower it for slow requests.
+    /// Sets the number of round trips per round. Use a lower number if each request is slow.
     #[allow(dead_code, reason = "most benchmarks use the default")]
     pub(crate) fn with_round_trips(self, round_trips: usize) -> Self {
         Self {

@@ -71,7 +71,7 @@ pub(super) async fn start_relay(upstream: SocketAddr) -> SocketAddr {
     address
 }
 
-/// A `toxiproxy-server` with one proxy and no toxics.
+/// A running `toxiproxy-server` with one proxy that injects no faults.
 pub(super) struct Toxiproxy {
     pub(super) address: SocketAddr,
     child: Child,

@@ -25,7 +25,8 @@ pub(crate) fn serve(script: Script) -> SocketAddr {
             let mut stream = stream.expect("failed to accept a connection");
             std::thread::spawn(move || {
                 stream.set_nodelay(true).expect("failed to set TCP_NODELAY");
-                // A readiness probe connects and closes without sending a handshake.
+                // When Toxiproxy starts, a test connection is opened and closed without a
+                // handshake. Ignore such connections.
                 if stream
                     .read_exact(&mut vec![0; script.handshake.len()])
                     .is_err()

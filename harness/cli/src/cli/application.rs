@@ -16,7 +16,7 @@ use rehearsal_process::{RunError, RunGuard, RunOptions};
 
 use super::{Application, Console, QueryCheck};
 
-/// A minimal manifest, used to list the steps outside a project.
+/// A minimal manifest. `rehearse steps` uses it when the user has no manifest of their own.
 const PLACEHOLDER_MANIFEST: &str = "\
 version: 1
 name: any
@@ -28,7 +28,7 @@ messages:
   submit: { queue: queue/jobs, body: { id: \"${message.key}\" } }
 ";
 
-/// The application behind the `rehearse` binary.
+/// The `Application` that the `rehearse` binary runs.
 pub struct DefaultApplication {
     machine: Machine,
 }
@@ -37,13 +37,14 @@ impl DefaultApplication {
     /// Creates an application that uses the current executable as the `rehearse` binary.
     ///
     /// # Errors
-    /// If the path of the current executable is unknown.
+    /// Fails if the path of the current executable cannot be determined.
     pub fn from_current_exe() -> io::Result<Self> {
         Ok(Self::with_program(env::current_exe()?))
     }
 
-    /// Runs the command line. Prefer this method to the generic [`main`](super::main). The compiler
-    /// would instantiate that function in your crate, which adds about 30 seconds to the build.
+    /// Parses `arguments` and runs the command that they specify. Prefer this method to the generic
+    /// function [`main`](super::main). Calling the generic function makes the compiler instantiate
+    /// it in your crate, which adds about 30 seconds to the build.
     pub fn main(&self, arguments: Vec<OsString>, console: &mut Console) -> Exit {
         super::main(self, arguments, console)
     }
@@ -149,8 +150,8 @@ impl Application for DefaultApplication {
         for leftover in deployment::unrecorded(state_root, &self.machine.variables) {
             print(&leftover);
         }
-        // Keep the cached databases while another run is active, or that run would have to recreate
-        // them.
+        // Remove the cached databases only if no other run is active. An active run would have to
+        // recreate them.
         if report.alive.is_empty() {
             for base in postgres::default_bases() {
                 match postgres::remove_templates(&base) {

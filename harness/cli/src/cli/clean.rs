@@ -1,4 +1,5 @@
-//! `rehearse clean`: removes what earlier runs left behind.
+//! `rehearse clean`: removes the processes, files and other resources that earlier runs left
+//! behind.
 
 use rehearsal_gherkin::Exit;
 

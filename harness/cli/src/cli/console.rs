@@ -31,18 +31,18 @@ pub struct Console {
     pub color: Option<bool>,
     /// The terminal width in columns.
     pub width: Option<usize>,
-    /// The flag that Ctrl-C or SIGTERM sets.
+    /// A flag that is set when the user presses Ctrl-C or the process receives `SIGTERM`.
     pub interrupt: Interrupt,
     /// The detected CI system.
     pub ci: Ci,
 }
 
 impl Console {
-    /// Connects to the standard streams and signals of this process. Respects `NO_COLOR`,
-    /// `CLICOLOR` and `CLICOLOR_FORCE`.
+    /// Creates a console that uses this process's stdout and stderr, and installs signal handlers.
+    /// Respects `NO_COLOR`, `CLICOLOR` and `CLICOLOR_FORCE`.
     ///
     /// # Errors
-    /// If the signal handlers cannot be installed.
+    /// Fails if the signal handlers cannot be installed.
     pub fn from_process() -> io::Result<Self> {
         let interrupt = Interrupt::new();
         interrupt.listen()?;
@@ -57,7 +57,7 @@ impl Console {
             None
         };
         let dumb = env::var_os("TERM").is_none_or(|term| term == "dumb");
-        // CI logs should not contain live progress, even if the job has a terminal.
+        // CI logs should not contain live progress, even if the CI system provides a terminal.
         let ci = is_set("CI").is_some_and(|value| value != "false" && value != "0");
         let out_is_terminal = io::stdout().is_terminal() && !dumb;
         Ok(Self {
@@ -87,7 +87,8 @@ impl Console {
         self.print_styled(&printable(text));
     }
 
-    /// Writes to `out` without escaping, for trusted text that may contain color codes.
+    /// Writes to `out` without redacting or escaping anything. Use this for trusted text that may
+    /// contain color codes.
     pub(super) fn print_styled(&mut self, text: &str) {
         let _ = self
             .out
@@ -102,7 +103,7 @@ impl Console {
             .and_then(|()| self.err.flush());
     }
 
-    /// Prints an error with its source locations.
+    /// Prints an error, together with the places in the input files that it refers to.
     pub(super) fn report(&mut self, report: &Report) {
         let text = diagnostic(report, self.use_color_on_err(), self.width);
         self.eprint(&text);

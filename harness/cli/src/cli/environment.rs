@@ -9,7 +9,8 @@ pub(super) fn with_env_fallbacks(command: Command) -> Command {
         .mut_subcommands(with_env_fallbacks)
 }
 
-/// Returns the variable for a long flag: `REHEARSE_FAIL_FAST` for `--fail-fast`.
+/// Returns the name of the environment variable for a long flag. For example, `--fail-fast` becomes
+/// `REHEARSE_FAIL_FAST`.
 pub(super) fn variable_name(flag: &str) -> String {
     let name = flag
         .trim_start_matches('-')

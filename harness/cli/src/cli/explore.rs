@@ -131,7 +131,8 @@ fn to_command_error(error: &ExploreError, sql: SqlDetail) -> CommandError {
     CommandError { exit, report }
 }
 
-/// Writes a counterexample for each failure, and runs each counterexample to confirm that it fails.
+/// Writes a counterexample (a scenario that reproduces the failure) for each failed test. Then runs
+/// each counterexample to confirm that it also fails.
 fn confirm_failures(
     arguments: &ExploreArguments,
     suite: &Arc<Suite>,
@@ -353,7 +354,7 @@ pub(super) fn merge(
     )
 }
 
-/// Describes the effective options at the start of a run.
+/// Returns the text that is printed at the start of a run, which lists the options in effect.
 fn describe_request(request: &Request, manifest: &Manifest) -> String {
     let fault_names: Vec<&str> = request
         .fault_kinds
@@ -376,7 +377,8 @@ fn describe_request(request: &Request, manifest: &Manifest) -> String {
     text
 }
 
-/// Describes the crash point of an outcome, and the second fault if there is one.
+/// Describes where a test injected its fault. If the test injected a second fault, describes that
+/// fault too.
 fn describe_location(outcome: &Outcome) -> String {
     let mut location = outcome.point.group.crash_point.to_string();
     if let Some(then) = &outcome.point.then {

@@ -1,5 +1,6 @@
-//! Generates a TypeScript file that declares the steps and parameter types, because the Cucumber
-//! language server can read them in that form. Cucumber calls this a glue file.
+//! Generates a TypeScript file that declares the available steps and their parameter types. The
+//! Cucumber language server reads this file to support editing feature files. Cucumber calls such a
+//! file a *glue file*.
 
 use std::fmt::Write as _;
 use std::fs;

@@ -23,8 +23,8 @@ impl EntryKind for RunEntryKind {
 
     const DEFAULT_FILE: &'static str = "rehearsal-accepted.json";
 
-    /// Only a failure can be accepted. A harness error or an inconclusive result is always a
-    /// regression.
+    /// Only the verdict `failed` can be accepted. A harness error or an inconclusive result is
+    /// always a regression.
     fn regression(verdict: Exit, accepted: Option<Exit>) -> Option<Exit> {
         let is_known = verdict == Exit::Failed && accepted == Some(Exit::Failed);
         (verdict != Exit::Passed && !is_known).then_some(verdict)
@@ -35,13 +35,14 @@ impl EntryKind for RunEntryKind {
 /// failed. If the same scenario later fails for a different reason, that is a regression.
 pub(super) struct KnownFailures {
     accepted: Option<Accepted<RunEntryKind>>,
-    /// The file to update, and its current entries.
+    /// The path given to `--accept`, and the entries that are already in that file.
     output: Option<(PathBuf, Accepted<RunEntryKind>)>,
 }
 
 impl KnownFailures {
-    /// Reads both files before the run starts. This also prevents `--accept` from overwriting a
-    /// file that another command wrote.
+    /// Reads the `--check` and `--accept` files before the run starts. Reading fails if a different
+    /// command, such as `explore`, wrote the file, so `--accept` never overwrites that command's
+    /// results.
     pub(super) fn open(
         gate: &AcceptArguments,
         manifest: &ManifestArgument,
@@ -69,7 +70,8 @@ impl KnownFailures {
         if self.accepted.is_none() && self.output.is_none() {
             return Ok(result.exit);
         }
-        // Scenarios that never ran, for example after `--fail-fast`, could hide a new failure.
+        // A scenario that never ran, for example because of `--fail-fast`, might have failed. An
+        // incomplete run is therefore neither checked nor saved.
         if result.exit == Exit::Interrupted || result.skipped() > 0 {
             console.print("accepted results were not used: some scenarios did not run\n");
             return Ok(result.exit);
@@ -105,10 +107,10 @@ impl KnownFailures {
     }
 }
 
-/// Separates the scenario from the cause in the name of an entry.
+/// Each entry is named `SCENARIO -> CAUSE`. This is the text between the two parts.
 const SEPARATOR: &str = " -> ";
 
-/// Lists why each scenario did not pass.
+/// Returns one entry for each reason that a scenario did not pass.
 fn causes(result: &RunResult) -> Accepted<RunEntryKind> {
     let mut causes = BTreeMap::new();
     for (info, outcome) in &result.scenarios {
@@ -116,8 +118,9 @@ fn causes(result: &RunResult) -> Accepted<RunEntryKind> {
             let name = format!("{}{SEPARATOR}{cause}", key(info));
             causes.insert(name, Entry::new(RunEntryKind::Scenario, verdict));
         };
-        // A scenario with both a failure and a harness error has the verdict `failed`. List both,
-        // so that accepting the failure does not hide the error.
+        // A scenario can have both a failure and a harness error, but its verdict is then only
+        // `failed`. Add a separate entry for the error, so that accepting the failure does not hide
+        // it.
         for evidence in &outcome.evidence {
             match evidence.verdict {
                 Exit::Failed => add(failure_cause(evidence), Exit::Failed),
@@ -133,8 +136,8 @@ fn causes(result: &RunResult) -> Accepted<RunEntryKind> {
     causes.into_iter().collect()
 }
 
-/// Returns the ID of the violated rule or the diagnostic. If there is no ID, returns the number of
-/// the failed step.
+/// Names the cause of a failure: the ID of the violated rule, or else the ID of the diagnostic, or
+/// else the number of the failed step.
 fn failure_cause(evidence: &Evidence) -> String {
     let id = evidence.rule.clone().or_else(|| evidence.finding.clone());
     let step = || evidence.step.map(|index| format!("step {}", index + 1));

@@ -44,8 +44,8 @@ pub(super) fn merge(
     let shards = Shards::read(&runs.collect::<Vec<_>>()).map_err(CommandError::invalid)?;
     match (shards.check_complete(), shards.command()) {
         (Ok(()), _) => {}
-        // A warning is enough, because `explore` reports the missing tests itself and does not
-        // pass.
+        // For `explore`, a missing shard is only a warning. The merged summary shows that shard's
+        // tests as not tested, and the exit status is not 0.
         (Err(missing), Command::Explore) => console.print(&format!(
             "{}\n",
             rehearsal_core::warning::format(&missing.to_string())
@@ -100,7 +100,8 @@ fn merge_runs(
         for (info, outcome) in &shard.result.scenarios {
             let mut info = Arc::clone(info);
             Arc::make_mut(&mut info).id = ScenarioId(result.scenarios.len());
-            // Reports expect each scenario's files in the run directory, so link them there.
+            // The reports look for each scenario's directory inside the new run directory, so
+            // create a symlink to the shard's copy.
             if let Some(dir) = shard.scenario_directory(outcome)
                 && let (Some(name), Ok(target)) = (dir.file_name(), dir.canonicalize())
                 && !run.directory.join(name).exists()

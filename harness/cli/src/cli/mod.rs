@@ -64,7 +64,8 @@ pub enum QueryCheck {
     Interrupted,
 }
 
-/// The project-specific behavior behind the commands.
+/// The operations that the commands need in order to load and run a project. A program with custom
+/// steps provides its own implementation.
 pub trait Application {
     /// The system under test and its step library.
     type Project: Project;
@@ -75,7 +76,7 @@ pub trait Application {
     /// Reports every problem in the manifest, with its location and a hint.
     fn load(&self, manifest: &Path) -> Result<Self::Project, Report>;
 
-    /// Returns a placeholder project, used to list steps without a manifest.
+    /// Returns a placeholder project, so that `rehearse steps` works when there is no manifest.
     ///
     /// # Errors
     /// If the application requires a manifest.
@@ -103,7 +104,7 @@ pub trait Application {
         Err(miette::miette!("this program does not support `record`"))
     }
 
-    /// Validates the manifest's queries against a prepared database, if one is available.
+    /// Validates the manifest's SQL queries against a database, if one is available.
     ///
     /// # Errors
     /// If a query is invalid.
@@ -116,14 +117,15 @@ pub trait Application {
         Ok(QueryCheck::NoQueries)
     }
 
-    /// Removes leftovers from earlier runs, and calls `print` for each one.
+    /// Removes the processes, containers and files that earlier runs left behind. Calls `print` for
+    /// each one.
     ///
     /// # Errors
     /// If something cannot be removed.
     fn clean(&self, print: &mut dyn FnMut(&str)) -> Result<(), StepError>;
 
-    /// Registers `rehearse serve` as a run, so that its processes can be cleaned up. Also returns
-    /// the locations to search for PostgreSQL.
+    /// Registers a run for `rehearse serve`, so that the processes that it starts can be cleaned
+    /// up. Returns the run's guard, and the locations in which to look for PostgreSQL.
     ///
     /// # Errors
     /// If the run cannot be registered.
@@ -243,7 +245,7 @@ impl ManifestArgument {
         self.manifest.is_some() || nearest_manifest().is_some()
     }
 
-    /// Returns the arguments that make another command use the same manifest.
+    /// Returns the arguments that select this manifest in another `rehearse` command.
     fn to_args(&self) -> Vec<String> {
         match &self.manifest {
             Some(path) if path != Path::new(MANIFEST) => {
@@ -343,8 +345,8 @@ impl CommandError {
     }
 }
 
-/// Calls `work` on a fresh environment, which is always closed afterwards. Returns `None` if the
-/// run is interrupted before the environment is ready.
+/// Starts an `Environment`, passes it to `work`, and always closes the environment afterwards.
+/// Returns `None` if the run is interrupted before the environment is ready.
 fn with_environment<T>(
     suite: &Arc<Suite>,
     run: &Arc<RunInfo>,
@@ -359,7 +361,8 @@ fn with_environment<T>(
     }
 }
 
-/// Runs the command line and returns the exit status. The first argument is the program name.
+/// Runs the command in `arguments` and returns the exit status. The first item of `arguments` is
+/// the program name.
 pub fn main<A: Application>(
     application: &A,
     arguments: impl IntoIterator<Item = OsString>,

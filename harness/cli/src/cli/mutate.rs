@@ -135,18 +135,19 @@ struct AcceptedResultsUpdater<'a> {
     results_page: Option<&'a Path>,
 }
 
-/// The mutants that a run covered. This shows whether a mutant without a result was removed or was
-/// just not tested.
+/// Describes which mutants a run was meant to test. When an accepted mutant has no new result, this
+/// is used to decide whether the mutant no longer exists or was just not selected.
 struct Coverage {
-    /// The mutant kinds that were tested completely.
+    /// The kinds for which the run tested every mutant.
     complete_kinds: Vec<MutantKind>,
-    /// The kinds whose mutants were all generated, and the names of those mutants. Includes mutants
-    /// that were not tested.
+    /// The selected kinds, and the names of all existing mutants of those kinds, whether or not
+    /// they were tested. `None` if the full list of names is unknown.
     generated: Option<(Vec<MutantKind>, BTreeSet<String>)>,
 }
 
 impl<'a> AcceptedResultsUpdater<'a> {
-    /// Validates the files before the run starts, so that a bad path does not waste a long run.
+    /// Validates the `--check`, `--accept` and `--results-page` files before the run starts, so
+    /// that a wrong path is reported immediately.
     fn new(
         gate: &AcceptArguments,
         manifest: &'a ManifestArgument,
@@ -512,7 +513,7 @@ fn check_current(
     Ok(Exit::Failed)
 }
 
-/// Returns the `--only` value that selects the kinds in `list`.
+/// Returns a value for `--only` that selects every kind of mutant that occurs in `list`.
 fn only_flag_value(list: &AcceptedMutants) -> String {
     let listed = Category::value_variants().iter();
     let listed = listed.filter(|category| {
@@ -526,7 +527,8 @@ fn only_flag_value(list: &AcceptedMutants) -> String {
     names.collect::<Vec<_>>().join(",")
 }
 
-/// Returns the current text of the page, and the text with an updated results table.
+/// Returns two versions of the Markdown file `page`: its current text, and its text after updating
+/// the results table.
 fn render_results_page(
     list: &AcceptedMutants,
     system: &str,

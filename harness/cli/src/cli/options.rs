@@ -9,7 +9,8 @@ use rehearsal_process::DriverKind;
 use super::{CommandError, Console, ManifestArgument, REPORTS};
 use crate::accepted::{Accepted, EntryKind, Regression};
 
-/// The placeholder value of `--check`, `--accept` or `--current` when no file is given.
+/// The value that `--check`, `--accept` and `--current` get when they are used without a file name.
+/// `accepted_file` replaces it with the command's default path.
 pub(super) const DEFAULT_FILE: &str = "<default>";
 
 /// Options that select the system, its driver and the reports directory.
@@ -33,7 +34,8 @@ impl SystemArguments {
         self.reports.clone().unwrap_or_else(default)
     }
 
-    /// Resolves the directory of an earlier run from its path or its name.
+    /// Returns the directory of an earlier run. `run` is either a path or the name of a
+    /// subdirectory of the reports directory.
     pub(super) fn run_directory(&self, run: &Path) -> PathBuf {
         let reports = self.reports();
         if run.exists() || run.starts_with(&reports) {
@@ -43,7 +45,7 @@ impl SystemArguments {
         }
     }
 
-    /// Creates the ID and directory path of a new run.
+    /// Returns the `RunInfo` for a new run, with a new ID. Does not create the run's directory.
     pub(super) fn new_run(&self, system: &str, seed: u64) -> RunInfo {
         let id = new_run_id();
         RunInfo {
@@ -57,7 +59,7 @@ impl SystemArguments {
         }
     }
 
-    /// Returns the arguments that make another command start the system in the same way.
+    /// Returns the arguments that select this manifest and driver in another `rehearse` command.
     pub(super) fn to_args(&self) -> Vec<String> {
         let mut args = self.manifest.to_args();
         if let Some(driver) = self.driver {
@@ -85,7 +87,7 @@ pub(super) struct AcceptArguments {
 }
 
 impl AcceptArguments {
-    /// Resolves both paths, and reads the `--check` file.
+    /// Resolves the paths given to `--check` and `--accept`, and reads the `--check` file.
     pub(super) fn open<S: EntryKind>(
         &self,
         manifest: &ManifestArgument,
@@ -101,7 +103,7 @@ impl AcceptArguments {
 
 /// The resolved `--check` and `--accept` options.
 pub(super) struct AcceptedFiles<S: EntryKind> {
-    /// The results to compare with.
+    /// The contents of the `--check` file.
     pub(super) accepted: Option<Accepted<S>>,
     /// Where to write the new accepted results.
     pub(super) output: Option<PathBuf>,

@@ -31,7 +31,8 @@ pub(super) struct RecordArguments {
 }
 
 impl RecordArguments {
-    /// Returns the arguments of `record --write` for a manifest that `init` just created.
+    /// Returns arguments equivalent to `record --write --manifest MANIFEST`. `init` uses them after
+    /// it has created the manifest.
     pub(super) fn for_new_manifest(manifest: &Path) -> Self {
         Self {
             system: SystemArguments {

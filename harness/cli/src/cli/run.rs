@@ -92,7 +92,8 @@ pub(super) fn parse_report_requests(texts: &[String]) -> Result<Vec<ReportReques
         .map_err(|error| CommandError::invalid(miette::miette!("{error}")))
 }
 
-/// Rejects report paths that are duplicated or unusable.
+/// Returns an error if two reports have the same path, if a report's path is a directory, or if
+/// `reports` exists but is not a directory.
 fn check_report_paths(
     report_requests: &[ReportRequest],
     reports: &Path,
@@ -267,7 +268,8 @@ fn reports(
     };
     let out = std::mem::replace(&mut console.out, Box::new(std::io::sink()));
     let out = Stream::new(out);
-    // If a report goes to stdout, progress goes to stderr so that the two do not mix.
+    // If a report is written to stdout, print progress to stderr, so that stdout contains only the
+    // report.
     let has_stdout_report = report_requests.iter().any(|request| request.path.is_none());
     let report_options = ReportOptions {
         reports: arguments.system.reports(),

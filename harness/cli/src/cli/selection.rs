@@ -72,7 +72,8 @@ impl SelectionArguments {
         self.pick(manifest)
     }
 
-    /// Describes this shard for `rehearse merge`, if `--shard` was given.
+    /// If `--shard` was given, returns the description of the shard that `rehearse merge` will
+    /// read.
     pub(super) fn shard(
         &self,
         manifest: &ManifestArgument,
@@ -130,7 +131,7 @@ impl SelectionArguments {
 pub(super) enum Picked {
     /// The selected scenarios, and whether they are the whole suite.
     Scenarios(Vec<Arc<Scenario>>, bool),
-    /// The rerun list at this path is empty.
+    /// The user passed `@LIST` to rerun failed scenarios, but the list file at this path is empty.
     EmptyRerunList(PathBuf),
 }
 
@@ -143,7 +144,8 @@ pub(super) fn report_empty_rerun_list(path: &Path, console: &mut Console) -> Exi
     Exit::Passed
 }
 
-/// Converts a selection error, with a hint if the path looks like a command.
+/// Converts `error` to a `CommandError`. If the error is about a missing path that resembles the
+/// name of a command, adds a hint that suggests that command.
 fn to_command_error(error: SelectionError) -> CommandError {
     let SelectionError::Missing { path } = &error else {
         return CommandError::invalid(error);
@@ -163,7 +165,7 @@ fn to_command_error(error: SelectionError) -> CommandError {
     }
 }
 
-/// Returns the name of a command if `path` looks like a misspelling of that name.
+/// Returns the name of a command that equals `path` or differs from it only by a typo.
 fn similar_command(path: &Path) -> Option<String> {
     let word = path.to_str()?;
     let command = super::Arguments::command();
@@ -171,7 +173,8 @@ fn similar_command(path: &Path) -> Option<String> {
         .get_subcommands()
         .map(|command| command.get_name().to_owned())
         .collect();
-    // Allow fewer typos in short names, because many unrelated words are close to them.
+    // Allow fewer typos in a short name such as `run`, because two edits would turn it into many
+    // unrelated words.
     let max_distance = |name: &String| if name.len() > 3 { 2 } else { 1 };
     let is_similar = |name: &String| strsim::damerau_levenshtein(name, word) <= max_distance(name);
     names.into_iter().find(is_similar)

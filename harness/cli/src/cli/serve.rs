@@ -1,5 +1,5 @@
-//! `rehearse serve`: runs an embedded dependency on its own, for manual use and for SDK conformance
-//! tests.
+//! `rehearse serve`: runs the embedded queue server or database without a rehearsal. This is useful
+//! for manual experiments, and for testing that client libraries work with the server.
 
 use std::io::{self, Write as _};
 use std::sync::Arc;

@@ -176,8 +176,8 @@ fn render_timeline(
     Ok(text)
 }
 
-/// Selects the lines to show. Lines in `cited` explain the failure, so they are shown even if they
-/// are minor details.
+/// Selects the lines to show. `cited` holds the sequence numbers of the lines that explain the
+/// failure. Those lines are shown even if their importance is low.
 fn select_lines<'l>(
     lines: &'l [Line],
     cited: &BTreeSet<u64>,
@@ -232,7 +232,8 @@ fn select_lines<'l>(
         let around = arguments
             .around
             .is_none_or(|seq| line.seq.abs_diff(seq) <= CONTEXT_ENTRIES);
-        // A message or process filter leaves few lines, so there is room to show individual calls.
+        // Few lines remain after filtering with `--message` or `--process`, so also show less
+        // important lines, such as individual calls.
         let min_importance = match (&arguments.message, &arguments.process) {
             (None, None) => Importance::Notable,
             _ => Importance::Normal,
@@ -266,8 +267,8 @@ fn check_known(kind: &str, name: &str, known: BTreeSet<&str>) -> Result<(), Comm
     )))
 }
 
-/// Returns the sequence numbers of the entries that explain why the scenario did not pass. Uses the
-/// run's saved results if they exist, and otherwise checks the history again.
+/// Returns the sequence numbers of the entries that explain why the scenario did not pass. Takes
+/// them from the run's saved results if possible, and otherwise runs the checker on `entries`.
 fn cited(path: &Path, entries: &[Entry], manifest: &Path) -> BTreeSet<u64> {
     if let Some(cited) = cited_by_run(path) {
         return cited;

@@ -82,7 +82,8 @@ pub(super) fn steps<A: Application>(
     } else {
         let mut text = list(&steps);
         let mut found = !steps.is_empty();
-        // Do not list names from the placeholder manifest, because they are not the user's.
+        // If the user has no manifest, the names of processes, stages and queues come from a
+        // placeholder project, so do not list them.
         let named = library.names().filter(|_| !has_no_manifest);
         for (kind, names) in named {
             let doc = |name: &str| {
@@ -125,8 +126,8 @@ pub(super) fn steps<A: Application>(
     Ok(Exit::Passed)
 }
 
-/// Formats the possible values of one step parameter. Values with descriptions get one line each.
-/// Otherwise, all values share a line.
+/// Formats the possible values of one step parameter. If any value has a description, each value
+/// gets its own line. Otherwise, all values are on one line.
 fn format_names(kind: &str, names: &[&String], doc: impl Fn(&str) -> String) -> String {
     if names.iter().all(|name| doc(name).is_empty()) {
         let names: Vec<&str> = names.iter().map(|name| name.as_str()).collect();

@@ -1,9 +1,10 @@
 //! The baseline: the durable state that a system produces without faults. Durable state means table
 //! rows, external writes and queue messages.
 //!
-//! Two rehearsals without faults are compared to find out which state is deterministic. If a column
-//! differs between the two runs, tests only check that the column has a value. If a table, service
-//! or queue differs in size, tests do not compare it at all.
+//! Two rehearsals without faults are compared to find out which state is deterministic. If a
+//! column's values differ between the two runs, tests only check that the column has a value. Tests
+//! ignore a table or queue whose size differs between the runs, and a service that received
+//! different writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,7 +18,8 @@ use rehearsal_manifest::{Explore, Manifest, nearest};
 use super::call_patterns::WriteCounts;
 use super::difference::{Difference, Store};
 
-/// The expected durable state, and the rules for comparing a test with it.
+/// The durable state that every test should end with, and the settings that determine which parts
+/// are compared.
 #[derive(Clone, Debug)]
 pub(super) struct Baseline {
     durable: DurableState,
@@ -27,14 +29,15 @@ pub(super) struct Baseline {
     ignored: BTreeSet<String>,
     /// Tables that are compared in full, including rows that contain no message ID.
     whole_tables: BTreeSet<String>,
-    /// How often the baseline run made each write.
+    /// How many times the first baseline run made each write.
     pub(super) write_counts: WriteCounts,
-    /// Tables that hold both message data and unrelated data, such as heartbeats.
+    /// Tables that cannot be compared, because they are written both for messages and for other
+    /// reasons, such as heartbeats.
     pub(super) mixed_tables: BTreeSet<String>,
     /// Whether the durable state changed after the system first appeared idle.
     pub(super) has_late_writes: bool,
-    /// How long a worker must do nothing but poll after deleting a message before it counts as
-    /// idle. `None` uses the default.
+    /// A worker that has deleted a message counts as idle once it has done nothing but poll for
+    /// this long. `None` uses the default duration.
     pub(super) idle_after: Option<Duration>,
 }
 
@@ -64,8 +67,9 @@ impl Baseline {
                 baseline.excluded.insert(Store::Table(table.clone()));
                 continue;
             }
-            // If no row contains a message ID, use all rows, because `for_trial` may later decide
-            // to compare the whole table.
+            // Normally, only rows that contain a message ID determine which columns to compare. If
+            // there are no such rows, use all rows, because `for_trial` may later decide to compare
+            // the whole table.
             let row_values = |durable| values(&rows(durable, table, whole || one.is_empty()));
             let is_compared =
                 |column: &str| !baseline.ignored.contains(&format!("{table}.{column}"));
@@ -96,8 +100,9 @@ impl Baseline {
         self.whole_tables.contains(table)
     }
 
-    /// Returns the baseline to use for one test. If the test wrote to a table that the baseline did
-    /// not, and no row contains a message ID, that table is compared in full.
+    /// Returns a copy of the baseline, adjusted for one test. The test may have written to a table
+    /// that the baseline run never wrote to. If none of that table's rows contains a message ID,
+    /// the copy compares the whole table.
     pub(super) fn for_trial(&self, durable: &DurableState, calls: &[SurveyedCall]) -> Self {
         let written = WriteCounts::from_calls(calls.iter().filter(|call| call.has_id));
         let extra_tables = durable.tables.iter().filter(|table| {
@@ -110,8 +115,8 @@ impl Baseline {
         baseline
     }
 
-    /// Finds work that was done more often than in the baseline. This is a failure even if the
-    /// message reached a state in `explore.allowed`.
+    /// Finds writes that a test made more often than the baseline run did. A repeated write is a
+    /// failure even if its message ended in a terminal state that `explore.allowed` lists.
     pub(super) fn repetitions(
         &self,
         actual: &DurableState,
@@ -131,7 +136,8 @@ impl Baseline {
         differences
     }
 
-    /// Returns whether the compared state is empty. If it is, a lost message cannot be detected.
+    /// Returns whether the baseline contains no data to compare. In that case, a comparison cannot
+    /// detect a lost message.
     pub(super) fn is_empty(&self) -> bool {
         let empty = DurableState {
             queues: self
@@ -145,7 +151,8 @@ impl Baseline {
         self.differences(&empty, &[]).is_empty()
     }
 
-    /// Returns the unknown names in `explore.ignore`, each with the closest known name.
+    /// Returns the entries of `explore.ignore` that match no table, column, queue or service. Each
+    /// is paired with the most similar valid name, if there is one.
     pub(super) fn unknown_ignores(&self, manifest: &Manifest) -> Vec<(String, Option<String>)> {
         let mut known: BTreeSet<String> = self.durable.tables.clone();
         known.extend(self.durable.queues.keys().cloned());
@@ -154,7 +161,8 @@ impl Baseline {
             let columns = row.columns.keys();
             known.extend(columns.map(|column| format!("{}.{column}", row.table)));
         }
-        // The columns of a table are only known if one of its rows contains a message ID.
+        // Column names are learned from rows. If a table has no row with a message ID, its columns
+        // may be unknown, so accept any column name for that table.
         let tables_with_rows: BTreeSet<&String> =
             self.durable.rows.iter().map(|row| &row.table).collect();
         let unknown = self.ignored.iter().filter(|name| {
@@ -189,8 +197,8 @@ impl Baseline {
             .collect()
     }
 
-    /// Compares `actual` with the baseline. Data that belongs to the `excused` messages is ignored
-    /// in both.
+    /// Compares `actual` with the baseline, ignoring all data that belongs to a message in
+    /// `excused`.
     pub(super) fn differences(
         &self,
         actual: &DurableState,
@@ -240,7 +248,7 @@ impl Baseline {
         differences
     }
 
-    /// Returns the baseline contents of a table, service or queue as comparable lines.
+    /// Returns what the baseline holds for a table, service or queue, as lines of text.
     pub(super) fn expected(&self, store: &Store) -> Vec<String> {
         match store {
             Store::Table(table) => self.lines(&self.durable, table, &[]),
@@ -252,9 +260,10 @@ impl Baseline {
         }
     }
 
-    /// Returns the rows of a table as comparable lines.
+    /// Formats the rows of `table` in `durable` as lines of text, so that they can be compared.
     fn lines(&self, durable: &DurableState, table: &str, excused: &[MessageName]) -> Vec<String> {
-        // If the baseline has no rows, every row is unexpected and is shown in full.
+        // If the table is empty in the baseline, every row is unexpected, so show all column
+        // values.
         let whole = self.compares_whole_table(table);
         let has_baseline_rows = !rows(&self.durable, table, whole).is_empty();
         let compared = self.columns.get(table).filter(|_| has_baseline_rows);

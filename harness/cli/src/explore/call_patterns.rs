@@ -41,12 +41,12 @@ impl QueueCalls {
     }
 }
 
-/// How often each call was made while processing a message, and which calls committed data.
+/// Counts the calls of one run, so that repeated writes can be detected.
 #[derive(Clone, Debug, Default)]
 pub(super) struct WriteCounts {
     counts: BTreeMap<NormalizedCall, usize>,
     durable: Vec<NormalizedCall>,
-    /// All committed calls, including those that belong to no message.
+    /// Every call that committed data, including calls that belong to no message.
     all_durable: BTreeSet<NormalizedCall>,
 }
 
@@ -57,7 +57,8 @@ impl WriteCounts {
             if call.durable {
                 written.all_durable.insert(call.normalized.clone());
             }
-            // Skip startup writes, because every restart repeats them.
+            // Count only calls that belong to a message. This leaves out startup writes, which a
+            // process repeats whenever it restarts.
             if !call.messages().is_empty() {
                 *written.counts.entry(call.normalized.clone()).or_default() += 1;
                 written
@@ -83,10 +84,12 @@ impl WriteCounts {
 
     /// Returns whether this run repeated a write to `table`.
     ///
-    /// Two counts must be higher than in `baseline`: the number of commits to the table, and the
-    /// number of times that one of the baseline's statements ran. The first condition rules out
-    /// writes that were rolled back. The second rules out statements that only undo an earlier
-    /// write.
+    /// This is the case if both of these conditions hold:
+    ///
+    /// - This run committed to the table more often than `baseline` did. This excludes extra writes
+    ///   that were rolled back.
+    /// - A statement that writes to the table in `baseline` ran more often in this run. This
+    ///   excludes new statements, such as one that undoes an earlier write.
     pub(super) fn repeats(&self, baseline: &Self, table: &str) -> bool {
         let is_repeated = |(normalized, times): (&NormalizedCall, _)| {
             normalized.writes_to(table) && self.counts.get(normalized) > Some(times)
@@ -126,9 +129,9 @@ fn phases(table: &str, trial: &Trial) -> BTreeSet<Phase> {
 /// Finds aggregate tables, such as balances and counters. Processing a message updates these
 /// tables, but their rows contain no message ID.
 ///
-/// Returns the tables that can be compared, followed by those that cannot. A table cannot be
-/// compared if a process also writes to it while idle. The same applies to writes at startup,
-/// unless both runs end with identical rows.
+/// Returns two sets: the aggregate tables that can be compared, and those that cannot. A table
+/// cannot be compared if a process writes to it while idle. A table that is written at startup can
+/// be compared only if its final rows are identical in the two `trials`.
 pub(super) fn aggregate_tables(trials: [&Trial; 2]) -> (BTreeSet<String>, BTreeSet<String>) {
     let tables = trials[0].durable.tables.iter().filter(|table| {
         trials.iter().all(|trial| {
@@ -148,11 +151,11 @@ pub(super) fn aggregate_tables(trials: [&Trial; 2]) -> (BTreeSet<String>, BTreeS
     })
 }
 
-/// Returns whether workers always delete a message after their last write. Periodic background
-/// writes are ignored.
+/// Returns whether deleting a message is always the last write that a worker makes before it
+/// receives the next message. Periodic background writes are ignored.
 ///
-/// If this holds without faults, tests assume that a worker is also done after a delete when faults
-/// are injected.
+/// If this is true in the baseline, tests assume that a worker has finished with a message as soon
+/// as it deletes that message.
 pub(super) fn is_delete_last_write(trial: &Trial) -> bool {
     let QueueCalls {
         receives, deletes, ..

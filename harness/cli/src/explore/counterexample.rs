@@ -43,8 +43,8 @@ impl Expected {
                     _ => baseline.expected(store),
                 },
             })
-            // Drop expectations that contain a secret. The secret would be redacted in the feature
-            // file, and a redacted request path could never match.
+            // Leave out a table, service or queue if its expected lines contain a secret. Secrets
+            // are redacted in the feature file, so such a line would never match the real data.
             .filter(|it| it.lines.iter().all(|line| redactor().text(line) == *line))
             .collect()
     }
@@ -209,7 +209,8 @@ fn escape_cell(text: &str) -> String {
     text.replace('\\', "\\\\").replace('|', "\\|")
 }
 
-/// Extracts the rerun result of each file, in the order of `files`.
+/// Looks up each counterexample in `files` in `result`, the run that executed them. Returns one
+/// `Rerun` per file, in the same order.
 pub fn collect_reruns(files: &[PathBuf], arguments: &[String], result: &RunResult) -> Vec<Rerun> {
     files
         .iter()

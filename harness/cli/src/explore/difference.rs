@@ -1,4 +1,4 @@
-//! Differences between the durable state of a test and the baseline.
+//! Compares a test's durable state with the baseline's.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -56,8 +56,9 @@ impl Difference {
         })
     }
 
-    /// Returns whether `event` may have caused the difference. That is the case if the event wrote
-    /// to this store, or if it may have dropped a message whose data is missing.
+    /// Returns whether `event` may have caused this difference. That is the case for a write to
+    /// `self.store`. If data is missing and nothing is unexpected, it is also the case for a fault
+    /// and for the deletion of a queue message.
     pub(super) fn is_explained_by(&self, event: &Event) -> bool {
         match (&self.store, event) {
             (
@@ -84,7 +85,7 @@ impl Difference {
         }
     }
 
-    /// Returns the test result that this difference alone would cause.
+    /// Returns the result that a test would get if this were its only difference.
     pub(super) fn mark(&self) -> Mark {
         match (
             &self.store,

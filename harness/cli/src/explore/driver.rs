@@ -25,7 +25,7 @@ pub struct Request {
     pub run: String,
     /// The number of messages that each rehearsal submits.
     pub messages: u32,
-    /// The message that the faults target.
+    /// Faults are injected while this message is being processed.
     pub target: MessageName,
     /// The processes to test. Empty means all.
     pub processes: Vec<RoleName>,
@@ -37,7 +37,7 @@ pub struct Request {
     pub every: bool,
     /// The maximum number of fault pairs to test. `None` disables pairs.
     pub pairs: Option<usize>,
-    /// The time after which no new test starts.
+    /// A time limit, measured from the end of the baseline. No new test starts after it has passed.
     pub until: Option<Duration>,
     /// The number of rehearsals to run in parallel.
     pub jobs: NonZeroUsize,
@@ -45,7 +45,7 @@ pub struct Request {
     pub seed: u64,
     /// The directory for results and histories.
     pub directory: PathBuf,
-    /// The outcomes from the run that is being resumed, keyed by [`Point::key`].
+    /// The outcomes from the run that is being resumed, keyed by [`TestCase::key`].
     pub done: BTreeMap<String, Outcome>,
 }
 
@@ -88,7 +88,7 @@ pub enum ExploreError {
 /// A progress event.
 #[derive(Debug)]
 pub enum Progress<'a> {
-    /// The baseline has finished and the tests are known.
+    /// The baseline runs have finished, and the list of tests has been built.
     Planned {
         plan: &'a Plan,
         /// The number of tests in this shard.
@@ -97,7 +97,7 @@ pub enum Progress<'a> {
         done: usize,
         /// The duration of the baseline.
         duration: Duration,
-        /// Descriptions of the state that is not compared.
+        /// One description for each table, service or queue that is excluded from the comparison.
         excluded: Vec<String>,
     },
     /// A test has finished.
@@ -118,7 +118,7 @@ pub struct Exploration {
     pub plan: Plan,
     /// The outcomes of the finished tests, in plan order.
     pub outcomes: Vec<Outcome>,
-    /// The duration of all tests.
+    /// The time taken to run the tests, excluding the baseline.
     pub duration: Duration,
     /// The duration of the baseline.
     pub baseline_time: Duration,
@@ -127,7 +127,7 @@ pub struct Exploration {
     pub interrupted: bool,
 }
 
-/// Explores a system in an environment that is already running.
+/// Runs the baseline and then the tests. `environment` must already be running.
 ///
 /// # Errors
 /// See [`ExploreError`].
@@ -166,8 +166,8 @@ pub fn explore(
     let started = Instant::now();
     let (reused, planned) = (outcomes.len(), pending.len());
     let deadline = request.until.map(|until| started + until);
-    // Test pairs of faults last. A pair can then be skipped if one of its faults already causes a
-    // failure alone.
+    // Run the single-fault tests first. If one of them fails, every pair that includes its fault
+    // can be skipped.
     let (singles, pairs): (Vec<_>, Vec<_>) = pending
         .into_iter()
         .partition(|(_, point)| point.then.is_none());
@@ -208,8 +208,8 @@ pub fn explore(
 /// A list of values, each with the index of its test in the plan.
 type Indexed<T> = Vec<(usize, T)>;
 
-/// Removes each pair of faults in which one fault already causes a failure alone. Returns a skipped
-/// outcome for each removed pair, and the remaining tests.
+/// Removes a pair of faults from `points` if either fault did not pass its own single-fault test.
+/// Returns an `Outcome::skipped` for each removed pair, followed by the tests that remain.
 fn skip_pairs_with_failed_fault<'a>(
     mut points: Indexed<&'a TestCase>,
     outcomes: &BTreeMap<usize, Outcome>,
@@ -245,8 +245,8 @@ fn time_left(
 }
 
 impl Request {
-    /// Returns the outcome from the run that is being resumed. Returns `None` after a harness
-    /// error, so that the test runs again.
+    /// Returns the outcome that the test `key` had in the run that is being resumed. Returns `None`
+    /// if that outcome was a harness error, so that the test runs again.
     fn previous_outcome(&self, key: &str) -> Option<&Outcome> {
         let known = self.done.get(key);
         known.filter(|outcome| outcome.mark != Mark::Error)

@@ -22,11 +22,12 @@ use super::point::{Plan, PlanOptions, TestCase};
 use super::results::Outcome;
 use super::trial::{TerminalStates, Trial, TrialConfig, rehearse, rehearse_both};
 
-/// How many times to try a test before giving up because its fault was not confirmed.
+/// The maximum number of times that a test runs. A test is retried if it is inconclusive, which
+/// usually means that the harness did not see the fault take effect.
 const MAX_ATTEMPTS: u32 = 3;
-/// The starting values of database sequences in the two baseline runs. Large values prevent other
-/// small numbers from being mistaken for IDs. The two values differ, so that generated IDs look
-/// nondeterministic and are not compared.
+/// The starting values of database sequences, one for each baseline run. The values are large so
+/// that an unrelated small number is not mistaken for a generated ID. They differ so that the two
+/// runs generate different IDs, which excludes those IDs from the comparison.
 const SEQUENCE_OFFSETS: [i64; 2] = [700_000, 810_000];
 
 #[derive(Clone)]
@@ -96,8 +97,8 @@ impl Explorer {
             .collect()
     }
 
-    /// Returns the instance counts for these tests. A fault that redelivers a message needs a
-    /// second instance to receive it.
+    /// Returns the roles that need at least two instances in these tests, each with its instance
+    /// count. When a fault redelivers a message, a second instance must be there to receive it.
     fn instances_for(&self, points: &[TestCase]) -> Vec<(RoleName, u32)> {
         let mut roles: BTreeSet<RoleName> = BTreeSet::new();
         for part in points.iter().flat_map(TestCase::parts) {
@@ -125,8 +126,9 @@ impl Explorer {
             .iter()
             .any(|fault| fault.redelivers())
         {
-            // Use more instances in the second run. Values that depend on the instance then differ
-            // between the runs and are not compared.
+            // Tests that redeliver a message run at least two instances, so do the same in the
+            // second baseline run. A value that depends on which instance handled a message can
+            // then differ between the two runs, which excludes it from the comparison.
             second_config.instances = self.doubled_consumers();
         }
         let trials = rehearse_both(&self.environment, [first, second_config], &self.interrupt)?;
@@ -181,7 +183,7 @@ impl Explorer {
             single_message: true,
             ..self.clone()
         };
-        // The baseline may fail with a single message. In that case, keep the original failures.
+        // If the baseline does not pass with a single message, keep the original failures.
         let baseline = match single_message.run_baseline() {
             Ok((baseline, _)) => baseline,
             Err(ExploreError::Interrupted) => return Err(ExploreError::Interrupted),
@@ -202,9 +204,9 @@ impl Explorer {
         Ok(())
     }
 
-    /// Runs tests in parallel and yields each outcome with its index in the plan. No test starts
-    /// after `deadline` or an interrupt. Running tests are canceled only if
-    /// [`Interrupt::is_urgent`] is true.
+    /// Runs tests in parallel and yields each outcome with its index in the plan. No new test
+    /// starts once `deadline` has passed or the run is interrupted. Tests that have already started
+    /// are canceled only if [`Interrupt::is_urgent`] is true.
     pub(super) fn test_points(
         &self,
         points: &[(usize, &TestCase)],
@@ -231,8 +233,8 @@ impl Explorer {
         })
     }
 
-    /// Runs one test, and retries it if the fault is not confirmed. A harness error affects only
-    /// this test.
+    /// Runs one test, and retries it if it is inconclusive. A harness error becomes the outcome of
+    /// this test, and does not stop the other tests.
     fn test_point(
         &self,
         index: usize,
@@ -251,9 +253,10 @@ impl Explorer {
             let restarts = parts.iter().all(|part| part.fault.stops_process());
             config.idle_after = baseline.idle_after;
             if restarts && !baseline.has_late_writes {
-                // A restarted process has lost its in-memory state, so its future behavior depends
-                // only on the durable state. If that matches the baseline, there will be no late
-                // work and the observation period can be skipped.
+                // A restarted process has lost its in-memory state, so what it does next depends
+                // only on the durable state. The baseline made no writes after becoming idle. If
+                // the durable state matches the baseline, this test will make none either, so the
+                // observation period can be skipped.
                 let (baseline, manifest) = (
                     Arc::clone(baseline),
                     Arc::clone(self.environment.manifest()),
@@ -308,9 +311,10 @@ impl Explorer {
         }
     }
 
-    /// Returns the messages to exclude from the comparison. These are the messages from
-    /// [`allowed`]. The target message is also excluded if a fault on every attempt may have moved
-    /// it to a dead-letter queue.
+    /// Returns the messages to exclude from the comparison: those that [`allowed`] returns, and
+    /// sometimes the target message. The target is excluded if the fault is injected on every
+    /// attempt and a dead-letter queue is not empty, because the system has then probably given up
+    /// on that message.
     fn excused(&self, trial: &Trial) -> Vec<MessageName> {
         let manifest = self.environment.manifest();
         let mut excused = allowed(manifest, &trial.terminal_states);

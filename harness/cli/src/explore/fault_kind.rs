@@ -34,8 +34,8 @@ pub enum FaultKind {
     Paused,
 }
 
-/// The length of a delay or pause. The fault expires the visibility timeout first, so another
-/// instance can process the message during this time.
+/// How long the `Delayed` and `Paused` faults last. These faults first make the visibility timeout
+/// expire, so another instance can process the message during this time.
 const STALL_DURATION: Duration = Duration::from_millis(1500);
 
 impl FaultKind {
@@ -72,8 +72,8 @@ impl FaultKind {
         matches!(self, Self::Kill | Self::Terminate)
     }
 
-    /// Returns whether the fault is injected before or after a call. `None` means that both are
-    /// tested.
+    /// Returns whether the fault is injected before a call or after it. `None` means that the fault
+    /// is tested on both sides.
     pub fn side(self) -> Option<Side> {
         match self {
             Self::Kill | Self::Terminate => None,
@@ -111,8 +111,8 @@ impl FaultKind {
         }]
     }
 
-    /// Returns the step text that describes the fault, such as `is killed before`. A fault that
-    /// needs two steps has two fragments.
+    /// Returns the part of a Gherkin step that describes the fault, such as `is killed before`.
+    /// `Delayed` and `Paused` need two steps, so they return two strings.
     pub(super) fn step_fragments(self, side: Side, protocol: &'static dyn Protocol) -> Vec<String> {
         let preposition = match side {
             Side::Before => "before",

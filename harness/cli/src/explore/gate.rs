@@ -1,5 +1,5 @@
-//! Implements `--check` and `--accept` for `rehearse explore`, which compare new results with saved
-//! ones.
+//! Implements `--check` and `--accept` for `rehearse explore`. `--accept` saves the results, and
+//! `--check` compares new results with the saved ones.
 
 use std::collections::BTreeSet;
 
@@ -65,8 +65,8 @@ pub fn to_accepted(outcomes: &[Outcome]) -> Accepted<TestCategory> {
     listed.map(|it| (it.point.key(), entry(it))).collect()
 }
 
-/// Lists the regressions: tests with a worse result than before, tests that no longer exist, and
-/// tests that this shard should have run but did not.
+/// Lists the regressions. A test is a regression if its result is worse than the accepted one, if
+/// it was accepted but is no longer in the plan, or if this shard should have run it but did not.
 pub fn regressions(
     accepted: &Accepted<TestCategory>,
     current: &Accepted<TestCategory>,

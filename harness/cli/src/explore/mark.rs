@@ -21,7 +21,7 @@ pub enum Mark {
     Unreached,
     /// The fault was not confirmed, so no conclusion is possible.
     Inconclusive,
-    /// The harness or its environment failed, or an observation was ambiguous.
+    /// The harness or its environment failed, or the harness could not tell what happened.
     Error,
     /// Durable state is missing.
     Lost,
@@ -29,7 +29,7 @@ pub enum Mark {
     Duplicated,
     /// The system did not become idle, or left a message in a queue.
     Stuck,
-    /// The durable state differs in another way, or another checker rule was violated.
+    /// The durable state or the history is wrong in a way that no other variant describes.
     WrongState,
 }
 
@@ -47,7 +47,8 @@ impl Mark {
         }
     }
 
-    /// Completes the sentence "even without faults, the system ...".
+    /// Returns the text that describes this result in the error "even without faults, the system
+    /// ...".
     pub(crate) fn describe_baseline(self) -> &'static str {
         match self {
             Self::Survived | Self::Unreached => "behaves correctly",
@@ -96,8 +97,9 @@ impl Mark {
     /// Returns the mark for a rehearsal, and the reasons for it.
     pub(crate) fn classify(trial: &Trial, differences: &[Difference]) -> (Self, Vec<String>) {
         let check_result = &trial.check_result;
-        // A process may react to a fault by exiting, and is then restarted. That is not a failure
-        // unless it affects a message.
+        // A process may react to a fault by exiting, and the harness then restarts it. The exit
+        // itself is not a failure. If it causes a message to be lost, for example, that is reported
+        // separately.
         let violations = || {
             let all = check_result.violations.iter();
             all.filter(|violation| !(trial.has_faults && violation.rule == Rule::UnexpectedExit))
@@ -133,7 +135,8 @@ impl Mark {
         )
     }
 
-    /// Returns the most serious failure: lost, then duplicated, then wrong state, then stuck.
+    /// Returns the most serious failure in `marks`. From most to least serious, the order is
+    /// `Lost`, `Duplicated`, `WrongState`, `Stuck`.
     pub(super) fn most_serious(marks: &[Self]) -> Option<Self> {
         let order = [Self::Lost, Self::Duplicated, Self::WrongState, Self::Stuck];
         order.into_iter().find(|mark| marks.contains(mark))

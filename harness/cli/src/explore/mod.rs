@@ -1,7 +1,7 @@
-//! Crash-tests a system without needing stages or scenarios. A rehearsal without faults, the
-//! baseline, reveals the crash points and defines the correct result. Each fault is then injected
-//! at each crash point in a separate rehearsal, called a test. The result of a test is its mark,
-//! such as `survived` or `lost`.
+//! Crash-tests a system without requiring the user to write stages or scenarios. First, the system
+//! runs twice without faults. These *baseline* runs show which crash points exist and what the
+//! correct result is. Each fault is then injected at each crash point in a separate rehearsal,
+//! called a *test*. The result of a test, such as `survived` or `lost`, is called its *mark*.
 //!
 //! ```text
 //! two baseline runs ─▶ crash points, merged ─▶ one test per crash point and fault

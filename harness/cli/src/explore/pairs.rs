@@ -1,5 +1,5 @@
-//! Generates tests that inject a pair of faults. The second fault occurs later in the same attempt,
-//! or during the retry.
+//! Generates tests that inject a pair of faults. The second fault occurs either later in the same
+//! attempt as the first fault, or when the message is retried.
 
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
@@ -9,9 +9,9 @@ use super::point::TestCase;
 
 /// Combines single-fault tests into all possible pairs.
 ///
-/// After the first fault, the affected process starts over. It reaches the same crash point and all
-/// earlier ones again, so these can also get the second fault. Other processes reach their crash
-/// points only once.
+/// The second fault can be at any crash point that comes after the first fault's. It can also be at
+/// the same crash point or an earlier one, but only in the same process. That process retries the
+/// message and so reaches those crash points again, whereas other processes reach theirs only once.
 pub(super) fn all_pairs(points: &[TestCase]) -> Vec<TestCase> {
     let mut pairs = Vec::new();
     for (first, one) in points.iter().enumerate() {

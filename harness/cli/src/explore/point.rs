@@ -1,9 +1,9 @@
 //! Crash points and the test plan. Each call has two crash points: before it and after it.
 //!
-//! A crashed process leaves only durable state behind. Two crash points with no commit between them
-//! are therefore equivalent, and are merged into one test. For example, crashing after one call is
-//! equivalent to crashing before the next. Crashing before a read is equivalent to crashing after
-//! it.
+//! When a process crashes, only the data that it has committed survives. Two crash points with no
+//! commit between them are therefore equivalent, and are merged into one test. For example,
+//! crashing after one call is equivalent to crashing before the next. Crashing before a read is
+//! equivalent to crashing after it.
 
 mod calls;
 
@@ -34,7 +34,8 @@ pub struct CrashPoint {
     pub side: Side,
     /// A pattern that matches the normalized call.
     pub call: String,
-    /// Which of the process's matching calls is meant, counting from 1.
+    /// If the process makes several calls that match `call`, this selects one of them. The first is
+    /// 1.
     pub nth: u32,
     /// The message that the call belongs to, or `None` if the call contains no message ID.
     pub message: Option<MessageName>,
@@ -47,8 +48,8 @@ pub struct CrashPointGroup {
     pub crash_point: CrashPoint,
     /// The other crash points in the group.
     pub merged: Vec<CrashPoint>,
-    /// Whether the call is a poll, a periodic background call or a startup call, rather than work
-    /// on a message.
+    /// Whether these crash points belong to a call that processes no message, such as a poll, a
+    /// periodic background call or a startup call.
     #[serde(default)]
     pub is_idle: bool,
 }
@@ -73,7 +74,8 @@ pub struct Plan {
     /// All crash points, in call order.
     #[serde(default)]
     pub order: Vec<CrashPoint>,
-    /// The number of possible fault pairs. The sampled pairs are at the end of `points`.
+    /// The number of possible fault pairs. The pairs that were chosen for testing are at the end of
+    /// `points`.
     #[serde(default)]
     pub pairs: usize,
 }
@@ -116,7 +118,8 @@ impl fmt::Display for CrashPoint {
 }
 
 impl TestCase {
-    /// Returns the name of the test in results: its fault, process and crash point.
+    /// Returns the name that identifies this test in saved results. It consists of the fault, the
+    /// process and the crash point.
     pub fn key(&self) -> String {
         let every = if self.every { " every time" } else { "" };
         let own = format!("{} {}{every}", self.fault, self.group.crash_point);
@@ -187,7 +190,8 @@ pub(super) struct PlanOptions<'a> {
     pub(super) unmerged: bool,
     /// Whether to inject a fault every time its crash point is reached.
     pub(super) every: bool,
-    /// The maximum number of fault pairs and the seed for sampling them. `None` disables pairs.
+    /// The maximum number of fault pairs to test, and the seed for choosing them at random. `None`
+    /// disables pairs.
     pub(super) pairs: Option<(usize, u64)>,
 }
 
@@ -200,8 +204,9 @@ impl Plan {
             if !options.processes.is_empty() && !options.processes.contains(role) {
                 continue;
             }
-            // Skip a process that only accepts submissions. If it crashes on every attempt, it
-            // never accepts the message and so cannot lose it.
+            // When faults are injected every time, skip a process that accepts submissions and
+            // consumes no queue. Such a process would crash on every submission, so the system
+            // would never accept the message and could not lose it.
             let only_accepts =
                 manifest.messages.submit.role() == Some(role) && process.consumes.is_empty();
             if options.every
@@ -238,8 +243,9 @@ impl Plan {
                     {
                         return false;
                     }
-                    // A fault on every attempt must be limited to one message. Otherwise, the
-                    // system could not do any work at all.
+                    // If the fault is injected every time, use only crash points that belong to a
+                    // specific message. A fault that hit every message would stop the system from
+                    // doing any work.
                     fault.side().is_none_or(|only| only == side)
                         && (!options.every || group.crash_point.message.is_some())
                 });
@@ -261,8 +267,8 @@ impl Plan {
         plan
     }
 
-    /// Returns the position of a crash point in call order. Repeated polls get the position of the
-    /// first poll.
+    /// Returns the index of `crash_point` in `order`. A repeated call, such as a poll, may be
+    /// listed there only once. In that case, returns the index of its first occurrence.
     pub(super) fn position(&self, crash_point: &CrashPoint) -> Option<usize> {
         let find = |crash_point: &CrashPoint| self.order.iter().position(|one| one == crash_point);
         find(crash_point).or_else(|| {
@@ -274,7 +280,8 @@ impl Plan {
     }
 
     /// Returns the tests of one shard, each with its index in the plan. Tests are sorted by name
-    /// before they are divided, because the order of background calls differs between machines.
+    /// before they are divided among the shards. The plan's own order cannot be used, because it
+    /// depends on the timing of background calls and so differs between machines.
     pub fn for_shard(&self, shard: Option<Shard>) -> Vec<(usize, &TestCase)> {
         let mut points: Vec<(usize, &TestCase)> = self.points.iter().enumerate().collect();
         if let Some(shard) = shard {

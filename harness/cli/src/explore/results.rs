@@ -46,7 +46,7 @@ pub struct Outcome {
     /// The history lines that explain the result.
     #[serde(default)]
     pub excerpt: Vec<String>,
-    /// The expected contents of each store that differs from the baseline.
+    /// The expected contents of each table, service or queue that differs from the baseline.
     pub expected: Vec<Expected>,
 }
 
@@ -62,8 +62,8 @@ impl Outcome {
         })
     }
 
-    /// Creates the outcome for a pair of faults that is skipped, because the fault `part` already
-    /// causes a failure alone.
+    /// Creates the outcome for the pair of faults `point` when it is skipped. `part` is the fault
+    /// of the pair that already causes a failure on its own.
     pub(super) fn skipped(point: &TestCase, part: &TestCase) -> Self {
         Self {
             mark: Mark::Unreached,
@@ -104,8 +104,9 @@ impl Journal {
         shard: Option<Shard>,
     ) -> Result<Self, FileError> {
         write_redacted_json(&directory.join(PLAN), plan)?;
-        // Shards must agree on this list. Leave out the fault pairs, which each shard samples
-        // separately, and sort the rest, because the order can vary.
+        // `rehearse merge` checks that all shards planned the same tests, so this list must be
+        // identical in every shard. Leave out the fault pairs, because each shard may choose
+        // different ones. Sort the names, because the order of the plan can vary.
         let single = plan.points.iter().filter(|point| point.then.is_none());
         let keys: BTreeSet<String> = single.map(TestCase::key).collect();
         ShardFile::new(Command::Explore, system, shard, keys).write(directory)?;
@@ -137,7 +138,8 @@ pub fn save_report(
     Ok(path)
 }
 
-/// Reads the outcomes of a run, by [`Point::key`]. An incomplete last line is ignored.
+/// Reads the outcomes of a run, keyed by [`TestCase::key`]. Ignores the last line of the file if it
+/// is incomplete.
 ///
 /// # Errors
 /// If the results are missing or invalid.
@@ -157,7 +159,7 @@ pub struct Merged {
     pub plan: Plan,
     /// The outcomes, in plan order.
     pub outcomes: Vec<Outcome>,
-    /// Counterexamples by [`Point::key`].
+    /// The counterexample of each failed test, keyed by [`TestCase::key`].
     pub reruns: BTreeMap<String, Rerun>,
 }
 
@@ -175,7 +177,7 @@ pub fn merge(runs: &[&Path]) -> Result<Merged, FileError> {
                 found.insert(key, outcome);
             }
         }
-        // A run that was killed has no counterexamples.
+        // The counterexamples file is missing if the run was killed before it finished.
         if run.join(COUNTEREXAMPLES).exists() {
             let reruns: BTreeMap<String, Rerun> = read_json(&run.join(COUNTEREXAMPLES))?;
             merged.reruns.extend(reruns);
@@ -185,13 +187,14 @@ pub fn merge(runs: &[&Path]) -> Result<Merged, FileError> {
         merged.plan = read_json(&first.join(PLAN))?;
     }
     for point in &merged.plan.points {
-        // Shards may have merged crash points differently, so use the first shard's plan.
+        // Shards may have grouped equivalent crash points differently. For consistency, describe
+        // each test as the first shard's plan does.
         if let Some(outcome) = found.remove(&point.key()) {
             let point = point.clone();
             merged.outcomes.push(Outcome { point, ..outcome });
         }
     }
-    // Add the pairs that only other shards sampled.
+    // Add the fault pairs that are not in the first shard's plan.
     merged.outcomes.extend(found.into_values());
     Ok(merged)
 }

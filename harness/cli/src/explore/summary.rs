@@ -19,7 +19,7 @@ use super::mark::Mark;
 use super::point::{Plan, TestCase};
 use super::results::Outcome;
 
-/// The maximum width of a crash point in a table, in characters.
+/// The number of characters after which the description of a crash point is shortened in a table.
 const MAX_WIDTH: usize = 72;
 
 /// The results of an exploration, ready to be printed.
@@ -27,17 +27,18 @@ pub struct Summary<'a> {
     pub plan: &'a Plan,
     /// The outcomes, in plan order.
     pub outcomes: &'a [Outcome],
-    /// The counterexample reruns, by [`Point::key`].
+    /// The result of rerunning each counterexample, keyed by [`TestCase::key`].
     pub reruns: BTreeMap<String, Rerun>,
 }
 
 impl Summary<'_> {
-    /// Returns the exit status. A run is at best inconclusive if it did not finish all tests in its
-    /// shard.
+    /// Returns the exit status. If some tests in the shard did not finish, a run that would
+    /// otherwise pass is inconclusive.
     pub fn exit(&self, shard: Option<Shard>) -> Exit {
         let exits = self.outcomes.iter().map(|outcome| outcome.mark.exit());
         let worst = exits.max().unwrap_or(Exit::Passed);
-        // Pairs are only sampled, so an untested pair does not make the run inconclusive.
+        // Only a random sample of the fault pairs is ever tested, so an untested pair does not make
+        // the run inconclusive.
         let points = self.plan.for_shard(shard);
         let planned = points.iter().filter(|(_, point)| point.then.is_none());
         let tested = self.outcomes.iter().filter(|one| one.point.then.is_none());
@@ -116,7 +117,8 @@ impl Summary<'_> {
         rows
     }
 
-    /// Lists the crash points that each test also covers, and explains why they were merged.
+    /// For each test, lists the equivalent crash points that were merged into it, and explains why
+    /// they are equivalent.
     pub fn describe_merges(&self) -> String {
         let mut text = String::new();
         for point in self
@@ -329,7 +331,7 @@ fn symbol(mark: Mark) -> char {
 
 fn truncate(location: &str) -> String {
     match location.char_indices().nth(MAX_WIDTH) {
-        // Shorten only the call, and keep the message and the call number that follow it.
+        // A location looks like `after "CALL" of M1 (call 2)`. Shorten only the `CALL` part.
         Some((end, _)) => match location.rfind("\" of ") {
             Some(quote) if quote > end => format!("{}…{}", &location[..end], &location[quote..]),
             _ => location.to_owned(),

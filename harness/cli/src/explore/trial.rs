@@ -33,8 +33,8 @@ pub(crate) struct TrialConfig {
     pub(crate) instances: Vec<(RoleName, u32)>,
     /// Whether to keep the full contents of each call.
     pub(crate) record_calls: bool,
-    /// How long a worker must do nothing but poll after deleting a message before it counts as
-    /// idle. `None` uses the default.
+    /// A worker that has deleted a message counts as idle once it has done nothing but poll for
+    /// this long. `None` uses the default duration.
     pub(crate) idle_after: Option<Duration>,
     /// The entry of `messages.kinds` to use for each message. Messages that are not listed here use
     /// the first entry.
@@ -43,17 +43,19 @@ pub(crate) struct TrialConfig {
     pub(crate) should_observe: ObservePredicate,
 }
 
-/// Decides from the durable state and the terminal states whether an observation period is needed.
+/// A function that is given the durable state and the terminal states, and returns whether an
+/// observation period is needed.
 pub(crate) type ObservePredicate = Box<dyn Fn(&DurableState, &TerminalStates) -> bool + Send>;
 
-/// The last terminal state of each finished message. A message has one entry per subscriber.
+/// The last terminal state of each finished message. A message that goes to several subscribers has
+/// one entry for each of them.
 pub(crate) type TerminalStates = Vec<(MessageName, String)>;
 
 /// The state when the system first became idle.
 #[derive(Default)]
 pub(crate) struct FirstIdle {
     pub(crate) durable: DurableState,
-    /// The number of calls so far.
+    /// The number of calls that the processes had made by then.
     pub(crate) calls: usize,
 }
 
@@ -63,22 +65,23 @@ pub(crate) struct Trial {
     pub(crate) durable: DurableState,
     /// Every call that the processes made, in order.
     pub(crate) calls: Vec<SurveyedCall>,
-    /// The state before the observation period. Empty if that period was skipped.
+    /// The state just before the observation period. Empty if the observation period was skipped.
     pub(crate) first_idle: FirstIdle,
     pub(crate) terminal_states: TerminalStates,
-    /// The history, excluding the shutdown of the processes.
+    /// The history entries that were recorded before the harness began to stop the processes.
     pub(crate) entries: Vec<Entry>,
     /// The reason that the system did not become idle.
     pub(crate) not_idle: Option<IdleFailure>,
     pub(crate) history: PathBuf,
     /// Whether the trial was configured with any fault.
     pub(crate) has_faults: bool,
-    /// Whether a fault is injected every time.
+    /// Whether the trial has a fault that is injected every time its crash point is reached.
     pub(crate) has_permanent_fault: bool,
-    /// Whether the crash point of an optional fault was never reached.
+    /// Whether the second fault of a pair was not injected, because its crash point was never
+    /// reached.
     pub(crate) unreached: bool,
-    /// The full contents of each call, and a map from each known ID to its message. Calls are
-    /// recorded only on request.
+    /// The full contents of each call, and a map from each known ID to its message. The list of
+    /// calls is empty unless `TrialConfig::record_calls` is true.
     pub(crate) recording: (Vec<RecordedCall>, BTreeMap<String, MessageName>),
 }
 

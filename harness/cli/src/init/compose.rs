@@ -98,8 +98,8 @@ const SUPPORTED_KEYS: &[&str] = &[
 ];
 
 impl Compose {
-    /// Reads a Compose file, substituting variables from the environment and the `.env` file next
-    /// to it.
+    /// Reads a Compose file and substitutes its variables. The values come from `env_vars` and from
+    /// the `.env` file in the same directory as the Compose file.
     ///
     /// # Errors
     /// If the file cannot be read or is not a supported Compose file.
@@ -206,8 +206,9 @@ impl Compose {
                 .and_then(|count| u32::try_from(count).ok()),
         };
         self.services.insert(name.to_owned(), parsed);
-        // A service runs only once if another service waits for it to complete. The same is assumed
-        // if it has `restart: no` and a name such as `migrate`.
+        // A service is one-shot (it runs once and exits) if another service waits for it to
+        // complete. A service with `restart: no` and a name such as `migrate` is also assumed to be
+        // one-shot.
         if let Some(Value::Object(services)) = service.get("depends_on") {
             for (other, condition) in services {
                 let wait_condition = condition.get("condition").and_then(Value::as_str);
@@ -369,7 +370,8 @@ fn volumes(value: Option<&Value>, directory: &Path) -> Vec<(String, String)> {
                 parts.next().unwrap_or_default(),
             )
         };
-        // Any other source is a named volume, which starts empty.
+        // A source that is a path is a bind mount. Anything else is a named volume, which starts
+        // empty and can be ignored.
         if source.starts_with('.') || source.starts_with('/') {
             let path = directory.join(&source);
             let path = fs::canonicalize(&path).unwrap_or(path);

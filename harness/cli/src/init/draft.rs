@@ -15,7 +15,7 @@ pub struct Draft {
     pub(super) processes: Vec<Process>,
     /// The YAML value of `messages.submit`.
     pub(super) submit: String,
-    /// Notes for the user about ignored settings and guesses.
+    /// Notes that tell the user which settings were ignored and which values were guessed.
     pub(super) notes: Vec<String>,
 }
 
@@ -48,7 +48,7 @@ pub(super) enum DependencyKind {
     Amqp(Vec<String>),
     /// An external HTTP service, replaced by a stub.
     External,
-    /// Another protocol. The user has to add its queues, if it has any.
+    /// A dependency with any other protocol. The user must add any queues to the manifest by hand.
     Other(&'static dyn Protocol),
 }
 
@@ -70,13 +70,14 @@ impl DependencyKind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct RedisQueue {
     pub(super) key: String,
-    /// The list that holds in-flight elements.
+    /// The Redis list to which a consumer moves an element while processing it.
     pub(super) processing: Option<String>,
     pub(super) group: Option<String>,
 }
 
 impl RedisQueue {
-    /// Parses `jobs`, `jobs+processing` or `jobs@workers`.
+    /// Parses a list (`KEY`), a list with a processing list (`KEY+PROCESSING`), or a stream with a
+    /// consumer group (`KEY@GROUP`).
     pub(super) fn parse(spec: &str) -> Self {
         let mut queue = Self {
             key: spec.to_owned(),
@@ -252,7 +253,7 @@ fn list(args: &[String]) -> String {
     format!("[{}]", args.join(", "))
 }
 
-/// Quotes a string for YAML, unless it is always safe without quotes.
+/// Quotes a string for YAML, unless the string is known to be safe without quotes.
 pub(super) fn quoted(text: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "_-./".contains(c);
     let has_safe_start = text

@@ -104,9 +104,9 @@ pub fn from_flags(flags: &Flags) -> Result<Draft, InitError> {
     Ok(draft)
 }
 
-/// Sets the consumer of the Redis and AMQP queues, which `record` cannot detect reliably. If there
-/// is only one process, it must be the consumer. Otherwise, adds a note that asks the user to
-/// choose.
+/// Decides which process consumes the Redis and AMQP queues, because `rehearse record` cannot
+/// detect this reliably. If there is only one process, that process is the consumer. Otherwise,
+/// this function adds a note that asks the user to choose.
 fn assign_consumers(draft: &mut Draft) {
     let queue_names = |one: &Dependency| match &one.kind {
         DependencyKind::Amqp(queues) => queues
@@ -136,9 +136,10 @@ fn assign_consumers(draft: &mut Draft) {
     ));
 }
 
-/// Removes the port variables from all processes except `entry_process`, which accepts submissions.
-/// If several processes share a source file, they all appear to read its port variable, although
-/// usually only one listens.
+/// Removes variables such as `PORT` from every process except `entry_process`, which is the process
+/// that accepts submissions. If several processes share a source file that reads `PORT`, the scan
+/// finds that variable for all of those processes. Usually only one of them really listens on a
+/// port.
 fn remove_other_listeners(draft: &mut Draft, entry_process: &str) {
     let Draft {
         processes, notes, ..

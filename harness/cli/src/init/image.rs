@@ -55,7 +55,8 @@ pub(super) fn from_dockerfile(build: &Build) -> Option<ImageCommand> {
     Some(image_command)
 }
 
-/// Parses the exec form (a JSON array) or the shell form of an instruction.
+/// Splits the argument of `CMD` or `ENTRYPOINT` into words. The argument is either a JSON array or
+/// a shell command.
 fn words(rest: &str) -> Vec<String> {
     if let Ok(words) = serde_json::from_str(rest.trim()) {
         return words;

@@ -1,5 +1,6 @@
-//! Generates a first manifest from a Compose file, or from command-line options and the programs'
-//! source code. `rehearse record` then completes it by observing the system's traffic.
+//! Generates an initial manifest from a Compose file, or from command-line options and the
+//! programs' source code. `rehearse record` then completes the manifest by observing the system's
+//! traffic.
 
 mod compose;
 mod draft;

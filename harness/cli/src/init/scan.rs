@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-/// Larger source files are skipped.
+/// Source files larger than this are skipped.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 const MAX_FILES: usize = 200;
 
@@ -54,8 +54,9 @@ const SHELL_BUILTINS: &[&str] = &[
     "OPTIND",
 ];
 
-/// Returns the environment variables that a command reads. Scans each file that the command names,
-/// and all files with the same extension in that file's directory.
+/// Returns the environment variables that a command reads. Scans each source file that appears in
+/// the command. Unless that file is a shell script, also scans the files in the same directory that
+/// have the same extension.
 pub(super) fn variables(root: &Path, words: &[String]) -> BTreeSet<String> {
     let mut named: Vec<PathBuf> = Vec::new();
     for (index, word) in words.iter().enumerate() {

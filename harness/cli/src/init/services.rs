@@ -17,7 +17,7 @@ const INITDB_DIR: &str = "/docker-entrypoint-initdb.d";
 /// How a Compose service is used in a rehearsal.
 enum ServiceUsage {
     Dependency(DependencyKind),
-    /// A job that runs once before the processes start.
+    /// A service that runs once before the processes start, such as a migration.
     Preparation,
     Process,
     /// A server with an unsupported protocol.
@@ -149,7 +149,7 @@ impl<'c> Converter<'c> {
         Ok(())
     }
 
-    /// Adds a service that runs only once, such as a migration, as a `prepare` command.
+    /// Adds a `prepare` command for a service that runs only once, such as a migration.
     fn add_preparation(&mut self, name: &str, service: &Service) -> Result<(), InitError> {
         let (words, image) = self.program(name, service)?;
         let words: Vec<String> = words
@@ -212,8 +212,8 @@ impl<'c> Converter<'c> {
         }
     }
 
-    /// Returns the command and image of a service. The image is `None` if the program is mounted
-    /// from the host.
+    /// Returns the command and image of a service. The image is `None` if the service's executable
+    /// is mounted from the host. The command then uses the executable's path on the host.
     fn program(
         &mut self,
         name: &str,

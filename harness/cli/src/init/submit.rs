@@ -1,5 +1,6 @@
-//! Parses `--submit`: a request such as `POST /orders {"item": "${message.name}"}`, or a queue
-//! message such as `orders {"id": "${message.key}"}`.
+//! Parses the value of `--submit`. The value is either an HTTP request such as `POST /orders
+//! {"item": "${message.name}"}`, or a queue name and a message body such as `orders {"id":
+//! "${message.key}"}`.
 
 use serde_json::Value;
 
@@ -9,8 +10,9 @@ use super::draft::{DependencyKind, Draft, RedisQueue, quoted};
 const SUBMIT_HELP: &str = "use --submit 'POST /orders {\"item\": \"${message.name}\"}' for an HTTP request, \
     or --submit 'orders {\"id\": \"${message.key}\"}' for a queue";
 
-/// Returns the YAML value of `messages.submit`, and the process that receives the request, if any.
-/// `--submit` can be omitted if there is exactly one queue and no process listens on a port.
+/// Returns the YAML value of `messages.submit`. If messages are submitted over HTTP, also returns
+/// the name of the process that receives them. `spec` is the value of `--submit`, and can be `None`
+/// if there is exactly one queue and no process listens on a port.
 pub(super) fn parse(
     draft: &Draft,
     spec: Option<&str>,

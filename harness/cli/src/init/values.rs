@@ -4,7 +4,7 @@ use indexmap::IndexMap;
 
 use super::draft::{Dependency, DependencyKind};
 
-/// The system's services, indexed by host name.
+/// The dependencies and processes of the system, which addresses refer to by host name.
 #[derive(Default)]
 pub(super) struct Services {
     pub(super) hosts: IndexMap<String, Dependency>,
@@ -16,7 +16,8 @@ pub(super) struct Services {
 pub(super) enum Converted {
     /// A value for the manifest.
     Value(String),
-    /// The address of an unknown service, which needs a stub with this name.
+    /// The value is the address of an unknown service. Holds the name for the stub that will
+    /// replace the service.
     External(String),
 }
 
@@ -42,7 +43,8 @@ impl Services {
         self.convert_part(&upper, value).unwrap_or_else(unchanged)
     }
 
-    /// Replaces the URL of a known service in a command-line argument.
+    /// If a command-line argument contains the URL of a known service, replaces the URL with a
+    /// placeholder.
     pub(super) fn convert_argument(&mut self, word: &str) -> String {
         let option = word.find('=').filter(|_| word.starts_with("--"));
         let (option, value) = word.split_at(option.map_or(0, |at| at + 1));
@@ -67,8 +69,9 @@ impl Services {
             let Some(scheme) = scheme else {
                 return Some(Converted::Value(host_port));
             };
-            // Keep the original scheme. It may select a database driver, and SQLAlchemy rejects
-            // `postgres://`.
+            // Keep the original scheme instead of using the `url` placeholder, which starts with
+            // `postgres://`. The scheme may select a database driver, as in
+            // `postgresql+asyncpg://`, and SQLAlchemy rejects `postgres://`.
             if dependency.kind == DependencyKind::Postgres && scheme != "postgres" {
                 let login = format!("${{{name}.user}}:${{{name}.password}}@");
                 let login = if value.contains('@') {
@@ -119,8 +122,8 @@ impl Services {
             .then(|| Converted::External(external_service_name(variable, url.host)))
     }
 
-    /// Converts a variable that holds one part of an address, such as `PGUSER`, `DB_PORT` or
-    /// `QUEUE_NAME`.
+    /// Returns the placeholder for a variable that holds one part of an address, such as `PGUSER`,
+    /// `DB_PORT` or `QUEUE_NAME`.
     fn convert_part(&mut self, variable: &str, value: &str) -> Option<Converted> {
         let is_database = ["PG", "POSTGRES", "DB_", "DATABASE_"]
             .iter()

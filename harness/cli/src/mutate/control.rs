@@ -1,5 +1,6 @@
-//! Generates controls. A *control* runs a scenario without its faults, and should fail. If the
-//! control passes, the scenario is *vacuous*: its expectations do not depend on the faults.
+//! Generates controls. A *control* is a copy of a scenario with the faults removed. It should fail,
+//! because the scenario expects to see the effects of those faults. If the control passes, the
+//! scenario is *vacuous*: its expectations do not depend on the faults.
 
 use std::sync::Arc;
 
@@ -55,10 +56,11 @@ pub(super) fn controls<W>(
     mutants
 }
 
-/// The fault steps of a scenario, and the steps that depend on them.
+/// Identifies the steps of a scenario that inject faults, and the steps that depend on those
+/// faults.
 struct FaultSteps {
     faults: Vec<usize>,
-    /// The category of each step, and the process that it applies to.
+    /// For each step, its category and the name of the process that the step affects.
     categories: Vec<(StepCategory, Option<String>)>,
 }
 

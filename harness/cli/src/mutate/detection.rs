@@ -19,7 +19,7 @@ pub enum Detection {
     Scenario {
         message: String,
     },
-    /// The only failure was a timeout.
+    /// The scenario failed only because of a timeout.
     Timeout {
         message: String,
     },
@@ -29,9 +29,9 @@ pub enum Detection {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunOutcome {
     pub verdict: Exit,
-    /// The cause, if the scenario failed.
+    /// How the scenario failed, if it did.
     pub detection: Option<Detection>,
-    /// The cause, if the scenario neither passed nor failed.
+    /// The error message, if the scenario neither passed nor failed.
     pub error: Option<String>,
 }
 

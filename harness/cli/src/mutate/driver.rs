@@ -26,18 +26,20 @@ use super::total::total_mutants;
 /// The options of a mutation run.
 pub struct Request {
     pub kinds: Vec<MutantKind>,
-    /// Selects the mutants whose name contains one of these strings. Empty selects all.
+    /// Only mutants whose name contains one of these strings are tested. If the list is empty, all
+    /// mutants are tested.
     pub names: Vec<String>,
     /// The number of scenarios to run in parallel.
     pub jobs: NonZeroUsize,
     /// How long a mutated scenario waits for the system to become idle. Must be positive. Slow
-    /// scenarios get a longer timeout, and a timeout written in a step takes precedence.
+    /// scenarios get a longer timeout. A step that specifies its own timeout overrides this value.
     pub idle_timeout: Duration,
     pub shard: Option<Shard>,
-    /// Whether to try the remaining scenarios if a mutant is missed by those that are expected to
-    /// catch it.
+    /// Whether to test a mutant with the remaining scenarios if the scenarios that were expected to
+    /// catch it all miss it.
     pub try_other_scenarios: bool,
-    /// If set, skips the mutants that have an up-to-date result in this list.
+    /// Results saved by an earlier run. If this is set, mutants whose saved result is up to date
+    /// are skipped.
     pub skip_current: Option<AcceptedMutants>,
 }
 
@@ -47,7 +49,7 @@ pub enum MutateError {
     /// The code mutants cannot be loaded.
     #[error(transparent)]
     Manifest(Box<ManifestError>),
-    /// A code mutant targets a scenario that does not exist.
+    /// The manifest says that a code mutant is caught by a scenario that does not exist.
     #[error("mutant `{name}` targets `{selector}`, which matches no scenario")]
     UnknownScenario { name: String, selector: String },
     /// The manifest does not say how to enable a code mutant.
@@ -70,12 +72,13 @@ pub enum MutateError {
 pub enum Progress<'a> {
     /// Scenarios are about to run without mutations.
     Baseline { scenarios: usize },
-    /// A scenario does not pass without mutations, so it cannot be used.
+    /// A scenario does not pass even without mutations, so it cannot be used to test mutants.
     BaselineFailed {
         scenario: &'a Scenario,
         outcome: &'a ScenarioOutcome,
     },
-    /// A round of mutants is about to run.
+    /// The next round is about to start. Mutants are tested in rounds until each one is caught or
+    /// has no scenarios left to try.
     RoundStarted {
         /// The number of scenario runs in the round.
         runs: usize,
@@ -87,19 +90,23 @@ pub enum Progress<'a> {
         mutant: &'a Mutant,
         scenario: &'a Scenario,
         mark: Mark,
-        /// The number of finished runs in this round, and the total.
+        /// The number of finished runs in this round, followed by the number of all runs in the
+        /// round.
         done: (usize, usize),
     },
 }
 
 /// The results of a mutation run.
 pub struct MutationRun {
-    /// The number of scenarios that pass without mutations, and the number that ran.
+    /// The number of scenarios that passed without mutations, followed by the number that were run
+    /// without mutations.
     pub passing: (usize, usize),
     pub results: Vec<MutantResult>,
-    /// The protocol mutants that do not apply, because their call has no text to corrupt.
+    /// The names of the protocol mutants that were skipped because they corrupt text in a call that
+    /// contains no text.
     pub not_applicable: Vec<String>,
-    /// The keys of all mutants of the requested kinds, including untested ones.
+    /// The `Mutant::key` of every mutant of the requested kinds, including mutants that were not
+    /// tested.
     pub all_keys: BTreeSet<String>,
     pub duration: Duration,
     pub interrupted: bool,
@@ -169,9 +176,10 @@ pub fn mutate(
 
 /// Returns the mutants of one shard.
 ///
-/// Each scenario must first run without mutations. Mutants that target the same scenario therefore
-/// go to the same shard, which avoids repeating that run in every shard. Protocol mutants are the
-/// exception: they all target one scenario, so they are spread evenly.
+/// Before a shard can use a scenario, it must run that scenario once without mutations. To avoid
+/// repeating this run in every shard, mutants that start with the same scenario go to the same
+/// shard. Protocol mutants would all end up in one shard under this rule, so they are spread evenly
+/// instead.
 fn for_shard(mutants: Vec<Mutant>, shard: Shard) -> Vec<Mutant> {
     let is_in_shard = |(index, mutant): &(usize, Mutant)| {
         let first = mutant

@@ -1,4 +1,5 @@
-//! Digests that detect whether a scenario or manifest has changed since a result was saved.
+//! Computes digests, which are used to detect whether a scenario or manifest has changed since a
+//! result was saved.
 
 use std::collections::BTreeMap;
 

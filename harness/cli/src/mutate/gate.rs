@@ -1,5 +1,5 @@
-//! Updates and validates the accepted results of `rehearse mutate`, which are the results that
-//! `--accept` saved.
+//! Updates and validates the *accepted results*, which are the results that `rehearse mutate
+//! --accept` saved.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -42,8 +42,9 @@ pub fn to_accepted(results: &Results) -> AcceptedMutants {
     mutants.map(|it| (it.key(), entry(it))).collect()
 }
 
-/// Adds new results to `list`. Every mutant of the kinds in `complete_kinds` was just tested, so
-/// old results of those kinds are dropped. All other old results are kept.
+/// Adds the results in `current` to `list`. `complete_kinds` lists the kinds for which every mutant
+/// was just tested. Old results of those kinds are dropped. Any other old result is kept unless
+/// `current` replaces it.
 pub fn update(
     list: &mut AcceptedMutants,
     current: AcceptedMutants,
@@ -80,8 +81,9 @@ pub fn set_manifest(list: &mut AcceptedMutants, digest: &str) -> bool {
     changed
 }
 
-/// Returns whether a mutant's accepted result is up to date. A missed mutant is always tested
-/// again, because a newer scenario may catch it.
+/// Returns whether a mutant's accepted result is up to date. `scenarios` holds the digests of the
+/// current scenarios. The result of a missed mutant is never up to date, because a newer scenario
+/// may catch that mutant.
 pub(super) fn is_up_to_date(
     list: &AcceptedMutants,
     mutant: &Mutant,
@@ -98,11 +100,13 @@ pub fn has_kind(list: &AcceptedMutants, kind: MutantKind) -> bool {
     list.results.values().any(|entry| entry.kind == kind)
 }
 
-/// Describes the results that are out of date, because a mutant was added or removed or its
-/// scenario has changed.
+/// Returns one line for each mutant whose accepted result is missing or out of date. This happens
+/// if the mutant was added or removed, or if the manifest or the scenario that tested the mutant
+/// has changed.
 ///
-/// Only the mutant kinds that appear in `list` are checked. Removed protocol mutants cannot be
-/// detected without running the system.
+/// New mutants are reported only if `list` already has a mutant of the same kind. A protocol mutant
+/// is never reported as removed, because finding the current protocol mutants requires running the
+/// system.
 pub fn stale(list: &AcceptedMutants, known: &[Mutant], scenarios: &[Arc<Scenario>]) -> Vec<String> {
     let mut current: BTreeSet<String> = scenarios.iter().map(|it| fingerprint(it)).collect();
     current.insert(fingerprint(&protocol::discovery_scenario()));

@@ -1,5 +1,5 @@
-//! The self-contained HTML report of a mutation run, with the score and a matrix of mutants and
-//! scenarios.
+//! Renders the results of mutation testing as a self-contained HTML page. The page shows how many
+//! mutants were caught, and which scenario caught which mutant.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -66,7 +66,7 @@ fn escape(text: &str) -> String {
     rehearsal_core::escape::html(text).replace('"', "&quot;")
 }
 
-/// Returns a map from location to name for all scenarios that ran.
+/// Returns the name of each scenario that ran, keyed by its location (`FILE:LINE`).
 fn scenario_names(results: &Results) -> BTreeMap<&str, &str> {
     let runs = results.mutants.iter().flat_map(|one| &one.runs);
     runs.map(|one| (one.scenario.as_str(), one.name.as_str()))
@@ -103,8 +103,8 @@ fn score(page: &mut String, results: &Results) {
     *page += "</table>";
 }
 
-/// Renders how many mutants each scenario caught, and how many of them were caught by that scenario
-/// alone.
+/// Renders a table that shows how many mutants each scenario caught, and how many of those no other
+/// scenario caught.
 fn scenario_table(page: &mut String, results: &Results, scenario_names: &BTreeMap<&str, &str>) {
     let mut counts: BTreeMap<&str, (usize, usize, usize)> = BTreeMap::new();
     let mutants_only = results.mutants.iter().filter(|one| !one.kind.is_control());

@@ -1,8 +1,9 @@
 //! Mutation testing: finds the bugs that a suite of scenarios would miss.
 //!
-//! Each run takes a scenario from the suite and changes one thing. A control removes the scenario's
-//! fault steps, to check that they matter. A mutant breaks the system: it enables a deliberate bug,
-//! alters a call, or changes a setting or a reported total by 1.
+//! Each run takes a scenario from the suite and changes either the scenario or the system. A
+//! *control* removes the scenario's fault steps, to check that the scenario then stops passing. A
+//! *mutant* breaks the system: it enables a deliberate bug, alters a call, or makes a setting or a
+//! reported total off by one.
 //!
 //! ```text
 //! original suite ─▶ passing scenarios ─▶ controls: remove the faults ─▶ effective or vacuous

@@ -62,8 +62,8 @@ pub struct Mutant {
     pub description: String,
     /// The steps to insert before a scenario's own steps.
     pub given: Vec<String>,
-    /// The variables, settings or calls that the steps in `given` change. Two mutants that change
-    /// the same item cannot share a run.
+    /// The names of the variables, settings or calls that the mutant changes. Two mutants that
+    /// change the same item cannot be enabled in the same run.
     pub changes: Vec<String>,
     /// The indexes of the steps to remove.
     pub removed_steps: Vec<usize>,
@@ -73,13 +73,13 @@ pub struct Mutant {
     pub fallback_scenarios: Vec<usize>,
     /// The change to the build or manifest, if the mutant needs one.
     pub build_change: Option<BuildChange>,
-    /// Whether the mutant corrupts text in a call. Such a mutant does not apply if the call
-    /// contains no text.
+    /// Whether the mutant corrupts text in a call. Such a mutant is skipped if the call contains no
+    /// text.
     pub needs_text: bool,
 }
 
-/// A change to the build or manifest. Mutants can share an environment only if they need the same
-/// change.
+/// A change to the build or manifest. Mutants can be tested with the same build and servers only if
+/// they need the same change.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BuildChange {
     /// Builds the system with a code mutant.
@@ -110,13 +110,14 @@ impl Mutant {
         }
     }
 
-    /// Returns whether both mutants can be active in one run without overriding each other.
+    /// Returns whether `self` and `other` can be enabled in the same run without overriding each
+    /// other.
     pub(super) fn is_compatible_with(&self, other: &Self) -> bool {
         let overlap = self.changes.iter().any(|it| other.changes.contains(it));
         self.kind == other.kind && self.build_change == other.build_change && !overlap
     }
 
-    /// Returns the mutant's key in the accepted-results file.
+    /// Returns the key under which `--accept` saves this mutant's result.
     pub fn key(&self) -> String {
         format!("{}: {}", self.kind, self.name)
     }
@@ -130,7 +131,7 @@ pub enum Mark {
     CaughtByRule,
     /// An expectation in a scenario failed.
     Caught,
-    /// The only failure was a timeout.
+    /// A scenario failed, but only because of a timeout.
     TimedOut,
     /// Every scenario passed or was inconclusive.
     Missed,

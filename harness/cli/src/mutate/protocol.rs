@@ -1,8 +1,10 @@
-//! Generates protocol mutants, in which the proxy alters a call to imitate a bug. They need no
-//! rebuild.
+//! Generates protocol mutants. For such a mutant, the proxy alters a call to imitate a bug, so the
+//! system does not need to be rebuilt.
 //!
-//! A *discovery scenario* without faults reveals the system's *call sites*: the distinct normalized
-//! calls of each process. Each call site gets one mutant for every mutation that applies to it.
+//! The harness first runs the *discovery scenario*, which has no faults, to see which calls the
+//! system makes. Calls belong to the same *call site* if they come from the same process and differ
+//! only in values such as IDs. Each call site gets one mutant for every mutation that applies to
+//! that site.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
@@ -17,7 +19,7 @@ use rehearsal_manifest::{Manifest, OPERATOR};
 
 use super::mutant::{Mutant, MutantKind};
 
-/// A feature without faults, used to discover the system's calls.
+/// The Gherkin source of the discovery scenario.
 pub(super) const DISCOVERY_FEATURE: &str = "\
 Feature: Protocol mutants
 
@@ -34,8 +36,9 @@ pub(super) fn discovery_scenario() -> Arc<Scenario> {
     scenario.expect("the built-in feature has a scenario")
 }
 
-/// Returns all scenario indexes, ordered by how likely they are to catch a mutant. Scenarios that
-/// mention one of `keywords` come first, and shorter ones come before longer ones.
+/// Returns the indexes of all scenarios, starting with the scenarios that are most likely to catch
+/// a mutant. Scenarios that mention one of `keywords` come before those that do not. Within each of
+/// these two groups, shorter scenarios come first.
 fn likeliest_first(scenarios: &[Arc<Scenario>], keywords: &[&str]) -> Vec<usize> {
     let has_keyword = |step: &StepText| step.text.split(' ').any(|word| keywords.contains(&word));
     let mut indexes: Vec<usize> = (0..scenarios.len()).collect();
@@ -51,7 +54,8 @@ fn likeliest_first(scenarios: &[Arc<Scenario>], keywords: &[&str]) -> Vec<usize>
 struct MutationText {
     /// The step text that goes between the process name and the call, such as `keeps polling at`.
     step: &'static str,
-    /// The corresponding text in the mutant's name, such as `skips`.
+    /// The text that goes between the process name and the call in the mutant's name, such as
+    /// `skips`.
     name_part: &'static str,
 }
 
@@ -84,21 +88,22 @@ const KEEP_POLLING: MutationText = MutationText {
     name_part: "ignores pauses and SIGTERM and keeps calling",
 };
 
-/// Call sites by process and normalized call.
+/// The call sites, keyed by process and normalized call.
 type CallSites = BTreeMap<(RoleName, NormalizedCall), CallSite>;
 
 #[derive(Clone, Debug, Default)]
 struct CallSite {
     /// Whether any call from this site belonged to a message.
     has_message: bool,
-    /// The stages that this call reaches.
+    /// The stages that a process reaches when it makes this call.
     stages: BTreeSet<StageName>,
-    /// Whether the call commits the write that accepts or finishes a job.
+    /// Whether the call commits the write that records a job as accepted or finished.
     commits_state: bool,
 }
 
-/// Returns one mutant per call site and mutation. The mutants refer to the discovery scenario by
-/// the index `scenarios.len()`, so the caller must append it to `scenarios`.
+/// Returns one mutant for each combination of call site and mutation. The caller must append the
+/// discovery scenario to `scenarios`, because the mutants expect to find it at index
+/// `scenarios.len()`.
 pub(super) fn protocol_mutants(
     manifest: &Manifest,
     entries: &[Entry],
@@ -200,8 +205,9 @@ fn mutations(
     mutation_texts.collect()
 }
 
-/// Returns whether each fault in a run was confirmed, in the order in which the faults were set up.
-/// The mutations come first, followed by the scenario's own faults.
+/// Returns whether each fault in a run took effect, in the order in which the faults were set up.
+/// Each protocol mutant is implemented as a fault. These faults come first, followed by the
+/// scenario's own faults.
 pub(super) fn confirmed_faults(history: Option<&Path>) -> Vec<bool> {
     let entries = history.and_then(entries).unwrap_or_default();
     let events = || entries.iter().map(|entry| &entry.event);

@@ -13,8 +13,8 @@ use crate::accepted::{FileError, read_json, write_file, write_redacted_json};
 
 const FILE: &str = "mutants.json";
 const PAGE: &str = "report.html";
-/// The number of timeouts after which testing of a mutant stops. Without this limit, a mutant that
-/// keeps the system busy forever would time out in every scenario.
+/// A mutant is not tested any further after it has caused this many timeouts. Without this limit, a
+/// mutant that keeps the system busy forever would cause a timeout in every scenario.
 const MAX_TIMEOUTS: usize = 4;
 
 /// The result of running one scenario with one mutant.
@@ -27,10 +27,10 @@ pub struct MutantRun {
     pub fingerprint: String,
     pub mark: Mark,
     pub verdict: String,
-    /// The cause, if the scenario failed.
+    /// How the scenario failed, if it did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detection: Option<Detection>,
-    /// The cause, if the scenario neither passed nor failed.
+    /// The error message, if the scenario neither passed nor failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     #[serde(rename = "seconds", with = "seconds")]
@@ -43,7 +43,7 @@ pub struct MutantResult {
     pub kind: MutantKind,
     pub name: String,
     pub description: String,
-    /// The best result among all runs.
+    /// The best result in `runs`. `Mark::ALL` lists the results from best to worst.
     pub mark: Mark,
     /// The reason that the mutant could not be tested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -60,7 +60,8 @@ pub struct Results {
     /// The number of scenarios that ran without mutations.
     pub scenarios: usize,
     pub mutants: Vec<MutantResult>,
-    /// The protocol mutants that do not apply, because their call has no text to corrupt.
+    /// The names of the protocol mutants that were skipped because they corrupt text in a call that
+    /// contains no text.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub not_applicable: Vec<String>,
     /// The manifest entries that no scenario uses, grouped under headings such as `stages`.
@@ -82,8 +83,8 @@ impl Results {
         Ok(path)
     }
 
-    /// Combines the results in these run directories. The combined duration is the duration of the
-    /// slowest shard.
+    /// Combines the results of several shards. `runs` holds the directory of each shard. The
+    /// combined duration is the duration of the slowest shard.
     ///
     /// # Errors
     /// If a results file cannot be read.
@@ -144,7 +145,7 @@ impl MutantResult {
         }
     }
 
-    /// Returns the mutant's key in the accepted-results file.
+    /// Returns the key under which `--accept` saves this mutant's result.
     pub fn key(&self) -> String {
         format!("{}: {}", self.kind, self.name)
     }
@@ -152,7 +153,8 @@ impl MutantResult {
     /// Returns the run that determined the overall result.
     pub fn best(&self) -> Option<&MutantRun> {
         let same_mark = self.runs.iter().filter(|one| one.mark == self.mark);
-        // Runs finish in any order, so pick by name to keep the accepted results stable.
+        // Several runs can have the same result, and runs finish in any order. Choose by scenario
+        // name, so that `--accept` saves the same scenario every time.
         same_mark.min_by_key(|one| &one.name)
     }
 }

@@ -1,4 +1,4 @@
-//! Renders the accepted results as a table in a Markdown page.
+//! Renders the results that `rehearse mutate --accept` saved as a table in a Markdown page.
 
 use std::fmt::Write as _;
 
@@ -7,8 +7,8 @@ use super::mutant::{Mark, MutantKind};
 
 const END_MARKER: &str = "<!-- end of mutation results -->";
 
-/// Renders a Markdown table that counts the results for each kind of mutant, followed by the run
-/// times.
+/// Renders a Markdown table that counts the results for each kind of mutant. A line below the table
+/// says how long the tests took.
 pub(super) fn render_table(list: &AcceptedMutants) -> String {
     let mut table = "| kind | tested | caught by rule | caught by scenario | effective | timed out | missed or vacuous | untested |\n\
                      |---|---|---|---|---|---|---|---|\n"
@@ -50,10 +50,11 @@ pub(super) fn render_table(list: &AcceptedMutants) -> String {
     table
 }
 
-/// Returns `page` with an updated table between the markers for `system`.
+/// Returns `page` with an updated table for `system`. The table replaces the text between `<!--
+/// mutation results: SYSTEM -->` and `END_MARKER`.
 ///
 /// # Errors
-/// If the markers are missing. The error contains the expected markers.
+/// If one of these two markers is missing. The error message lists both markers.
 pub fn update_page(list: &AcceptedMutants, page: &str, system: &str) -> Result<String, String> {
     let begin = format!("<!-- mutation results: {system} -->");
     let missing_markers = || format!("`{begin}` and `{END_MARKER}`");

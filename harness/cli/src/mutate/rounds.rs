@@ -63,7 +63,8 @@ struct Rounds<'t, 'r> {
 }
 
 impl Rounds<'_, '_> {
-    /// Runs rounds until no work is left. Each scenario first runs once without mutations.
+    /// Runs rounds until no work is left. Before a scenario is first used with a mutant, it runs
+    /// once without mutations, to check that it passes.
     fn run_all(&mut self) -> Result<(), MutateError> {
         while !self.runner.interrupt.is_raised() {
             let results = &self.results;
@@ -84,7 +85,8 @@ impl Rounds<'_, '_> {
         Ok(())
     }
 
-    /// Runs one round. Batches with the same build and timeout share an environment.
+    /// Runs one round. Batches that need the same build and idle timeout run together and share
+    /// their servers.
     fn run_round(&mut self, round: Vec<Batch>) -> Result<(), MutateError> {
         let mut groups: BTreeMap<(Option<BuildChange>, Duration), Vec<_>> = BTreeMap::new();
         let mut involved = BTreeSet::<usize>::new();
@@ -120,7 +122,8 @@ impl Rounds<'_, '_> {
         Ok(())
     }
 
-    /// Runs batches in one environment. `done` holds the number of finished runs and the total.
+    /// Runs batches that need the same build and idle timeout. `done` holds the number of finished
+    /// runs in this round, followed by the number of all runs in the round.
     fn run_group(
         &mut self,
         group: Vec<(Batch, Arc<Scenario>)>,
@@ -135,8 +138,8 @@ impl Rounds<'_, '_> {
             let batch = &batches[index];
             let scenario = &scenarios[batch.scenario];
             done.0 += 1;
-            // Any mutant in the batch could have caused the failure. Split the batch to find out
-            // which one did.
+            // If the scenario did not pass, any mutant in the batch could be the cause. Split the
+            // batch to find out which mutant it was.
             if batch.mutants.len() > 1 && outcome.verdict != Exit::Passed {
                 self.schedule.split(batch);
                 return;
@@ -148,15 +151,17 @@ impl Rounds<'_, '_> {
                     mark: run.mark,
                     done: *done,
                 });
-                // A timeout shows up as a failure if the system was stuck, or as a harness error if
-                // it was still making progress. Retry both once with a longer timeout.
+                // A scenario that times out fails if the system was stuck, and ends with a harness
+                // error if the system was still making progress. In either case, retry the scenario
+                // once with a longer timeout.
                 let timed_out = run.mark == Mark::TimedOut || outcome.verdict == Exit::HarnessError;
                 if timed_out && self.retried.insert((mutant, batch.scenario)) {
                     self.schedule.split(batch);
                     continue;
                 }
-                // The scenario that was used to generate this mutant is known to make the call. If
-                // the mutation was not applied there, it cannot be applied in any scenario.
+                // Each protocol mutant alters a call that was seen in the discovery scenario (see
+                // `protocol.rs`). If the proxy could not alter the call in that scenario, it cannot
+                // do so in any other scenario.
                 let Mutant { kind, targeted, .. } = &mutants[mutant];
                 let is_discovery_run =
                     *kind == MutantKind::Protocol && targeted.contains(&batch.scenario);

@@ -1,5 +1,5 @@
-//! Runs groups of scenarios for mutation testing. Each group gets its own servers, as in `rehearse
-//! run`.
+//! Runs groups of scenarios for mutation testing. Each group gets its own database and queue
+//! servers, as if it were a separate `rehearse run` command.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -22,7 +22,7 @@ use super::driver::{MutateError, Progress};
 use super::mutant::{BuildChange, Mutant};
 use super::{protocol, total};
 
-/// A callback for each finished scenario.
+/// A callback that is called whenever a scenario finishes.
 pub(super) type OnFinished<'e> =
     dyn FnMut(&mut dyn FnMut(Progress<'_>), usize, &ScenarioOutcome) + 'e;
 
@@ -37,14 +37,14 @@ pub(super) struct Runner<'a> {
     pub(super) interrupt: &'a Interrupt,
     pub(super) on_progress: &'a mut (dyn FnMut(Progress<'_>) + 'a),
     pub(super) runs: usize,
-    /// The duration of each scenario without mutations, keyed by its index. The value is `None` if
-    /// the scenario did not pass.
+    /// How long each scenario took without mutations, keyed by the scenario's index. The value is
+    /// `None` if the scenario did not pass.
     pub(super) baseline: BTreeMap<usize, Option<Duration>>,
 }
 
 impl Runner<'_> {
-    /// Runs a scenario without faults and derives the protocol mutants from its calls. Also returns
-    /// that scenario, which the caller must append to the suite.
+    /// Runs a scenario without faults, and derives the protocol mutants from the calls that the
+    /// system makes. Also returns that scenario, which the caller must append to `self.scenarios`.
     pub(super) fn protocol_mutants(&mut self) -> Result<(Arc<Scenario>, Vec<Mutant>), MutateError> {
         let directory = self.info.directory.join("protocol");
         let to_error = |error: std::io::Error| MutateError::Harness {
@@ -124,14 +124,15 @@ impl Runner<'_> {
         Plan::new(alone, &self.library, self.info.seed).is_ok()
     }
 
-    /// Returns the idle timeout for a mutated scenario. Starts with the configured timeout, and
-    /// doubles it until it is at least twice the scenario's normal duration.
+    /// Returns the idle timeout for a mutated scenario. The configured timeout is doubled
+    /// repeatedly until it is at least twice as long as the scenario took without mutations.
     pub(super) fn idle_timeout_for(&self, scenario: usize) -> Duration {
         let duration = self.baseline.get(&scenario).copied().flatten();
         scale_timeout(self.idle_timeout, duration.unwrap_or_default())
     }
 
-    /// Runs scenarios in a fresh environment. Without an idle timeout, the manifest's limits apply.
+    /// Runs scenarios with a fresh set of servers. If `idle_timeout` is `None`, the timeouts from
+    /// the manifest are used unchanged.
     pub(super) fn run(
         &mut self,
         name: &str,
@@ -173,8 +174,8 @@ impl Runner<'_> {
             fail_fast: None,
             jobs: self.jobs,
             spare: 0,
-            // Keep the original `limits.step` as the hard limit, so that a step with an explicit
-            // timeout is not cut short.
+            // `limits.step` may have been reduced above. Let the runner abort a step only after the
+            // original limit, so that a step that specifies its own timeout is not cut short.
             limits: Limits {
                 step: self.suite.limits().step,
                 ..suite.limits()

@@ -1,15 +1,15 @@
 //! Decides which mutants run with which scenarios in each round.
 //!
-//! Most mutants are caught by the first scenario that they run with, so rounds start small and
-//! grow. After the first round, several compatible mutants share one run of a scenario, called a
-//! *batch*. If that run does not pass, the batch is split in half to find the responsible mutant.
+//! Most mutants are caught by the first scenario that they run with. A mutant therefore starts with
+//! few scenarios, and gets more in each later round. After the first round, several compatible
+//! mutants can be enabled in the same run of a scenario. Such a run is called a *batch*. If the
+//! scenario does not pass, the batch is split in half to find the responsible mutant.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::mutant::{Mutant, MutantKind};
 
-/// In each round, a mutant is tested with this many times more scenarios than in the previous
-/// round.
+/// The factor by which the number of scenarios per mutant grows from one round to the next.
 const GROWTH: usize = 4;
 
 /// One run of a scenario with one or more mutants.
@@ -22,14 +22,15 @@ pub(super) struct Batch {
 pub(super) struct Schedule<'a> {
     mutants: &'a [Mutant],
     waiting: Vec<Waiting>,
-    /// The halves of batches that did not pass.
+    /// The batches that `split` created for the next round.
     halves: Vec<Batch>,
 }
 
 #[derive(Clone, Default)]
 struct Waiting {
     scenarios: VecDeque<usize>,
-    /// The number of scenarios in the mutant's last round. Zero before its first round.
+    /// The number of scenarios that the mutant was allowed to run in its previous round. This is
+    /// zero before its first round.
     last_round_size: usize,
 }
 
@@ -74,7 +75,7 @@ impl<'a> Schedule<'a> {
             let is_first = waiting.last_round_size == 0;
             waiting.last_round_size = match (is_first, mutant.kind) {
                 // The manifest lists the scenarios that should catch a code mutant. Run all of
-                // them, so that the report shows a result for each.
+                // them, so that the report shows a result for each of these scenarios.
                 (true, MutantKind::Code) => mutant.targeted.len().max(1),
                 (true, _) => 1,
                 (false, _) => waiting.last_round_size.saturating_mul(GROWTH),
@@ -97,7 +98,8 @@ impl<'a> Schedule<'a> {
     }
 }
 
-/// Adds a mutant to the first compatible group, or to a new group.
+/// Adds a mutant to the first group whose members are all compatible with it. Creates a new group
+/// if there is no such group.
 fn add_to_group(groups: &mut Vec<Vec<usize>>, index: usize, mutants: &[Mutant]) {
     let fits = |other: &usize| mutants[index].is_compatible_with(&mutants[*other]);
     match groups.iter_mut().find(|group| group.iter().all(fits)) {

@@ -1,5 +1,5 @@
-//! Generates setting mutants. Each one adds or subtracts 1 from a numeric setting, while the
-//! scenario still expects the original value.
+//! Generates setting mutants. Each mutant increases or decreases a numeric setting by 1, but the
+//! scenario still expects the behavior of the original value.
 
 use std::sync::Arc;
 
@@ -9,8 +9,9 @@ use rehearsal_manifest::Manifest;
 
 use super::mutant::{Mutant, MutantKind};
 
-/// Returns the mutants for all integer settings. Each value that is in use gets two mutants: the
-/// value plus 1, and the value minus 1.
+/// Returns the mutants for all integer settings. A setting can have several values: its default,
+/// and the values that scenarios assign to it. Each value gets one mutant that adds 1 and, if the
+/// value is positive, one that subtracts 1.
 pub(super) fn setting_mutants(manifest: &Manifest, scenarios: &[Arc<Scenario>]) -> Vec<Mutant> {
     let mut mutants = Vec::new();
     for (setting, definition) in &manifest.settings {
@@ -21,7 +22,6 @@ pub(super) fn setting_mutants(manifest: &Manifest, scenarios: &[Arc<Scenario>]) 
         if roles.is_empty() {
             continue;
         }
-        // Mutate each value that a scenario sets, and the default.
         let setters = scenarios
             .iter()
             .enumerate()

@@ -11,7 +11,7 @@ use rehearsal_gherkin::report::terminal::results::plural;
 use super::mutant::{Mark, MutantKind};
 use super::results::{MutantResult, Results};
 
-/// Mutants that take longer than this to catch are listed.
+/// The summary reports a mutant as slow if no scenario caught it within this time.
 const SLOW_THRESHOLD: Duration = Duration::from_secs(10);
 
 /// The results of a mutation run, ready to be printed.
@@ -110,7 +110,8 @@ impl Summary<'_> {
         text
     }
 
-    /// Lists the mutants that did not apply, and the manifest entries that no scenario uses.
+    /// Lists the protocol mutants that were skipped, and the manifest entries that no scenario
+    /// uses.
     pub fn unused(&self) -> String {
         let mut text = String::new();
         for name in &self.results.not_applicable {

@@ -1,4 +1,4 @@
-//! Finds the scenarios that a code mutant targets.
+//! Finds the scenarios that are expected to catch a code mutant, according to the manifest.
 
 use std::sync::Arc;
 
@@ -7,8 +7,9 @@ use rehearsal_gherkin::Scenario;
 
 use super::control::feature_stem;
 
-/// Returns the indexes of the scenarios that match a selector: `features/a.feature`,
-/// `features/a.feature:12`, or `a: PATTERN`. The pattern is a regular expression, as for `--name`.
+/// Returns the indexes of the scenarios that match `selector`. The selector is a file
+/// (`features/a.feature`), a line in a file (`features/a.feature:12`), or a file stem and a pattern
+/// (`a: PATTERN`). The pattern is a regular expression that is matched against the scenario's name.
 pub(super) fn matching_scenarios(selector: &str, scenarios: &[Arc<Scenario>]) -> Vec<usize> {
     let is_match = |scenario: &Scenario| {
         if let Some((feature, name)) = selector.split_once(": ") {

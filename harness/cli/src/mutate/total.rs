@@ -1,4 +1,5 @@
-//! Mutants that add 1 to a total that the system reports, such as a count of finished jobs.
+//! Generates mutants that add 1 to a count that the system reports, such as the number of finished
+//! jobs. The manifest calls such a count a *total*.
 
 use std::sync::Arc;
 
@@ -25,8 +26,9 @@ pub(super) fn total_mutants(manifest: &Manifest, scenarios: &[Arc<Scenario>]) ->
         .collect()
 }
 
-/// Creates the mutant for the total `name`. The shortest scenario that mentions the total is tried
-/// first. Scenarios that do not mention the total are tried only if a checker rule verifies it.
+/// Creates the mutant for the total called `name`. The shortest scenario that mentions the total is
+/// tried first. If `is_checked_by_rule` is true, a built-in rule verifies the total in every
+/// scenario, so the scenarios that do not mention the total are tried too.
 fn mutant(name: &str, is_checked_by_rule: bool, scenarios: &[Arc<Scenario>]) -> Mutant {
     let mentions_total =
         |index: &usize| scenarios[*index].steps.iter().any(|it| mentions(it, name));
@@ -61,8 +63,8 @@ fn is_select(query: &str) -> bool {
     first.eq_ignore_ascii_case("select") || first.eq_ignore_ascii_case("with")
 }
 
-/// Adds 1 to the reported total `name`. If the total has labels, adds 1 to the count for each
-/// label.
+/// Changes the SQL query of the total called `name`, so that the result is 1 too high. If the query
+/// returns a separate count for each label, every count is increased.
 pub(super) fn increment(manifest: &mut Manifest, name: &str) {
     let (reported, has_labels) = if let Some(total) = manifest.totals.get_mut(name) {
         (total.reported.as_mut(), !total.labels.is_empty())
@@ -81,7 +83,8 @@ pub(super) fn increment(manifest: &mut Manifest, name: &str) {
 fn add_one(query: &str, has_labels: bool) -> String {
     let query = query.trim_end().trim_end_matches(';');
     let label = if has_labels { "label, " } else { "" };
-    // The line break ends any trailing comment in the query.
+    // The newline prevents a `--` comment at the end of `query` from hiding the closing
+    // parenthesis.
     format!("select {label}amount + 1 from ({query}\n) as reported ({label}amount)")
 }
 

@@ -7,7 +7,8 @@ use rehearsal_core::ids::StageName;
 use rehearsal_gherkin::{CompiledLibrary, Scenario};
 use rehearsal_manifest::{Manifest, Observation};
 
-/// The step parameter types to check, each with its heading.
+/// The kinds of manifest entry to check. Each pair holds the name of a step parameter type and the
+/// corresponding heading in the report.
 const KINDS: [(&str, &str); 7] = [
     ("stage", "stages"),
     ("observation", "observations"),
@@ -39,7 +40,8 @@ pub fn unused<W>(
         let names: Vec<String> = names
             .filter(|name| {
                 let by_manifest = in_manifest.contains(&(kind, name.as_str()));
-                // The first message kind is the default, so it is used implicitly.
+                // The first entry of `messages.kinds` is the default, so it counts as used even if
+                // no step mentions it.
                 let is_default = manifest.messages.kinds.keys().next() == Some(*name);
                 let by_scenario = used.contains(&(kind, name.as_str()))
                     || cells.iter().any(|cell| cell.contains(name.as_str()));
@@ -66,8 +68,9 @@ pub fn unused<W>(
     unused
 }
 
-/// Returns the entries that are used indirectly. These are the stages, observations and totals that
-/// rules check, and any command that a used observation runs.
+/// Returns the entries that count as used even if no step mentions them. These are the stages,
+/// observations and totals that the built-in rules check. If an observation is in use and runs a
+/// command, that command is included too.
 fn used_by_manifest<'m>(
     manifest: &'m Manifest,
     used: &BTreeSet<(&'m str, &'m str)>,

@@ -1,4 +1,4 @@
-//! Adds the proposed entries to the text of a manifest.
+//! Adds the entries that `rehearse record` proposes to the text of a manifest.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use rehearsal_proxy::intercept::Reply;
 use super::observed::ObservedRun;
 use super::{jobs, names, routes, selectors, stages, timers};
 
-/// A placeholder route, because a stub must have at least one.
+/// A placeholder route, which is needed because a stub must have at least one route.
 const PLACEHOLDER_ROUTE: &str = "{ on: OPTIONS /placeholder }";
 const COMMENTED_TERMINAL: &str = "# terminal:";
 
@@ -50,8 +50,8 @@ fn stubs(editor: &Editor) -> Vec<String> {
     services
 }
 
-/// Adds ID selectors, stub routes, consumers and background polls. Returns descriptions of the
-/// additions.
+/// Adds the missing ID selectors, stub routes, `consumes` entries and `background` entries to the
+/// manifest. Returns a description of each addition.
 pub(super) fn add_correlation(
     editor: &mut Editor,
     manifest: &Manifest,
@@ -60,7 +60,8 @@ pub(super) fn add_correlation(
     let mut added = Vec::new();
     add_job_selector(editor, manifest, runs, &mut added);
     if !added.is_empty() {
-        // The other entries need the job IDs, which are only known after another round.
+        // The other entries depend on the job IDs. The harness only learns those IDs when it runs
+        // the system again with the selector that was just added.
         return added;
     }
     add_routes(editor, manifest, runs, &mut added);
@@ -282,7 +283,7 @@ pub(super) fn add_stages_with_suggestion(
     if !editor.has(&["stages"]) && !add_stage_entries(editor, &proposed, &mut added) {
         return Vec::new();
     }
-    // These stages were already reported in an earlier round.
+    // `add_stages` has already described these stages to the user, so do not list them again.
     added.clear();
     if let Some(terminal) = proposed.terminal {
         let comment = "the system did not pass with it, even without faults";
@@ -329,7 +330,8 @@ pub(super) fn problems(
     problems.into_iter().collect()
 }
 
-/// Describes the first response that the client received, or why it received none.
+/// Describes the first response to a request from the harness, or explains why the request got no
+/// response.
 fn describe_response(runs: &[ObservedRun]) -> String {
     let calls = runs.iter().flat_map(|run| &run.calls);
     let mut client_calls = calls.filter(|recorded| ObservedRun::role(recorded).is_none());

@@ -15,8 +15,9 @@ struct Leaf {
     value: String,
 }
 
-/// Returns a selector for the job ID. The ID must be a response field that differs between
-/// messages. Fields whose value appears in later calls are preferred.
+/// Returns a selector for the job ID. The ID must be a response field whose value differs from one
+/// submission to another. If there are several such fields, prefers a field whose value appears in
+/// later calls.
 pub(super) fn job_id_selector(manifest: &Manifest, runs: &[ObservedRun]) -> Option<String> {
     let Submit::Request(submit) = &manifest.messages.submit else {
         return None;

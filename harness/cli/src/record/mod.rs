@@ -1,15 +1,15 @@
 //! Completes a manifest by running the system without faults. The traffic shows which calls the
-//! system makes for each message and where the IDs appear in them.
+//! system makes for each message, and where each call contains the message's ID.
 //!
 //! ```text
-//! manifest with placeholders ─▶ two rehearsals with two messages each ─▶ observations
+//! manifest with placeholders ─▶ two rehearsals with two messages each ─▶ observed calls
 //!            ▲                                                               │
 //!            └────────── add missing entries, until there are none ◀─────────┘
 //! ```
 //!
-//! ID selectors are added first, because they are needed to correlate calls with messages. Stages
-//! and the terminal state are added next. One more round then checks that the system still passes
-//! with these entries.
+//! Each pass through this loop is a *round*. ID selectors are added first, because they are needed
+//! to determine which message a call belongs to. Stages and the terminal state are added next. One
+//! more round then checks that the system still passes with these entries.
 
 mod call_table;
 mod edits;

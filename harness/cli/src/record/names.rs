@@ -1,4 +1,6 @@
-//! Generates the statement patterns and stage names that `record` writes into a manifest.
+//! Generates the stage names and statement patterns that `rehearse record` writes into a manifest.
+//! A *statement pattern* is a fragment of SQL that identifies a statement, such as `insert into
+//! parcels`.
 
 use rehearsal_core::sql::{Lexer, Sql, Token};
 use rehearsal_postgres::proxy::Statement;
@@ -15,7 +17,7 @@ pub(super) fn statement(target: &Statement, others: &[&Statement]) -> Option<Str
         Some("select") => words_through_table(&words)?,
         _ => 2,
     };
-    // Prefer to identify a query by its `from` clause.
+    // For a `select`, first try a pattern such as `from outbox`.
     let source = words.iter().position(|word| word == "from");
     let source = source
         .and_then(|at| words.get(at..at + 2))
@@ -30,7 +32,7 @@ pub(super) fn statement(target: &Statement, others: &[&Statement]) -> Option<Str
     })
 }
 
-/// Returns the statements in `all` that differ from `target` after normalization.
+/// Returns the statements in `all` that differ from `target` in more than their values.
 pub(super) fn other_statements<'s>(
     target: &Statement,
     all: impl IntoIterator<Item = &'s Statement>,
@@ -67,8 +69,8 @@ fn join_words(words: &[String]) -> String {
     words.join(" ").replace(" , ", ", ")
 }
 
-/// Returns the number of words from the start of the statement through the table name that follows
-/// `from`.
+/// Counts the words up to and including the table name after `from`. For example, returns 4 for
+/// `select id from jobs where done`.
 fn words_through_table(words: &[String]) -> Option<usize> {
     let at = words
         .iter()
@@ -76,7 +78,8 @@ fn words_through_table(words: &[String]) -> Option<usize> {
     Some(at.map_or(words.len().min(4), |at| at + 2).min(words.len())).filter(|length| *length > 1)
 }
 
-/// Returns the words of a statement before its first value. A qualified name is one word.
+/// Splits a statement into words, stopping at the first literal, parameter or symbol such as `(`. A
+/// qualified name such as `app.jobs` counts as one word.
 fn words(sql: &str) -> Vec<String> {
     let mut words: Vec<String> = Vec::new();
     let mut after_dot = false;
@@ -112,7 +115,8 @@ fn words(sql: &str) -> Vec<String> {
     words
 }
 
-/// Converts text to a valid stage name: letters, digits, `-`, `_`, `/` and single spaces.
+/// Converts text to a valid stage name, which may contain only letters, digits, `-`, `_`, `/` and
+/// single spaces.
 pub(super) fn stage_name(text: &str) -> String {
     let mut name = String::new();
     for c in text.chars() {

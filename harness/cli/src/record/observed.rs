@@ -19,7 +19,7 @@ use serde_json::Value;
 
 use crate::explore::Mark;
 
-/// The observations from one rehearsal without faults.
+/// The calls, IDs and result of one rehearsal without faults.
 pub struct ObservedRun {
     /// The message that each ID belongs to.
     pub(super) known_ids: KnownIds,
@@ -34,11 +34,11 @@ pub struct ObservedRun {
 /// The location of an ID in a call.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum IdLocation {
-    /// A manifest selector, such as `{ body: $.id }`.
+    /// A location that can be written as a selector in the manifest, such as `{ body: $.id }`.
     Selector(String),
-    /// A path segment, counted from 0.
+    /// The index of a URL path segment, starting at 0.
     Segment(usize),
-    /// A bind parameter, counted from 1.
+    /// The position of an SQL bind parameter, starting at 1.
     Bind(usize),
     /// A literal in an SQL statement.
     Literal,
@@ -98,7 +98,8 @@ impl ObservedRun {
         stages
     }
 
-    /// Returns the process that made a call, or `None` for the client.
+    /// Returns the process that made a call, or `None` if the harness made the call, for example to
+    /// submit a message.
     pub(super) fn role(recorded: &RecordedCall) -> Option<&RoleName> {
         recorded.caller().incarnation().map(|one| &one.role)
     }
@@ -171,7 +172,8 @@ impl ObservedRun {
             for statement in &request.statements {
                 occurrences.extend(self.ids_in_statement(statement));
             }
-            // A commit belongs to all messages that its transaction touched.
+            // If this call commits a transaction, include the IDs from all statements in that
+            // transaction.
             if recorded.durable {
                 for statement in request.transaction.in_order() {
                     occurrences.extend(self.ids_in_statement(statement));

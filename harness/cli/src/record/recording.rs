@@ -1,4 +1,5 @@
-//! Drives a recording: runs the system and extends the manifest until nothing is missing.
+//! Runs the system repeatedly and extends the manifest until nothing is missing. Each repetition is
+//! a *round*, and consists of two rehearsals without faults.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,7 +19,7 @@ const MAX_ROUNDS: u32 = 8;
 /// The idle timeout for the early rounds, when the manifest is still too incomplete to track all
 /// messages.
 const INITIAL_IDLE_TIMEOUT: Duration = Duration::from_secs(6);
-/// The starting values of database sequences in the two runs.
+/// The value at which database sequences start in each of the two rehearsals of a round.
 const SEQUENCE_OFFSETS: [i64; 2] = [700_000, 810_000];
 
 /// A recording in progress.
@@ -56,8 +57,8 @@ impl Recording {
         }
     }
 
-    /// Returns one extra message for each entry of `messages.kinds` after the first. Skips entries
-    /// that crash a process.
+    /// Returns one extra message for each entry of `messages.kinds` except the first. Skips entries
+    /// that set `kills`, because their content is expected to crash a process.
     fn extra_messages(manifest: &Manifest) -> BTreeMap<MessageName, String> {
         let others = manifest.messages.kinds.iter().skip(1);
         let others = others.filter(|(_, kind)| kind.kills.is_none());
@@ -72,8 +73,8 @@ impl Recording {
         Self::messages().into_iter().chain(others).collect()
     }
 
-    /// Returns the two messages that use the default content. A call becomes a stage if the system
-    /// makes it for both messages.
+    /// Returns the two messages that use the default content. A stage is proposed for a call only
+    /// if the system makes that call for both messages.
     fn messages() -> Vec<MessageName> {
         vec!["M1".into(), "M2".into()]
     }
@@ -101,7 +102,7 @@ impl Recording {
         &self.added
     }
 
-    /// Extends the manifest with the observations of one round.
+    /// Extends the manifest, based on the calls that were observed in one round.
     pub fn learn(&mut self, manifest: &Manifest, runs: &[ObservedRun]) -> Step {
         self.rounds += 1;
         if let Some(without_terminal) = self.without_terminal.take() {
@@ -109,8 +110,8 @@ impl Recording {
         }
         let last_round = self.rounds >= MAX_ROUNDS;
         if !last_round {
-            // Look for missing entries in every round. On a slow machine, the first round may time
-            // out before the system has made all its calls.
+            // Look for missing entries in every round, not just the first. On a slow machine, the
+            // first round may time out before the system has made all its calls.
             let added = edits::add_correlation(&mut self.editor, manifest, runs);
             if !added.is_empty() {
                 self.added.extend(added);
@@ -135,15 +136,15 @@ impl Recording {
         Step::Again
     }
 
-    /// Returns whether the round ran with a shorter idle timeout than the manifest allows.
+    /// Returns whether the idle timeout in `manifest` was reduced to `INITIAL_IDLE_TIMEOUT`.
     fn has_reduced_timeout(&self, manifest: &Manifest) -> bool {
         let text = edits::with_placeholders(&self.editor);
         Manifest::parse(&self.path, text.text())
             .is_ok_and(|original| original.limits.idle > manifest.limits.idle)
     }
 
-    /// Keeps the proposed terminal state if the system passed with it. Otherwise, comments the
-    /// entry out.
+    /// Keeps the proposed terminal state if the system passed both rehearsals. Otherwise, turns the
+    /// `terminal` entry into a YAML comment.
     fn confirm_terminal(
         &mut self,
         manifest: &Manifest,

@@ -111,8 +111,8 @@ fn route_yaml(method: &str, path: &str, requests: Requests) -> String {
     format!("{{ {} }}", parts.join(", "))
 }
 
-/// Returns the name of the request's idempotency header. The value is ignored, because the system
-/// may generate its own keys.
+/// Returns the name of the request's idempotency header. The header's value does not have to be a
+/// known ID, because the system may generate its own idempotency keys.
 fn idempotency_header(request: &HttpRequest) -> Option<String> {
     let mut names = request.headers.iter().map(|(name, _)| name);
     names

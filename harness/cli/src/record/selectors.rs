@@ -18,11 +18,11 @@ use super::observed::{IdLocation, ObservedRun, delivered, sent};
 pub(super) struct Proposal {
     /// The YAML value.
     pub(super) value: String,
-    /// A comment to write next to it.
+    /// A comment to write next to the value in the manifest.
     pub(super) comment: String,
 }
 
-/// Numeric IDs with fewer digits may match unrelated values by chance.
+/// A numeric ID with fewer digits than this may be equal to an unrelated value by chance.
 const MIN_UNIQUE_DIGITS: usize = 12;
 
 /// Proposes selectors for a dependency. Returns `None` if its calls contained no known ID.
@@ -96,8 +96,9 @@ fn propose_for_requests(
     covering_selectors(payloads)
 }
 
-/// Chooses a small set of selectors, so that at least one of them finds the ID in each payload.
-/// Payloads without an ID are ignored.
+/// Chooses a small set of selectors, so that every payload has an ID that one of the selectors
+/// finds. Each element of `payloads` lists the IDs in one request or queue message. Payloads
+/// without an ID are ignored.
 fn covering_selectors(mut payloads: Vec<Vec<IdMatch>>) -> Option<Proposal> {
     payloads.retain(|id_matches| id_matches.iter().any(|id_match| id_match.exact));
     let mut selectors: Vec<IdMatch> = Vec::new();
@@ -121,9 +122,9 @@ fn covering_selectors(mut payloads: Vec<Vec<IdMatch>>) -> Option<Proposal> {
     })
 }
 
-/// Returns the selector that identifies the most messages. In a tie, prefers a selector that finds
-/// an ID over one that finds a name such as `M1`. After that, prefers a selector that does not read
-/// a header.
+/// Returns a match whose selector identifies the most messages. If several selectors tie, prefers
+/// one that finds a generated ID over one that finds a message name such as `M1`. If there is still
+/// a tie, prefers a selector that does not read a header.
 fn best<'f>(id_matches: impl Iterator<Item = &'f IdMatch>) -> Option<IdMatch> {
     let mut selectors: BTreeMap<&str, (BTreeSet<&MessageName>, &IdMatch)> = BTreeMap::new();
     for id_match in id_matches.filter(|id_match| id_match.exact) {
@@ -190,8 +191,9 @@ fn propose_for_binds(dependency: &DependencyName, runs: &[ObservedRun]) -> Optio
     })
 }
 
-/// Lists the bind parameters that held IDs, by statement. To rule out coincidences, a parameter is
-/// included only if it held the matching ID for every message.
+/// Returns a YAML list of the bind parameters that held IDs, each with a pattern for its statement.
+/// A parameter can equal one ID by chance, so it is included only if it was seen with the IDs of
+/// all messages.
 fn list_binds(
     statements: &[(&Statement, usize, String, MessageName)],
     runs: &[ObservedRun],

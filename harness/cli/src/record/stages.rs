@@ -15,7 +15,8 @@ use rehearsal_sqs::proxy::{SqsReply, SqsRequest};
 use super::names;
 use super::observed::{ObservedRun, delivered};
 
-/// A call with a durable effect that a process makes for every message.
+/// A call that may become a stage. The call has a durable effect, and a process makes it for every
+/// message.
 struct Candidate {
     role: RoleName,
     normalized: NormalizedCall,
@@ -35,12 +36,12 @@ struct Candidate {
 #[derive(Default)]
 pub(super) struct Stages {
     pub(super) entries: Vec<Entry>,
-    /// The terminal state and its stage.
+    /// The entry for `terminal`, which names the stage at which a message is finished.
     pub(super) terminal: Option<Entry>,
     /// Whether the terminal stage is reached only once, even if the system retries.
     pub(super) is_reached_once: bool,
-    /// A total that compares how many messages reached the terminal stage with the number of rows
-    /// in the database.
+    /// The entry for `totals`. It compares the number of messages that reached the terminal stage
+    /// with the number of rows in the table that this stage inserts into.
     pub(super) total: Option<Entry>,
 }
 
@@ -220,7 +221,8 @@ fn candidate_for_call(
                 "{{ dependency: {dependency}, transaction: {} }}",
                 names::yaml_string(&text)
             );
-            // An upsert can be repeated without adding a row.
+            // Do not set `inserts_into` for an upsert, because an upsert may write without adding a
+            // row.
             let is_upsert = statement.sql.find(&"do update".into()).is_some();
             let table = names::inserted_table(statement).filter(|_| !is_upsert);
             Some(Candidate {
@@ -248,15 +250,17 @@ fn candidate_for_call(
     }
 }
 
-/// Returns the manifest pattern for a normalized path, using the matching route if there is one.
+/// Converts a normalized URL path such as `/labels/{}` to manifest syntax. Returns the path of the
+/// matching route if there is one, and a pattern such as `/labels/*` otherwise.
 fn as_pattern(manifest: &Manifest, dependency: &DependencyName, path: &str) -> String {
     let mut routes = manifest.dependencies[dependency].routes().iter();
     let route = routes.find(|route| manifest.normalize_path(dependency, &route.path) == path);
     route.map_or_else(|| path.replace("{}", "*"), |route| route.path.clone())
 }
 
-/// Returns the statement that best describes a committed transaction. The first preference is a
-/// statement that contains a message ID, and the second is an insert.
+/// Returns the statement that best describes a committed transaction. Among the statements that
+/// wrote rows, prefers those that contain a message's ID. If several statements remain, prefers an
+/// insert.
 fn main_statement<'s>(runs: &[ObservedRun], recorded: &'s RecordedCall) -> Option<&'s Statement> {
     let reply = recorded.reply.as_deref()?.get::<PgReply>()?;
     let has_id = |statement: &&Statement| {
@@ -277,7 +281,8 @@ fn main_statement<'s>(runs: &[ObservedRun], recorded: &'s RecordedCall) -> Optio
         .or_else(|| wrote().next_back())
 }
 
-/// Returns the other statements that the process executed.
+/// Returns the statements that the process executed, except those that differ from `own` only in
+/// their values.
 fn others<'s>(runs: &'s [ObservedRun], role: &RoleName, own: &Statement) -> Vec<&'s Statement> {
     let calls = runs.iter().flat_map(|run| &run.calls);
     let calls = calls.filter(|recorded| ObservedRun::role(recorded) == Some(role));
@@ -285,7 +290,8 @@ fn others<'s>(runs: &'s [ObservedRun], role: &RoleName, own: &Statement) -> Vec<
     names::other_statements(own, requests.flat_map(|request| &request.statements))
 }
 
-/// Returns a unique name for each stage, adding detail only when necessary.
+/// Returns a unique stage name for each candidate. If names collide, they are extended with
+/// `Candidate::detail`, then with the process name, and finally with a number.
 fn unique_names(candidates: &[Candidate]) -> Vec<String> {
     let plain: Vec<String> = candidates.iter().map(|one| one.name.clone()).collect();
     let is_unique = |names: &[String], index: usize| {
@@ -327,11 +333,11 @@ fn unique_names(candidates: &[Candidate]) -> Vec<String> {
         .collect()
 }
 
-/// Returns the index of the candidate that always comes last when a message is processed. Returns
-/// `None` if this varies between messages or runs.
+/// Returns the index of the candidate that is always the last call made for a message. Returns
+/// `None` if the last call differs between messages or runs.
 ///
-/// Queue calls do not count. If a queue is involved, the call must come from the process that
-/// deleted the last queue message.
+/// Calls that send, receive or delete a queue message are never chosen. If any queue message was
+/// deleted, only calls from the process that made the last deletion are considered.
 fn last_effect(
     candidates: &[Candidate],
     runs: &[ObservedRun],

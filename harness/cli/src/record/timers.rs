@@ -1,4 +1,5 @@
-//! Detects which processes consume which queues, and which ones poll in the background.
+//! Detects which processes consume which queues, and which processes poll a database in the
+//! background.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +16,7 @@ use super::names;
 use super::observed::ObservedRun;
 use super::selectors::all_statements;
 
-/// The minimum number of repetitions for a call to count as a poll.
+/// A query counts as polling if a process runs it at least this many times.
 const MIN_POLLS: usize = 3;
 
 /// Returns the queues that each process receives from. Skips processes that already have a
@@ -83,7 +84,8 @@ fn redis_consumers(
             continue;
         };
         for command in request.commands.iter().filter(|one| is_pop(&one.name)) {
-            // The first key of a move command is its source.
+            // A command such as `LMOVE` or `RPOPLPUSH` has two keys, but only takes elements from
+            // the first key.
             let keys = command.keys();
             let moves = command.name.contains("MOVE") || command.name.contains("PUSH");
             let sources = if moves {
@@ -141,7 +143,8 @@ pub(super) fn polls(manifest: &Manifest, runs: &[ObservedRun]) -> Vec<String> {
                 && matches!(&recorded.normalized.signature, Signature::Action { action, .. } if is_receive(action))
         })
     };
-    // Skip consumers, because their receive calls already show when they are idle.
+    // Skip processes that consume a queue. The harness can already tell from their receive calls
+    // when they are idle.
     for role in manifest.processes.keys().filter(|role| !is_receiver(role)) {
         let Some((dependency, statement)) = polling_query(role, runs) else {
             continue;
@@ -160,7 +163,8 @@ pub(super) fn polls(manifest: &Manifest, runs: &[ObservedRun]) -> Vec<String> {
     polls
 }
 
-/// Returns the query that a process repeats in every run, independently of any message.
+/// Returns the `select` that a process runs most often without a message's ID. Returns `None`
+/// unless the process repeated such a query at least `MIN_POLLS` times in every run.
 fn polling_query<'s>(
     role: &RoleName,
     runs: &'s [ObservedRun],

@@ -1,4 +1,4 @@
-//! Runs a `RabbitMQ` worker (`tests/amqp/`) through every fault and outage.
+//! Tests the `RabbitMQ` worker in `tests/amqp/` with every kind of fault and outage.
 
 use serde_json::json;
 

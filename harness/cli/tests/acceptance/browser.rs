@@ -62,7 +62,8 @@ fn run_directory() -> tempfile::TempDir {
     directory
 }
 
-/// A script that interacts with the page like a user and stores its observations in the DOM.
+/// A script that interacts with the page like a user. It stores what it sees in the `data-observed`
+/// attribute, where the test reads it.
 const SCRIPT: &str = r##"
 addEventListener("load", async () => {
   const observed = {};
@@ -168,7 +169,7 @@ fn report_is_interactive() {
         );
         assert_eq!(strings("rows").first().unwrap(), "66", "{observed}");
         assert_eq!(strings("cited"), ["63"]);
-        // Entry 87 is the deletion of M2.
+        // The last entry shown is history entry 87, in which M2's queue message is deleted.
         let last = observed["last"].as_str().unwrap();
         assert!(last.starts_with("87") && last.contains("M2"), "{observed}");
         assert!(

@@ -1,6 +1,6 @@
-//! Runs the reference system with its database and queue in containers. The servers are suspended,
-//! killed and restarted. They must keep acknowledged data, and no process may hang.
-//! Skipped without Docker.
+//! Runs the reference system with its database and queue servers in containers. The scenarios
+//! suspend, kill and restart these servers. The servers must keep every write that they reported as
+//! successful, and no process may hang. Skipped without Docker.
 
 use std::os::unix::fs::symlink;
 use std::path::Path;

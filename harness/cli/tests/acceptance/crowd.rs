@@ -1,5 +1,6 @@
-//! Opens many simultaneous connections to one proxy and checks the replies and the memory use.
-//! `CROWD` sets the number of connections. The default of 1,200 exceeds the usual open-file limit.
+//! Opens many simultaneous connections to one proxy and checks the replies and the memory use. The
+//! `CROWD` environment variable sets the number of connections. The default is 1,200, which exceeds
+//! the usual limit of 1,024 open files.
 
 use std::fs;
 use std::process::Command;

@@ -1,9 +1,10 @@
-//! Tests how the proxy detects writes in many forms of SQL, including some that it cannot fully
-//! observe.
+//! Tests whether the proxy detects writes in many forms of SQL. For some forms, the traffic does
+//! not show whether any rows were written.
 //!
-//! The tests use the order desk, the example system in `tests/python_system/`. Each *form* is a
-//! different way for that system to write an invoice. A scenario must never fail if the invoice was
-//! written, and must never pass if it was not.
+//! The tests use the example system in `tests/python_system/`, which writes an invoice for each
+//! order. Each *form* is a different version of the SQL for that write, and some forms deliberately
+//! write nothing. A scenario must never fail if the invoice was written, and must never pass if the
+//! invoice is missing.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -72,7 +73,7 @@ const TERMINAL_WITH_OBSERVATION: &str =
     "  invoiced: { stage: invoiced, requires_write: true, observation: invoice }\n";
 const INVOICE_OBSERVATION: &str = "observations:\n  invoice: { dependency: db, query: \"select amount from invoices where order_number = $1::bigint\" }\n";
 
-/// Runs one scenario for each form. Returns the summary and the output.
+/// Runs one scenario for each form. Returns the JSON summary and the text that `rehearse` printed.
 fn run(forms: &[&str], confirmation: Confirmation) -> Option<(Value, String)> {
     let path = DESK.path()?;
     let root = TempDir::new().unwrap();
@@ -152,7 +153,8 @@ fn run(forms: &[&str], confirmation: Confirmation) -> Option<(Value, String)> {
     Some((summary, printed))
 }
 
-/// Asserts the verdict of each form. Returns the summary, or `None` if the test is skipped.
+/// Asserts that the scenario for each form has the verdict `expected`. Returns the JSON summary, or
+/// `None` if the test is skipped.
 fn assert_verdicts(forms: &[&str], confirmation: Confirmation, expected: &str) -> Option<Value> {
     let (summary, printed) = run(forms, confirmation)?;
     for form in forms {
@@ -186,8 +188,8 @@ fn opaque_write_requires_reported_total() {
     assert_verdicts(&["deleted-later"], Confirmation::ReportedTotal, "failed");
 }
 
-/// The total can be correct even if the invoices belong to the wrong orders. To detect this, the
-/// manifest needs a query under `observations` that checks each order.
+/// The number of invoices can be correct even if the invoices belong to the wrong orders. To detect
+/// this, the manifest needs a query under `observations` that checks each order.
 #[test]
 fn observation_confirms_each_terminal_state() {
     let Some(summary) =

@@ -1,21 +1,22 @@
 //! Runs the code blocks of Markdown pages, so that their commands and output cannot go stale.
 //!
-//! The blocks of a page run in order in one temporary directory. A comment on the line before a
-//! block selects the action:
+//! The blocks of a page run in order in one temporary directory. An HTML comment on the line before
+//! a block says what to do with the block:
 //!
 //! | Comment | Action |
 //! |---|---|
-//! | `<!-- test: run -->` | Runs each `$ command` and compares its output. This is the default for `console` blocks. |
+//! | `<!-- test: run -->` | Runs each `$ command` and compares its output with the lines below the command. This is the default for `console` blocks. |
 //! | `<!-- test: write FILE -->` | Saves the block as a file. |
-//! | `<!-- test: patch FILE -->` | Replaces the block's `-` lines with its `+` lines. |
+//! | `<!-- test: patch FILE -->` | Applies the block to the file as a diff with `-` and `+` lines. |
 //! | `<!-- test: excerpt FILE -->` | Checks that the file contains the block, ignoring indentation. |
 //! | `<!-- test: skip, because REASON -->` | Does nothing. |
 //!
-//! Add `, in the repository` to use the root of the repository instead of the temporary directory.
+//! To use the root of the repository instead of the temporary directory, append `, in the
+//! repository` to the action, as in `<!-- test: run, in the repository -->`.
 //!
-//! A command must exit with 0 unless `$ echo $?` follows it. In the expected output, `...` matches
-//! any text within a line. A line with only `...` matches any number of lines. Run IDs, durations
-//! and process IDs match any value.
+//! A command must exit with status 0, unless it is followed by `$ echo $?` and a different status.
+//! In the expected output, `...` matches any text within a line. A line with only `...` matches any
+//! number of lines. Differences in run IDs, durations and process IDs are ignored.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -27,7 +28,8 @@ use tempfile::TempDir;
 
 use crate::python::PythonFixture;
 
-/// The fixture whose Python virtual environment the code blocks use. They need the same packages.
+/// The code blocks run in this fixture's Python virtual environment, which has the packages that
+/// they need.
 const PACKAGES: PythonFixture = PythonFixture {
     directory: "python_system",
     imports: "import boto3, psycopg",

@@ -78,8 +78,9 @@ impl Fixture {
     }
 }
 
-/// Runs the command in `HELPER_COMMAND`. `echo ADDRESS` connects and echoes everything it reads.
-/// `try ADDRESS...` prints whether each address accepts a connection.
+/// Runs the command in the `HELPER_COMMAND` environment variable. `echo ADDRESS` connects to the
+/// address and sends back every byte that it receives. `try ADDRESS...` prints whether each address
+/// accepts a connection.
 #[test]
 #[ignore = "helper process for other tests"]
 fn helper_process() {
@@ -140,8 +141,8 @@ async fn connection_survives_partition() {
     fixture.finish().await;
 }
 
-/// Docker calls must run on their own runtime. Otherwise this test would deadlock, because its
-/// runtime has only one thread.
+/// Blocking requests to Docker must run on a separate Tokio runtime. Otherwise this test would
+/// deadlock, because the test's own runtime has only one thread.
 #[tokio::test]
 async fn immediate_exit_does_not_block() {
     let Some(fixture) = fixture("immediate-exit").await else {
@@ -159,8 +160,8 @@ async fn immediate_exit_does_not_block() {
     fixture.finish().await;
 }
 
-/// Docker can miscount a network's endpoints when many containers join and leave at once. It then
-/// refuses to remove the network.
+/// When many containers join and leave a network at once, Docker can lose count of how many are
+/// still attached. Docker then refuses to remove the network.
 #[tokio::test(flavor = "multi_thread")]
 async fn removes_network_after_concurrent_use() {
     const CONCURRENCY: usize = 8;
@@ -171,7 +172,8 @@ async fn removes_network_after_concurrent_use() {
     let churn = async |_| {
         for _ in 0..ITERATIONS {
             let placement = with_timeout(fixture.driver.placement()).await.unwrap();
-            // A partitioned container is never reused, so each iteration creates a new container.
+            // The driver never reuses a container that has been partitioned from the network. This
+            // forces each iteration to create a new container.
             with_timeout(placement.partition()).await.unwrap();
             with_timeout(placement.heal()).await.unwrap();
         }
@@ -318,8 +320,8 @@ async fn sweeps_leftovers_by_label() {
     assert_eq!((report.swept.len(), report.alive.len()), (0, 0));
 }
 
-/// Simulates a running harness with one process and one dependency in containers. Panics when its
-/// standard input closes.
+/// Simulates a running harness that has started one process and one dependency, each in a
+/// container. Panics when standard input is closed.
 #[test]
 #[ignore = "helper process for another test"]
 fn fake_harness() {

@@ -1,5 +1,6 @@
-//! Runs `rehearse explore` on small systems whose manifests have no stages. The command must find
-//! and reproduce the bug in each broken variant. Each fixed variant must survive every crash point.
+//! Runs `rehearse explore` on small systems whose manifests have no stages. Each system has a
+//! broken version and a fixed version. `explore` must find and reproduce the bug in the broken
+//! version. The fixed version must survive a crash at every crash point.
 
 use std::fs;
 use std::path::PathBuf;
@@ -251,7 +252,8 @@ fn merges_and_resumes_shards() {
     assert!(!ran_tests(&resumed), "{}", output_text(&resumed));
 }
 
-/// Returns whether `explore` printed the progress line of a test, which starts like `[  1/20]`.
+/// Returns whether `explore` ran any tests. For each test, it prints a progress line that starts
+/// with a counter such as `[  1/20]`.
 fn ran_tests(output: &Output) -> bool {
     let progress = regex::Regex::new(r"(?m)^\[ *\d+/\d+\]").unwrap();
     progress.is_match(&output_text(output))

@@ -75,7 +75,8 @@ cases! {
     several_jobs_in_one_message "records-in-one-envelope"
 }
 
-/// The harness infers consumers and ID selectors from traffic if the manifest omits them.
+/// If the manifest omits `consumes` or a correlation selector, the harness infers the missing value
+/// from the calls that it sees.
 #[test]
 fn infers_consumers_and_ids() {
     let omitted = [
@@ -96,8 +97,8 @@ fn infers_consumers_and_ids() {
     }
 }
 
-/// By default, the rules under `findings` only produce warnings. With `fail`, a violation fails the
-/// scenario. With `off`, it is not reported.
+/// By default, violating a rule that is listed under `findings` only produces a warning. If the
+/// rule is set to `fail`, the scenario fails. If it is set to `off`, nothing is reported.
 #[test]
 fn finding_severity_is_configurable() {
     let fails = "findings: { finished_dead_letter: fail }";
@@ -121,7 +122,8 @@ fn finding_severity_is_configurable() {
     }
 }
 
-/// A receive from a queue with `consumed: false` contradicts the manifest.
+/// It is an error if a process receives messages from a queue that the manifest marks as `consumed:
+/// false`.
 #[test]
 fn receive_from_unconsumed_queue_is_error() {
     let consumed = "second: { attributes: { VisibilityTimeout: 30 } }";
@@ -151,7 +153,8 @@ fn unproxied_broker_requires_backlog() {
     }
 }
 
-/// If no selector can extract the job ID, the verdict is `error` and the hint suggests a decoder.
+/// Celery encodes the job ID in base64. If the selector does not decode it, the verdict is `error`
+/// and the hint suggests `base64`.
 #[test]
 fn celery_envelope_requires_decoding() {
     let wrapped = r#"[{ body: "$ | base64 | json | $.body | base64 | json | $[0][0]" }]"#;
@@ -166,7 +169,7 @@ fn celery_envelope_requires_decoding() {
     }
 }
 
-/// Asserts that `cases` lists exactly the fixtures of `programs`.
+/// Asserts that `cases` names exactly the subdirectories of `programs` that have a manifest.
 pub(crate) fn assert_all_fixtures_listed(programs: &PythonFixture, cases: &[&str]) {
     let tests: BTreeSet<String> = cases.iter().map(|case| (*case).to_owned()).collect();
     let entries = fs::read_dir(programs.source()).unwrap();

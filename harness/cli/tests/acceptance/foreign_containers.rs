@@ -1,5 +1,5 @@
-//! Checks that cleanup never removes a user's container. The container may use one of the harness's
-//! images, and may even have the labels of a run.
+//! Checks that cleanup never removes a user's container, even one that uses an image of the harness
+//! or has the same labels as the harness's own containers.
 
 use std::path::Path;
 use std::process::Command;

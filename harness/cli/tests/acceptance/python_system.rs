@@ -1,8 +1,8 @@
-//! Tests the harness on the order desk, an example system in Python. It shares no names, routes or
-//! ID formats with the reference system. The order desk must pass without any custom steps, and the
-//! harness must catch the bugs that these tests add.
+//! Tests the harness on the order desk, an example system written in Python. The order desk shares
+//! no names, routes or ID formats with the reference system. Its scenarios must pass without any
+//! custom steps, and the harness must catch the bugs that these tests add.
 //!
-//! Skipped without Python and its packages (see `python`).
+//! These tests are skipped if Python or the required packages are missing.
 
 use std::ffi::OsString;
 use std::fs;
@@ -164,7 +164,8 @@ fn catches_attempt_counted_after_work() {
     );
 }
 
-/// The `wrong-exhaustion-record` rule catches these bugs, even if no step checks for them.
+/// The packer stores a wrong record when an order runs out of attempts. The
+/// `wrong-exhaustion-record` rule must catch this, even though no step checks the record.
 #[test]
 fn catches_truncated_or_early_exhaustion_record() {
     let changes = [
@@ -277,7 +278,8 @@ fn unreached_stage_suggests_observed_calls() {
     );
 }
 
-/// A step that expects 0 calls would always pass if it misspelled the call's name.
+/// A step that expects 0 calls would always pass if the call's name were misspelled, so the harness
+/// must reject the misspelled name.
 #[test]
 fn rejects_misspelled_call_in_zero_count() {
     let Some(desk) = Desk::new() else { return };

@@ -112,8 +112,8 @@ fn record_only_adds_missing_keys() {
     assert_eq!(system.text(), written);
     let explored = system.expect_exit(0, &["explore"]);
     assert!(has_full_coverage(&explored), "{explored}");
-    // Reuse the manifest recorded from the fixed variant. It must catch the bug in the broken
-    // variant without injecting a fault.
+    // The manifest was recorded from the fixed variant of the worker. With the same manifest,
+    // `explore` must find the bug in the broken variant, even before it injects a fault.
     let broken = written.replace("VARIANT: fixed", "VARIANT: broken");
     fs::write(system.manifest(), broken).unwrap();
     let found = system.expect_exit(1, &["explore"]);

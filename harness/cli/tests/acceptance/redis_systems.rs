@@ -18,7 +18,7 @@ const CASES: [&str; 11] = [
     "finished-dead-letter",
     "killed-child",
     "two-groups",
-    // The remaining fixtures run in `redis_servers`.
+    // The remaining fixtures are tested in `redis_servers.rs`.
     "scripted",
     "server-outage",
     "conformance",

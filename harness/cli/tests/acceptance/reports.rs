@@ -1,4 +1,4 @@
-//! Tests the content of each report format, and that the formats agree.
+//! Tests the content of each report format.
 
 use std::fs;
 use std::path::Path;
@@ -220,7 +220,8 @@ fn regenerates_reports_from_run_directory() {
     assert_eq!(output.exit, Exit::Passed, "{}", output.err);
     assert_eq!(output.out, "DIR/reports/latest/report.html\n");
     for (name, before) in names.iter().zip(before) {
-        // Reports contain the run directory's path as it was given, so normalize that path.
+        // Reports contain the run directory's path as written on the command line. The two commands
+        // used different paths, so replace both with a placeholder.
         let directory = fs::read_link(&latest).unwrap();
         let expected = before.replace(directory.to_str().unwrap(), "RUN");
         let regenerated = read(name)

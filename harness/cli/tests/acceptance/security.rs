@@ -94,9 +94,9 @@ impl Project {
     /// Asserts that neither `output` nor any report contains a secret. Also asserts that `output`
     /// has no terminal escapes or CI commands.
     ///
-    /// The harness masks passwords, so the fixture also prints each generated password backward, as
-    /// `reversed:...`. That tells this test what to search for. Returns the number of such
-    /// passwords.
+    /// This test cannot read the generated passwords directly, because the harness masks them. The
+    /// fixture therefore also emits each password backward, as `reversed:...`, which is not masked.
+    /// Returns the number of passwords that were found in this way.
     fn assert_clean(&self, output: &Output) -> usize {
         let text = output_text(output);
         for forbidden in ["\x1b", "\x07", "\u{9b}", "\u{202e}", "##["] {
@@ -111,7 +111,7 @@ impl Project {
             .flat_map(|content| content.split("reversed:").skip(1))
             .filter_map(|rest| rest.split(|c: char| !c.is_ascii_alphanumeric()).next())
             .filter(|reversed| reversed.len() >= 32)
-            // Search for a prefix, because a truncated secret may have escaped masking.
+            // Search for only the first 10 characters, so that a truncated password is found too.
             .map(|reversed| reversed.chars().rev().take(10).collect())
             .collect();
         let canary_in_hex = "43414e415259";
@@ -126,7 +126,8 @@ impl Project {
     }
 }
 
-/// Reads every file. Also decompresses gzip files and decodes the base64 strings in them.
+/// Appends the text of every file under `directory` to `contents`. Also decompresses gzip data and
+/// decodes base64 strings, since either could hide a secret.
 fn read_all(directory: &Path, contents: &mut Vec<(PathBuf, String)>) {
     for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
@@ -298,8 +299,8 @@ fn assert_no_canary_leaks(project: &Project, path: &OsStr, driver: &str) {
     let rehearse = |arguments: &[&str]| {
         let mut command = project.rehearse(arguments);
         let output = command.env("PATH", path).output().unwrap();
-        // There is one password for PostgreSQL, one for RabbitMQ, and one for each of the three
-        // scenarios' Redis servers.
+        // Expect five passwords: one for PostgreSQL, one for RabbitMQ and three for Redis, because
+        // each scenario has its own Redis server.
         assert!(
             project.assert_clean(&output) >= 5,
             "{}",
@@ -366,7 +367,8 @@ fn redis_proxy_distrusts_other_users() {
     if !Uid::effective().is_root() {
         return;
     }
-    // `bash` exits at once, so its background process is no longer a descendant of this test.
+    // Connect as another user. Descendants of this test would be trusted, so `bash` exits at once
+    // and leaves the connection to an orphaned `cat`.
     let script = format!(
         "exec 3<>/dev/tcp/127.0.0.1/{}; cat <&3 >/dev/null 2>&1 &",
         address.port()

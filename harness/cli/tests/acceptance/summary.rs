@@ -13,7 +13,8 @@ use crate::wording::assert_wording;
 pub(crate) fn latest_report(project: &Path, name: &str) -> String {
     let runs = fs::read_dir(project.join("reports")).unwrap();
     let files = runs.map(|run| run.unwrap().path().join(name));
-    // Runs are named by their start time, and the link `latest` sorts after them.
+    // Run directories are named after their start time, so the greatest name is the latest run. The
+    // symlink `latest` sorts after all of them.
     let latest = files.filter(|file| file.exists()).max();
     fs::read_to_string(latest.unwrap_or_else(|| panic!("no run has `{name}`"))).unwrap()
 }
@@ -28,7 +29,7 @@ pub(crate) fn counts(project: &Path) -> Value {
     latest_json(project, "summary.json")["counts"].take()
 }
 
-/// Returns the result of each test in the latest exploration.
+/// Returns the result of each test in the latest run of `rehearse explore`.
 pub(crate) fn outcomes(project: &Path) -> Vec<Value> {
     let text = latest_report(project, "points.jsonl");
     let lines = text.lines();
@@ -37,7 +38,8 @@ pub(crate) fn outcomes(project: &Path) -> Vec<Value> {
         .collect()
 }
 
-/// Returns the counterexamples of the latest exploration that failed again when they were rerun.
+/// Returns the counterexamples from the latest run of `rehearse explore` that reproduced their
+/// failure when they were rerun.
 pub(crate) fn confirmed_counterexamples(project: &Path) -> Vec<Value> {
     let all = latest_json(project, "counterexamples.json");
     let all = all.as_object().unwrap().values();
@@ -68,10 +70,11 @@ struct Pattern {
     entries: Option<usize>,
     /// The name of a total that has an unexpected value.
     differs: Option<String>,
-    /// Data in the item's message, such as message names, manifest keys or SQL.
+    /// Strings that the item's text must contain, such as `M1`, a manifest key or SQL.
     mentions: Vec<String>,
-    /// The name of a snapshot of the first matching item's message. Only [`assert_evidence`] checks
-    /// it. Use it only if no ID or data identifies the outcome.
+    /// The name of a snapshot that the text of the first matching item must equal. Only
+    /// [`assert_evidence`] checks this field. Use it only if the other fields cannot identify the
+    /// item.
     snapshot: Option<String>,
 }
 
@@ -121,7 +124,7 @@ pub(crate) fn assert_evidence(scenario: &Value, pattern: &Value) {
         panic!("no {pattern} in\n{scenario}");
     };
     if let Some(name) = &parsed.snapshot {
-        // Sequence numbers vary between runs.
+        // Leave out the numbers of the history entries, because they vary between runs.
         let message = item["message"].as_str().unwrap();
         assert_wording(name, message.split(" (history: ").next().unwrap());
     }

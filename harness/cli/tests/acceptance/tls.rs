@@ -137,12 +137,14 @@ fn kills_are_exact_over_tls() {
         return;
     };
     assert_passes(&mut project.rehearse("template.yaml", &[], "kills"));
-    // The service writes this file itself, so this check does not rely on the proxies.
+    // The fake bank appends a line to this file for each charge, so this count does not rely on the
+    // proxies.
     let charges = fs::read_to_string(project.root.path().join("charges")).unwrap();
     assert_eq!(charges.lines().count(), 3);
     assert_no_credentials_in_files(project.root.path());
 
-    // Also test the system's root certificates, a mismatched host name and a plaintext client.
+    // Run again with three changes: trust the certificates in `SSL_CERT_FILE` instead of `ca`, use
+    // a host name that does not match the certificate, and let one client connect without TLS.
     let replacements = [
         (", ca: ca.pem", ""),
         ("localhost:POSTGRES_PORT", "127.0.0.1:POSTGRES_PORT"),
@@ -175,7 +177,8 @@ fn connection_failures_are_harness_errors() {
     ] {
         assert_mentions(&fail(original, replacement), &[cause]);
     }
-    // Only the wording tells these errors apart. Skip causes that come from the TLS library.
+    // These errors differ only in their wording, so compare them with a snapshot. If the cause was
+    // written by the TLS library, keep only the hint that follows it.
     let (from_cause, from_hint) = ("TLS: ", "; ");
     let errors = [
         ("localhost:POSTGRES", "127.0.0.1:POSTGRES", from_hint),

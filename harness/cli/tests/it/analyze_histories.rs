@@ -76,8 +76,9 @@ fn inconclusive_history_is_inconclusive() {
     assert_eq!(result.inconclusive.len(), 1, "{:?}", result.inconclusive);
 }
 
-/// Removing an event type or changing its fields requires a new schema version. Adding a type does
-/// not. Fields that have their default value may be omitted.
+/// Every stored event must still parse and serialize to the same values, although a field with its
+/// default value may be omitted. Removing an event type or changing its fields requires a new
+/// schema version. Adding an event type does not.
 #[test]
 fn every_event_kind_round_trips() {
     let mut kinds = BTreeSet::new();
@@ -129,7 +130,8 @@ fn rejects_file_that_is_not_a_history() {
     let (output, _) = run_analyze("rehearsal.yaml");
     assert_eq!(output.status.code(), Some(2));
     let text = String::from_utf8(output.stderr).unwrap();
-    // Undo the wrapping of long paths. If the error has a line number, the file was found and read.
+    // Long paths are wrapped, so join the lines. A line number in the error shows that the file was
+    // found and read.
     let text = text.replace([' ', '\n', '│'], "");
     assert!(text.contains("rehearsal.yaml:1"), "{text}");
     let (output, _) = run_analyze("missing.jsonl");

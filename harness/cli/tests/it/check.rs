@@ -1,4 +1,4 @@
-//! Static checks of scenarios against the built-in steps.
+//! Tests how scenarios are validated against the built-in steps before they run.
 //!
 //! Both `check` and `run` must report each error with its location and a suggestion, and exit with
 //! code 2 before starting anything.
@@ -15,8 +15,8 @@ fn fixture(name: &str) -> String {
     fs::read_to_string(fixtures.join(name)).unwrap()
 }
 
-/// Runs `command` on `feature`. Returns the output and whether a run was started. Uses the fixture
-/// manifest, with an observation added to each terminal state.
+/// Runs `command` on `feature`. Returns the output and whether a run was started. Uses the
+/// fixture's manifest, after adding an `observation` key to each terminal state.
 fn rehearse(command: &[&str], feature: &str) -> (Output, bool) {
     let manifest = fixture("rehearsal.yaml")
         .replace(
@@ -53,8 +53,8 @@ pub(crate) fn scenario(steps: &str) -> String {
     format!("Feature: F\n  Scenario: S\n{}\n", steps.join("\n"))
 }
 
-/// Asserts that `check` and `run` both reject `steps`. The diagnostics must match the snapshot
-/// `name` and contain the locations and suggestions in `data`.
+/// Asserts that `check` and `run` both reject `steps`. Their error output must match the snapshot
+/// `name` and contain every string in `data`.
 fn assert_rejected(name: &str, steps: &str, data: &[&str]) {
     let feature = scenario(steps);
     let [check_stderr, run_stderr] = [&["check"][..], &[]].map(|command| {

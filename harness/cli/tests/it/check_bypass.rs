@@ -14,7 +14,7 @@ use crate::environment::{idle_manifest, idle_system_with, open, start};
 use crate::needs;
 use crate::wording::assert_wording;
 
-/// Runs an empty rehearsal. While the rehearsal runs, calls `action` with the log directory.
+/// Runs a rehearsal that submits no messages. While it runs, calls `action` with the log directory.
 /// Returns `None` if the manifest needs a container engine and none is available.
 async fn rehearse(
     run: &str,

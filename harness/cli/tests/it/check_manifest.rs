@@ -8,7 +8,7 @@ use crate::mentions::assert_mentions;
 use crate::proxy_postgres::server;
 use crate::wording::assert_wording;
 
-/// A manifest with a database and a worker that these tests never start.
+/// A manifest with a database and a worker. These tests never start the worker.
 const MANIFEST: &str = "\
 version: 1
 name: books

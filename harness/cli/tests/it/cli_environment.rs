@@ -1,4 +1,5 @@
-//! Options from environment variables, and paths that default to the manifest's directory.
+//! Tests options that are set by environment variables, and default paths that are relative to the
+//! manifest's directory.
 
 use std::path::Path;
 use std::process::{Command, Output};

@@ -1,5 +1,5 @@
-//! Tests invalid input, which must produce one clear error and exit code 2. Also tests the commands
-//! that run no scenarios.
+//! Tests that invalid input produces one clear error and exit code 2. Also tests commands that do
+//! not run scenarios, such as `help` and `steps`.
 
 use std::fmt::Write as _;
 

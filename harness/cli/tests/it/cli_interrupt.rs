@@ -1,5 +1,5 @@
-//! Sends Ctrl-C to a real process. The runner must cancel its steps, tear down its scenarios,
-//! finish the reports and exit with code 130.
+//! Sends Ctrl-C to a process that is running scenarios. The process must cancel the running steps,
+//! tear down the scenarios, write the reports and exit with code 130.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! Exit codes, terminal output and reports of `rehearse run`, tested with the toy project.
+//! Tests the exit codes, terminal output and reports of `rehearse run`, using the fake project in
+//! `gherkin_toy`.
 
 use insta::Settings;
 use rehearsal_gherkin::Exit;
@@ -173,7 +174,7 @@ fn fail_fast_skips_remaining_scenarios() {
         .map(|name| scenario(name, "failed"))
         .concat();
     let sandbox = Sandbox::new(&[("features/a.feature", &format!("Feature: F\n{failing}"))]);
-    // CI parses the last line, so its format is stable.
+    // CI scripts parse the last line of the output, so its format must not change.
     for (option, last) in [
         ("--fail-fast", "0 passed, 1 failed, 2 skipped\n"),
         ("--fail-fast=2", "0 passed, 2 failed, 1 skipped\n"),
@@ -326,7 +327,7 @@ fn check_passes_only_accepted_failures() {
         Exit::Passed
     );
 
-    // The same scenario now fails for a different reason than the one in the accepted results.
+    // Edit the accepted results, so that they expect the scenario to fail for a different reason.
     let path = sandbox.path("accepted.json");
     let other_cause = std::fs::read_to_string(&path)
         .unwrap()

@@ -211,8 +211,7 @@ async fn lock_is_released_once_server_closes_connection() {
                 _ = tokio::io::copy(&mut from_client, &mut to_server) => {}
                 _ = tokio::io::copy(&mut from_server, &mut to_client) => {}
             }
-            // The client is gone. Half-close the upstream connection and wait for the server to
-            // close it.
+            // The client is gone. Send EOF to the server and wait for it to close the connection.
             tokio::io::AsyncWriteExt::shutdown(&mut to_server)
                 .await
                 .unwrap();

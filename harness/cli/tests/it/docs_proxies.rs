@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Returns the files of the module at `module`, a path without an extension.
+/// Returns the source files of a module. `module` is the module's path without `.rs`.
 fn module_files(module: &Path) -> Vec<PathBuf> {
     let mut found = vec![module.with_extension("rs")];
     if let Ok(entries) = fs::read_dir(module) {

@@ -148,7 +148,8 @@ async fn memory(fixture: Fixture) {
     fixture.finish().await;
 }
 
-/// Every task that waits for the process gets its exit code. By then, the output is complete.
+/// Every task that waits for a process receives the exit code. By then, all of the process's output
+/// is in its log.
 async fn exit_codes(fixture: Fixture) {
     let placement = with_timeout(fixture.driver.placement()).await.unwrap();
     let child = fixture
@@ -171,7 +172,7 @@ async fn exit_codes(fixture: Fixture) {
     fixture.finish().await;
 }
 
-/// A kill is reported as SIGKILL, and later signals fail.
+/// A killed process is reported as terminated by SIGKILL. Sending it another signal fails.
 async fn kills(fixture: Fixture) {
     let placement = with_timeout(fixture.driver.placement()).await.unwrap();
     let script = "sleep 1000 & echo started; wait";
@@ -191,7 +192,8 @@ async fn kills(fixture: Fixture) {
     fixture.finish().await;
 }
 
-/// Orphaned descendants are dead by the time the exit is reported.
+/// By the time that a process's exit is reported, all of its descendants are dead, including
+/// orphaned ones.
 async fn descendants(fixture: Fixture) {
     let placement = with_timeout(fixture.driver.placement()).await.unwrap();
     let suffix = fixture.kind.name.len();
@@ -221,7 +223,8 @@ async fn descendants(fixture: Fixture) {
     fixture.finish().await;
 }
 
-/// The driver reports SIGSTOP and SIGCONT, and can kill a suspended process.
+/// The driver reports when a process is suspended (SIGSTOP) or resumed (SIGCONT). It can also kill
+/// a suspended process.
 async fn suspension(fixture: Fixture) {
     let placement = with_timeout(fixture.driver.placement()).await.unwrap();
     let script = "while :; do echo tick; sleep 0.01; done";
@@ -247,7 +250,8 @@ async fn suspension(fixture: Fixture) {
     fixture.finish().await;
 }
 
-/// SIGTERM reaches the process. A process that ignores it is killed after the grace period.
+/// Stopping a process sends it SIGTERM. A process that ignores the signal is killed after the grace
+/// period.
 async fn graceful_stops(fixture: Fixture) {
     let placement = with_timeout(fixture.driver.placement()).await.unwrap();
     let script = "trap 'echo bye; exit 0' TERM; echo set; while :; do sleep 0.01; done";
@@ -301,7 +305,7 @@ async fn restarts(fixture: Fixture) {
     fixture.finish().await;
 }
 
-/// A missing program gives an error that names the process, and leaves nothing behind.
+/// If the program does not exist, the error names the process, and there is nothing to clean up.
 async fn failed_starts(fixture: Fixture) {
     let placement = with_timeout(fixture.driver.placement()).await.unwrap();
     for program in ["target/debug/no-such-worker", "no-such-worker"] {
@@ -324,7 +328,7 @@ async fn failed_starts(fixture: Fixture) {
     fixture.finish().await;
 }
 
-/// Dropping the last handle kills the process.
+/// Dropping the last `Child` handle of a process kills the process.
 async fn handles(fixture: Fixture) {
     let placement = with_timeout(fixture.driver.placement()).await.unwrap();
     let child = fixture
@@ -413,8 +417,8 @@ async fn ports(fixture: Fixture) {
     fixture.finish().await;
 }
 
-/// The harness can find the child process that owns a connection and kill only that child. It never
-/// mistakes the parent for a child.
+/// The harness can find the child process that owns a connection and kill only that child. If the
+/// parent owns the connection, the search returns an error.
 async fn children(fixture: Fixture) {
     let placement = with_timeout(fixture.driver.placement()).await.unwrap();
     let listener = tokio::net::TcpListener::bind((fixture.driver.host_address(), 0));

@@ -81,7 +81,8 @@ impl FakeHarness {
     }
 }
 
-/// Lists the entries of `root` and its state directory, except for the lock and the log.
+/// Lists the entries of `root` and `root/state`, except for those that are expected to remain after
+/// cleanup.
 fn leftovers(root: &Path) -> Vec<String> {
     let entries = [root.to_owned(), root.join("state")];
     let names = entries

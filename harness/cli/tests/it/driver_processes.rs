@@ -76,7 +76,8 @@ async fn reports_each_fatal_signal() {
     with_timeout(fixture.run.finish()).await;
 }
 
-/// The harness inherits ignored signals under `nohup`, or when a script starts it with `&`.
+/// The harness itself may start with some signals ignored, for example under `nohup`. The processes
+/// that it starts must still respond to those signals.
 #[test]
 fn children_do_not_inherit_ignored_signals() {
     let script =

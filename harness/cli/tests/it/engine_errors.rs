@@ -164,7 +164,8 @@ fn reports_missing_engine() {
     assert_error("connection_refused", &fixture.run_expecting_error(), &[]);
 }
 
-/// If run as root, this test switches to another user, because root ignores socket permissions.
+/// If this test runs as root, it runs `rehearse` as another user, because root ignores socket
+/// permissions.
 #[test]
 fn reports_permission_denied() {
     const UNPRIVILEGED_ID: u32 = 65534;

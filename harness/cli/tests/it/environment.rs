@@ -1,5 +1,5 @@
-//! Tests the `Environment` API directly: custom drivers, and cleanup of external servers after a
-//! failure.
+//! Tests the `Environment` API directly. Checks that custom drivers work, and that a failed start
+//! leaves no databases behind on an external server.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -29,8 +29,8 @@ pub(crate) fn idle_manifest() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/judge/idle.yaml")
 }
 
-/// Copies a fixture whose process only sleeps into a temporary directory, and applies
-/// `replacements` to the copied manifest.
+/// Copies the `idle.yaml` fixture into a temporary directory and applies `replacements` to the
+/// copy. The fixture's only process just sleeps.
 pub(crate) fn idle_system_with(replacements: &[(&str, &str)]) -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
     let mut text = std::fs::read_to_string(idle_manifest()).unwrap();
@@ -44,7 +44,7 @@ pub(crate) fn idle_system_with(replacements: &[(&str, &str)]) -> tempfile::TempD
     directory
 }
 
-/// Opens a run that keeps its reports and state in `directory`.
+/// Opens an `Environment` that keeps its reports and state in `directory`.
 pub(crate) async fn open(
     run: &str,
     manifest: &Path,
@@ -87,9 +87,9 @@ pub(crate) async fn start(
     Rehearsal::start(environment, &Plan::default(), &info, scenario_directory).await
 }
 
-/// A custom driver that runs processes on the host and puts the proxies on another loopback
-/// address. It also sets the environment variable `TOY`, which the test script uses as its URL
-/// path.
+/// A custom driver that runs processes on the host and makes the proxies listen on
+/// `HARNESS_ADDRESS`. It also sets the environment variable `TOY`, which `SHOP_SCRIPT` uses as the
+/// path of its HTTP request.
 const TOY_DRIVER: DriverKind = DriverKind {
     name: "toy",
     needs_engine: false,

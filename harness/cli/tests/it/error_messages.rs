@@ -1,4 +1,5 @@
-//! Error messages must give the address, the cause and a fix, and never contain `Debug` output.
+//! Error messages must say what failed, why it failed and how to fix it. They must never contain
+//! `Debug` output.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -161,7 +162,8 @@ fn unresponsive_dependency_times_out() {
     assert_wording("unresponsive_dependency", &errors.join("\n"));
 }
 
-/// Creates a system with a worker whose manifest entry is `worker`.
+/// Creates a system with a process named `worker`. The argument is the YAML that defines this
+/// process.
 fn with_worker(worker: &str) -> TempDir {
     let root = TempDir::new().unwrap();
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/judge");
@@ -198,7 +200,7 @@ fn failed_readiness_check_shows_status() {
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(3), "{printed}");
     assert_mentions(&printed, &["/missing", "2xx", "404"]);
-    // The process never used its queue URL. But it did respond over HTTP, so the hint must not
-    // suggest the queue URL as the cause.
+    // The process never connected to the queue in `ORDERS`. But it did respond over HTTP, so the
+    // hint must not blame that variable.
     assert!(!printed.contains("ORDERS"), "{printed}");
 }

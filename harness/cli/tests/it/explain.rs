@@ -1,4 +1,4 @@
-//! `rehearse explain`, and the hints that point to it.
+//! Tests `rehearse explain` and the hints that suggest running it.
 
 use std::process::Command;
 

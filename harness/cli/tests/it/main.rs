@@ -1,5 +1,5 @@
-//! Fast integration tests. They share one executable because each executable has to link every
-//! crate.
+//! Fast integration tests. They share one executable to save build time, because each additional
+//! executable would have to link every crate again.
 
 #![allow(unreachable_pub)]
 #![allow(clippy::unwrap_used, reason = "test helpers may panic")]

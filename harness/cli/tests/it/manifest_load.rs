@@ -1,4 +1,5 @@
-//! Loading valid manifests: parsed values, defaults and the examples in the docs.
+//! Tests that valid manifests load with the expected values and defaults. Also loads the example
+//! manifests in `docs/`.
 
 use std::path::Path;
 use std::time::Duration;
@@ -113,7 +114,8 @@ fn repository_manifest_loads() {
     let original = concat!(env!("CARGO_MANIFEST_DIR"), "/../../rehearsal.yaml");
     let path = directory.path().join("rehearsal.yaml");
     std::fs::copy(original, &path).unwrap();
-    // Create any message content files that are missing, so that only the manifest is checked.
+    // The manifest refers to files that hold message content. Create them, so that this test checks
+    // only the manifest.
     if let Err(error) = Manifest::load(&path) {
         for problem in error.problems() {
             let ManifestErrorKind::FileNotFound { path } = &problem.kind else {

@@ -1,4 +1,5 @@
-//! Finds data, such as names, paths and flags, in text whose wording may change.
+//! Helpers that look for a name, path or flag in output, so that tests do not depend on the wording
+//! around it.
 
 /// Returns whether `text` contains `data` as a whole word. For example, `M12` does not mention
 /// `M1`.

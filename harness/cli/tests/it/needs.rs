@@ -1,8 +1,8 @@
 //! Skips tests whose requirements are not installed.
 //!
-//! A skipped test prints `SKIPPED` directly to stderr, bypassing the test runner's capture. If the
-//! requirement is listed in `REHEARSE_REQUIRE`, the test fails instead. `.ci/run` sets that
-//! variable to everything that is installed on the machine.
+//! A skipped test prints `SKIPPED` directly to stderr, so that the test runner does not hide it. If
+//! the missing requirement is listed in `REHEARSE_REQUIRE`, the test fails instead. `.ci/run` sets
+//! that variable to the requirements that are installed on the machine.
 
 use std::io::Write as _;
 use std::process::Command;
@@ -63,7 +63,7 @@ impl Requirement {
     }
 }
 
-/// Returns the browser's command name, or reports a skip if none is installed.
+/// Returns the command that starts Chromium. If none is installed, reports the test as skipped.
 pub(crate) fn chromium() -> Option<&'static str> {
     let candidates = ["chromium", "chromium-browser", "google-chrome"];
     let found = candidates.into_iter().find(|program| {
@@ -77,7 +77,7 @@ pub(crate) fn chromium() -> Option<&'static str> {
     found
 }
 
-/// Returns whether `rabbitmq-server` is installed, and reports a skip if not.
+/// Returns whether `rabbitmq-server` is installed. If not, reports the test as skipped.
 pub(crate) fn rabbitmq() -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut directories = std::env::split_paths(&path).chain(["/usr/sbin".into()]);
@@ -88,7 +88,7 @@ pub(crate) fn rabbitmq() -> bool {
     found
 }
 
-/// Returns whether `redis-server` is installed, and reports a skip if not.
+/// Returns whether `redis-server` is installed. If not, reports the test as skipped.
 pub(crate) fn redis() -> bool {
     let result = Command::new("redis-server").arg("--version").output();
     result
@@ -96,7 +96,7 @@ pub(crate) fn redis() -> bool {
         .is_ok()
 }
 
-/// Returns whether a container engine responds, and reports a skip if not.
+/// Returns whether a container engine responds. If not, reports the test as skipped.
 pub(crate) fn docker() -> bool {
     let result = Command::new("docker").arg("version").output();
     let reason = match result {
@@ -108,7 +108,8 @@ pub(crate) fn docker() -> bool {
     false
 }
 
-/// Unwraps `result`, or reports a skip and returns `None` if no engine is available.
+/// Unwraps `result`. If no container engine is available, reports the test as skipped and returns
+/// `None`.
 ///
 /// # Panics
 /// Panics on any other engine error.

@@ -1,4 +1,5 @@
-//! Checks that the harness sources contain no terms from the reference system's domain.
+//! The harness must work with any system. This test checks that its source code does not use words
+//! that are specific to the reference system.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,9 +7,9 @@ use std::path::{Path, PathBuf};
 /// Terms that belong to the reference system.
 const FORBIDDEN_WORDS: [&str; 2] = ["document", "notification"];
 
-/// Allowed: the Cucumber Messages name for a feature file.
+/// Allowed because the Cucumber Messages format uses this name for a feature file.
 const CUCUMBER_EXCEPTION: &str = "gherkinDocument";
-/// Allowed in JavaScript: the DOM API.
+/// Allowed in JavaScript files because they are part of the DOM API.
 const DOM_EXCEPTIONS: [&str; 2] = ["document.documentElement", "document."];
 
 #[test]

@@ -1,5 +1,5 @@
-//! Checks that verdicts depend only on structured data: no rule or step reads a human-readable
-//! summary.
+//! Checks that verdicts depend only on structured data. No rule or step may read a `summary` field,
+//! because that text is meant for people and its wording can change.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -51,7 +51,8 @@ fn rules_and_steps_do_not_read_summaries() {
         let tests = test_only_modules(&sources);
         for (path, text) in &sources {
             let name = path.file_stem().unwrap().to_str().unwrap();
-            // Skip test code, including the module that builds histories for other crates' tests.
+            // Skip test code. The `story` module is test code too: it builds histories for tests in
+            // other crates.
             if tests.contains(name) || name == "story" {
                 continue;
             }

@@ -19,7 +19,7 @@ use support::{Dependency, Peer, context};
 const GET: &str = "GET /a HTTP/1.1\r\nHost: service.example\r\n\r\n";
 const REPLY: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nhi";
 
-/// A proxy in front of a dependency that the test controls.
+/// An HTTP proxy and the fake dependency behind it. The test writes the dependency's replies.
 struct Fixture {
     recorder: Arc<Recorder>,
     gate: Arc<Gate>,
@@ -46,7 +46,8 @@ impl Fixture {
         Peer::connect(self.proxy.address()).await
     }
 
-    /// Completes one request, then returns the client and the dependency's end of the connection.
+    /// Sends one request and its reply through the proxy. Returns the client's socket and the
+    /// dependency's socket, which are both still open.
     async fn warm_connection(&self) -> (Peer, Peer) {
         let mut client = self.client().await;
         client.send(GET).await;

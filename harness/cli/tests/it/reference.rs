@@ -206,7 +206,8 @@ struct Member {
     fields: Vec<Self>,
 }
 
-/// Reads the members of a type from a file. This relies on the layout that `rustfmt` produces.
+/// Reads the fields or variants of a type from the source code in `file`. The parsing relies on the
+/// layout that `rustfmt` produces.
 fn members(file: &str, declaration: &str) -> Vec<Member> {
     let source = fs::read_to_string(harness_path(file)).unwrap();
     let pattern = Regex::new(&format!(r"(?s){declaration}(?:<'a>)? \{{\n(.*?)\n\}}")).unwrap();

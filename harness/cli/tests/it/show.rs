@@ -35,7 +35,7 @@ fn hides_routine_entries_by_default() {
 fn message_filter_includes_calls() {
     let text = show(&["--message", "M2"]).out;
     assert!(text.contains("insert into put_aside"), "{text}");
-    // Entry 71 is the exit of the process that had M2 in flight.
+    // Entry 71 records that a process exited while it was handling M2.
     assert!(text.contains(" 71 "), "{text}");
     assert!(text.contains("When M1 and M2 are submitted"), "{text}");
     assert!(!text.contains(" M1  "), "{text}");
@@ -53,7 +53,8 @@ fn filters_by_process_or_incarnation() {
 #[test]
 fn around_shows_all_nearby_entries() {
     let text = show(&["--around", "43"]).out;
-    // This text comes from the fixture, so it does not depend on the harness's current wording.
+    // The expected text is stored in the fixture, so it does not change when the harness's wording
+    // does.
     assert!(
         text.contains(" 43 ") && text.contains("the gate was closed"),
         "{text}"
@@ -78,7 +79,7 @@ fn unknown_filter_value_gets_suggestion() {
     assert_mentions(&output.err, &["reports/latest", "summary.json"]);
 }
 
-/// Creates a run directory with one scenario that has the fixture's history.
+/// Creates a run directory with one scenario, whose history is a copy of `failed.jsonl`.
 fn run_directory() -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
     let scenario = directory.path().join("parcels-7-a-killed-packer");

@@ -1,4 +1,4 @@
-//! Layout rules of the harness that the compiler does not enforce.
+//! Checks rules about the harness's modules and crates that the compiler does not enforce.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -56,7 +56,8 @@ fn top_level_module(path: &Path) -> String {
     first.file_stem().unwrap().to_string_lossy().into_owned()
 }
 
-/// Returns `a` for `a::b`, and `a` and `d` for `{a::{b, c}, d}`.
+/// Returns the first segment of each path in a `use` tree. For example, `a::b` gives `[a]`, and
+/// `{a::{b, c}, d}` gives `[a, d]`.
 fn first_segments(tree: &str) -> Vec<&str> {
     let word = |start: usize| {
         let mut words = tree[start..]

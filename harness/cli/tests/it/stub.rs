@@ -1,4 +1,4 @@
-//! HTTP stubs: their replies, and the requests that they record.
+//! Tests how HTTP stubs reply to requests and record them.
 #![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::sync::{Arc, Mutex};
@@ -153,7 +153,8 @@ async fn records_writes_per_job_before_replying() {
     assert_eq!(&request.body[..], br#"{"job_id":"j-1"}"#);
 }
 
-/// Posts a payment and returns the status and body. An empty `key` omits the header.
+/// Posts a payment and returns the reply's status and body. If `key` is empty, no `Idempotency-Key`
+/// header is sent.
 async fn pay(stub: &Stub, job: &str, key: &str, body: &'static str) -> (u16, String) {
     let url = format!("http://{}/payments/{job}", stub.address());
     let mut request = reqwest::Client::new().post(url).body(body);

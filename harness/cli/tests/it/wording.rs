@@ -1,4 +1,5 @@
-//! Snapshots for the wording of messages. Other assertions should use IDs, error variants and data.
+//! Compares user-facing text with snapshots. Only these snapshots should depend on exact wording.
+//! Other assertions should check IDs, error variants or values.
 
 /// Compares `text` with `snapshots/wording/NAME.snap`. Details that vary between runs are masked.
 pub(crate) fn assert_wording(name: &str, text: &str) {

@@ -1,5 +1,5 @@
-//! A complete toy protocol. Each request is a line, `STORE <id>` or `PING`, and each reply is `OK`
-//! or `ERR <code>`.
+//! Implements a toy protocol. Each request is one line, either `STORE <id>` or `PING`. Each reply
+//! is either `OK` or `ERR <code>`.
 
 use std::io;
 use std::sync::Arc;

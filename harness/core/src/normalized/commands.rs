@@ -12,7 +12,7 @@ pub fn without_ids(key: &str) -> String {
     key.join(":").replace(char::is_whitespace, "_")
 }
 
-/// Returns a short name for a list of commands. The name of the last command is used.
+/// Returns the name of the last command, such as `LPUSH`, as a short name for the whole list.
 pub(crate) fn names(commands: &[String]) -> Vec<String> {
     let last = commands.last().into_iter();
     last.filter_map(|command| command.split(' ').next())
@@ -31,8 +31,8 @@ pub fn contains_all(expected: &[String], actual: &[String]) -> bool {
     })
 }
 
-/// Compares two normalized Redis keys. `{}` matches any part, because an ID may have been detected
-/// in only one of the keys.
+/// Compares two normalized Redis keys, part by part. Parts are separated by `:`. The placeholder
+/// `{}` matches any part, because an ID may have been recognized in only one of the keys.
 fn keys_match(one: &str, other: &str) -> bool {
     let (one, other): (Vec<&str>, Vec<&str>) =
         (one.split(':').collect(), other.split(':').collect());

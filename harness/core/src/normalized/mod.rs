@@ -1,5 +1,5 @@
-//! Normalized calls. Normalizing removes IDs and other variable data from a call. The result is the
-//! same each time that a line of code makes the call, for any message and in any run.
+//! Normalized calls. Normalizing removes IDs and other variable data from a call. All calls that
+//! one line of code makes then have the same form, for any message and in any run.
 //!
 //! | protocol | normalized form |
 //! |---|---|
@@ -42,7 +42,7 @@ pub struct NormalizedCall {
 pub enum Signature {
     /// The statements of one PostgreSQL round trip, joined by `; `.
     Statements(String),
-    /// A `COMMIT`. The text lists the statements in the transaction that may write.
+    /// A `COMMIT`. The string lists those statements of the transaction that can modify data.
     Commit(String),
     /// An SQS action or an AMQP method.
     Action {
@@ -63,7 +63,8 @@ pub enum Signature {
 }
 
 impl NormalizedCall {
-    /// Returns patterns that select this call, from the shortest to the full text.
+    /// Returns the names by which a user can refer to this call, shortest first. The last name is
+    /// the call's full text.
     pub fn names(&self) -> Vec<String> {
         let mut names = match &self.signature {
             Signature::Statements(statements) => statement::short_names(statements),
@@ -134,17 +135,17 @@ impl fmt::Display for Signature {
     }
 }
 
-/// Keywords and common PostgreSQL functions that can precede a parenthesis and never write. The
-/// list does not have to be complete. A missing entry only makes `explore` test an extra crash
-/// point.
+/// SQL keywords and common functions that can be followed by `(` and never modify data. The list
+/// does not have to be complete. An unlisted function is assumed to write, which only makes
+/// `explore` test an extra crash point.
 const READ_ONLY_WORDS: &str = "all and any array array_agg as avg bool_and bool_or by cast \
     clock_timestamp coalesce count current_database current_schema current_setting else exists \
     extract filter from greatest hashtext hashtextextended in join lateral least length lower \
     make_interval max min not now nullif on or over select set_config string_agg sum then \
     unnest upper using values version when where";
 
-/// Returns whether a statement calls a function or procedure that may write. PostgreSQL's reply
-/// does not reveal such writes.
+/// Returns whether a statement calls a function or procedure that may modify data. PostgreSQL's
+/// reply does not show whether the function changed anything.
 pub fn calls_function(statement: &str) -> bool {
     has_call(&tokens(statement))
 }

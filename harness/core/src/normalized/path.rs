@@ -5,8 +5,11 @@ use crate::url::match_path;
 /// The placeholder for an ID.
 pub(crate) const ID: &str = "{}";
 
-/// Replaces each ID in a path with `{}`. A segment is an ID if it looks like one, or if the first
-/// matching route has a placeholder in that position.
+/// Replaces each ID in `path` with `{}`.
+///
+/// A segment is an ID if `is_id` accepts it. In addition, the first of `routes` that has
+/// placeholders and matches `path` marks segments as IDs. For example, the route `/files/{message}`
+/// turns `/files/north` into `/files/{}`.
 pub fn without_ids<'a>(path: &str, routes: impl IntoIterator<Item = &'a str>) -> String {
     let route = routes
         .into_iter()
@@ -32,8 +35,8 @@ fn without_id(segment: &str) -> &str {
     if is_id(segment) { ID } else { segment }
 }
 
-/// Returns whether a segment is a placeholder or contains a digit. API versions such as `v2` are
-/// not IDs.
+/// Returns whether a path segment looks like an ID: it is `*`, is enclosed in braces, or contains a
+/// digit. API versions such as `v2` are not IDs.
 pub(crate) fn is_id(segment: &str) -> bool {
     let is_version = segment.strip_prefix(['v', 'V']).is_some_and(|rest| {
         !rest.is_empty() && rest.chars().all(|c| c.is_ascii_digit() || c == '.')

@@ -1,4 +1,4 @@
-//! Patterns that select calls by a part of their normalized form.
+//! Patterns that are matched against normalized calls. A pattern may describe only part of a call.
 
 use super::statement::canonical;
 use super::tokenize::{self, tokens};
@@ -12,11 +12,13 @@ pub enum SignaturePattern {
     /// Matches a `COMMIT` whose transaction contains these tokens. An empty list matches any
     /// `COMMIT`.
     Commit(Vec<String>),
-    /// Matches this action or its batch variant, optionally on one queue.
+    /// Matches this queue action, such as `DeleteMessage`, or its batch variant. If a queue name is
+    /// given, the call must use that queue.
     Action(String, Option<String>),
     /// Matches this HTTP method and normalized path. `*` matches any method or path.
     Request(String, String),
-    /// Matches these Redis commands. If the pattern includes keys, the keys must match too.
+    /// Matches a call that contains all of these Redis commands. If the pattern names Redis keys,
+    /// the keys must match too.
     Commands(Vec<String>),
 }
 

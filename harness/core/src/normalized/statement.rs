@@ -1,5 +1,5 @@
-//! Normalizes one SQL statement by removing its values, sorting its columns and collapsing lists of
-//! rows.
+//! Normalizes one SQL statement: replaces its values with `?`, sorts its columns, and keeps only
+//! the first row of a `values` list.
 
 use super::tokenize::{VALUE, join_tokens, tokens};
 
@@ -41,7 +41,8 @@ pub fn may_write(normalized: &str) -> bool {
     !reads.contains(&verb)
 }
 
-/// Returns the verb and the table of a write, such as `insert into jobs`, for use as a short name.
+/// Returns short names for a statement that writes. A short name consists of the verb and the
+/// table, such as `insert into jobs`. The result is empty for other statements.
 pub(crate) fn short_names(normalized: &str) -> Vec<String> {
     let tokens = tokens(normalized);
     let words: Vec<&str> = tokens.iter().map(String::as_str).collect();
@@ -50,7 +51,7 @@ pub(crate) fn short_names(normalized: &str) -> Vec<String> {
         ["update", ..] => 2,
         _ => return Vec::new(),
     };
-    // A schema-qualified name has three tokens.
+    // A name such as `app.jobs` consists of three tokens instead of one.
     let qualified = words.get(length) == Some(&".");
     let length = if qualified { length + 2 } else { length };
     match tokens.get(..length) {
@@ -76,7 +77,8 @@ pub(crate) fn canonical(mut tokens: Vec<String>) -> Vec<String> {
     tokens
 }
 
-/// Replaces the names of savepoints, prepared statements and cursors, which are often generated.
+/// Replaces the name of a savepoint, prepared statement or cursor with `?`, because database
+/// drivers often generate these names.
 fn mask_generated_names(tokens: &mut [String]) {
     let verb = tokens.first().cloned().unwrap_or_default();
     if ![
@@ -182,7 +184,7 @@ fn join_list(parts: &[Vec<String>]) -> Vec<String> {
     parts.join(&",".to_owned())
 }
 
-/// Sorts the columns of an `insert` together with their values.
+/// Sorts the columns of an `insert` by name, and reorders the values to match.
 fn sort_insert(tokens: Vec<String>) -> Vec<String> {
     let Some(into) = tokens
         .windows(2)

@@ -1,7 +1,8 @@
 //! Shortens SQL to its verb and table, such as `insert into jobs`, for terminal output.
 //!
-//! Messages, histories and reports keep the full SQL. A command shortens its text just before it
-//! prints it, so names that must resolve, such as those in generated steps, never change.
+//! Error messages, histories and reports store the full SQL, and the CLI shortens it only when
+//! printing. Text that the harness parses again, such as a generated scenario step, therefore
+//! always contains the full SQL.
 
 use super::tokenize::{VALUE, join_tokens, tokens};
 use crate::text::short_list;
@@ -10,7 +11,7 @@ use crate::text::short_list;
 /// user wrote or can copy.
 const MAX_QUOTED_CHARS: usize = 60;
 
-/// The number of tokens to show of a statement that has no table.
+/// The number of tokens to show when a statement has no table.
 const MAX_TOKENS: usize = 4;
 
 /// How much of an SQL statement to print.
@@ -23,18 +24,19 @@ pub enum SqlDetail {
 }
 
 impl SqlDetail {
-    /// Returns the level of detail for the value of `--verbose`.
+    /// Returns `Full` if `--verbose` was given, and `Short` otherwise.
     pub fn from_verbose(verbose: bool) -> Self {
         if verbose { Self::Full } else { Self::Short }
     }
 
-    /// Formats one call. A call that is not SQL is returned unchanged.
+    /// Formats the description of one call. A description that is not SQL is returned unchanged.
     pub fn format_call(self, call: &str) -> String {
         let summary = (self == Self::Short).then(|| summarize(call)).flatten();
         summary.unwrap_or_else(|| call.to_owned())
     }
 
-    /// Formats text that may contain SQL in backticks, in double quotes or in timeline lines.
+    /// Formats text that may contain SQL. SQL is recognized in backticks, in double quotes, and in
+    /// the lines of a printed timeline.
     pub fn format_text(self, text: &str) -> String {
         if self == Self::Full {
             return text.to_owned();
@@ -55,7 +57,8 @@ fn shorten_timeline_call(line: &str) -> Option<String> {
     Some(format!("{columns}: {}{reply}", summarize(call)?))
 }
 
-/// Shortens long quoted SQL. An ellipsis shows that the result is not a complete pattern.
+/// Shortens long SQL that is enclosed in quotes. Appends an ellipsis to warn the user that the
+/// shortened SQL cannot be copied as a pattern.
 fn shorten_quoted(line: &str) -> String {
     let mut shortened = String::new();
     let mut rest = line;
@@ -99,7 +102,8 @@ fn summarize_statement(words: &[&str]) -> Option<String> {
     match words {
         ["insert" | "update" | "delete" | "merge", ..] => write_at(words, 0),
         ["with", ..] if !words.contains(&"(") => None,
-        // A `with` query is named after its write, even if the main statement only selects.
+        // If a `with` query contains a write, summarize that write, even if the main statement is a
+        // `select`.
         ["with", ..] => outermost(words, write_at).or_else(|| outermost(words, read_at)),
         ["select", ..] => outermost(words, read_at)
             .or_else(|| (words.len() > MAX_TOKENS).then(|| first_tokens(words))),
@@ -111,7 +115,8 @@ fn summarize_statement(words: &[&str]) -> Option<String> {
     }
 }
 
-/// Returns the first match among those that are nested in the fewest parentheses.
+/// Tries `match_at` at every position, and returns the result from the position that is nested in
+/// the fewest parentheses. The earliest position wins a tie.
 fn outermost(words: &[&str], match_at: fn(&[&str], usize) -> Option<String>) -> Option<String> {
     let mut depth = 0_i32;
     let matches = words.iter().enumerate().filter_map(|(at, word)| {
@@ -122,9 +127,10 @@ fn outermost(words: &[&str], match_at: fn(&[&str], usize) -> Option<String>) -> 
     Some(summary)
 }
 
-/// Summarizes the write that starts at `at`, if there is one.
+/// Summarizes the `insert`, `update`, `delete` or `merge` that starts at index `at`, if there is
+/// one.
 fn write_at(words: &[&str], at: usize) -> Option<String> {
-    // This excludes `for update` and `do update`.
+    // In `for update` and `do update`, the word `update` does not start a statement.
     if !matches!(words[..at].last(), None | Some(&("(" | ")"))) {
         return None;
     }
@@ -138,7 +144,8 @@ fn write_at(words: &[&str], at: usize) -> Option<String> {
     Some(format!("{verb} {}", table(target)?))
 }
 
-/// Summarizes the `from` clause at `at`, unless it reads a subquery or a part of a `with` query.
+/// Summarizes the `from` clause that starts at index `at`. Returns `None` if the clause refers to a
+/// subquery or to a name defined by `with`.
 fn read_at(words: &[&str], at: usize) -> Option<String> {
     if words[at] != "from" || words[..at].last() == Some(&"distinct") {
         return None;

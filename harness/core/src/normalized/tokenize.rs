@@ -52,7 +52,7 @@ fn word(name: &str) -> String {
     word
 }
 
-/// Returns whether the last token is a unary sign and not a binary operator.
+/// Returns whether the last token is a sign, as in `a = -1`, and not an operator, as in `a - 1`.
 fn ends_with_unary_sign(tokens: &[String]) -> bool {
     let [before @ .., last] = tokens else {
         return false;

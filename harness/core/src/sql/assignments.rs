@@ -6,7 +6,8 @@ use std::vec::IntoIter;
 
 use super::lexer::{Lexer, Token};
 
-/// The new column values of a row. Repeating the same assignments leaves the row unchanged.
+/// The values that a statement assigns to the columns of a row. Repeating the same assignments
+/// leaves the row unchanged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assignments {
     /// The table name without its schema.
@@ -47,7 +48,8 @@ const PURE_FUNCTIONS: [&str; 20] = [
     "decode",
 ];
 
-/// Keywords that are values or parts of type names.
+/// Keywords that may appear in a value expression, such as `null` or the words in `timestamp with
+/// time zone`.
 const VALUE_KEYWORDS: [&str; 20] = [
     "null",
     "true",
@@ -104,7 +106,8 @@ fn parse_update(tokens: &mut AssignedTokens<'_>) -> Option<Assignments> {
 }
 
 /// Parses `insert into TABLE [as ALIAS] (COLUMNS) values (ROW) on conflict (COLUMNS) do update set
-/// …`. The row must set all conflict columns, so that a repeat is certain to conflict.
+/// …`. Every column after `on conflict` must be one of the inserted columns. This ensures that
+/// running the statement again updates the row instead of inserting another.
 fn parse_upsert(tokens: &mut AssignedTokens<'_>) -> Option<Assignments> {
     let table = table(tokens)?;
     if tokens.next_if(|token| token.is("as")).is_some() {
@@ -179,7 +182,7 @@ fn assignments(
     }
 }
 
-/// Parses a value expression, and returns it with the token that ends it.
+/// Parses a value expression. Returns its parts and the token that follows it.
 fn value<'a>(
     tokens: &mut AssignedTokens<'a>,
     excluded: &[(String, Vec<ValuePart>)],

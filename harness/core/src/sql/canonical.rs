@@ -1,15 +1,17 @@
 //! Converts SQL to a canonical form, so that the harness can search executed statements for the
 //! patterns in the manifest.
 //!
-//! - Tokens are joined by a separator, so a match starts and ends at token boundaries.
+//! - Tokens are joined by a separator character, so that a substring search matches only whole
+//!   tokens.
 //! - Keywords and unquoted names are in lower case. Unnecessary quotes and the schema `public` are
 //!   removed.
 //! - Comments are removed, and each literal is a single token. SQL inside a comment or a literal
 //!   therefore never matches.
 //! - SQL that is not executed is removed, such as a function body or the query after `EXPLAIN`.
 //!
-//! If a session has set its `search_path`, unqualified tables belong to the first schema in the
-//! path. In such a session, an unqualified table in a pattern is ambiguous: see
+//! A table name is *unqualified* if it has no schema. If a session has set its `search_path`, its
+//! unqualified tables are assumed to be in the first schema of that path. A pattern with an
+//! unqualified table may or may not refer to that schema, so such a match is reported as
 //! [`Found::Unqualified`].
 
 use std::borrow::Cow;
@@ -27,16 +29,16 @@ const SEPARATOR: char = '\u{1}';
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Canonical {
     text: String,
-    /// The offset of the main statement, after any `WITH` list. PostgreSQL's command tag, such as
-    /// `UPDATE 1`, describes only the main statement.
+    /// The offset of the main statement, which follows the `WITH` list if there is one. The row
+    /// count in PostgreSQL's reply, such as `UPDATE 1`, covers only the main statement.
     main: usize,
-    /// Whether any table lacks a schema.
+    /// Whether any table name is written without a schema.
     unqualified: bool,
     tokens: TokenFilter,
 }
 
-/// A Bloom filter of the tokens in a text. The harness compares every call with every stage's
-/// pattern, and the filter rules out most patterns cheaply.
+/// A Bloom filter of the tokens in a text. The harness compares every call with the pattern of
+/// every stage. The filter avoids a substring search for most patterns that do not match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct TokenFilter([u64; 4]);
 
@@ -61,18 +63,21 @@ impl TokenFilter {
 pub struct NameScope<'a> {
     /// The session's temporary tables.
     pub temporary: Option<&'a BTreeSet<String>>,
-    /// The schema for unqualified tables.
+    /// The schema to assume for table names that are written without one.
     pub schema: Option<&'a str>,
 }
 
 /// The part of a statement that matched a pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// The main statement, which the command tag describes.
+    /// The pattern matched the main statement, so the row count in PostgreSQL's reply applies to
+    /// the match.
     Main,
-    /// Only the `WITH` list, which the command tag does not describe.
+    /// The pattern matched only with the `WITH` list included. PostgreSQL reports no row count for
+    /// that part of a statement.
     WithClause,
-    /// An unqualified table name, in a session that has set its own `search_path`.
+    /// The pattern matched, but it names a table without a schema, and the session has changed its
+    /// `search_path`. The statement may therefore refer to a different table with the same name.
     Unqualified,
 }
 
@@ -95,7 +100,7 @@ impl Canonical {
         writer.finish()
     }
 
-    /// Returns whether any table lacks a schema.
+    /// Returns whether any table name is written without a schema.
     pub(super) fn is_unqualified(&self) -> bool {
         self.unqualified
     }
@@ -108,8 +113,8 @@ impl Canonical {
         {
             return None;
         }
-        // A pattern starts with a separator, so `main` points at the separator before the main
-        // statement.
+        // `self.main` is the offset of the separator before the main statement. That separator must
+        // be included, because every pattern starts with one.
         let is_main = self.text[self.main..].contains(&pattern.text);
         Some(if is_main {
             Found::Main
@@ -124,7 +129,8 @@ struct Writer<'a> {
     text: String,
     main: usize,
     scope: NameScope<'a>,
-    /// The offset of a table name that may turn out to have no schema.
+    /// The offset of the name that was just written, if that name is in the position of a table.
+    /// The next token shows whether it is a table without a schema.
     table: Option<usize>,
     unqualified: bool,
     /// The kind of the previous token.
@@ -223,8 +229,8 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Adds the session's schema to the previous table name, unless `next` shows that the name is
-    /// already qualified.
+    /// Inserts the session's schema before the table name that was just written. Does nothing if
+    /// `next` is a dot, because the statement then names a schema itself.
     fn qualify(&mut self, next: Token<'_>) {
         let Some(start) = self.table.take() else {
             return;
@@ -240,8 +246,8 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Removes a trailing `public` schema and any database name before it. Returns whether anything
-    /// was removed.
+    /// If the output ends with the schema `public`, removes the schema and any database name before
+    /// it. Returns whether anything was removed.
     fn drop_public(&mut self) -> bool {
         const PUBLIC: &str = "\u{1}public\u{1}";
         if !self.text.ends_with(PUBLIC) {
@@ -255,7 +261,8 @@ impl<'a> Writer<'a> {
         if self.text.len() == 1 {
             self.text.clear();
         }
-        // The next name is fully qualified, so it is not a temporary table.
+        // The table name that follows was written as `public.name`, so it cannot refer to a
+        // temporary table.
         self.last = PreviousToken::Dot;
         true
     }

@@ -1,5 +1,6 @@
-//! Finds the part of a statement that is actually executed, which excludes function bodies and
-//! queries after `EXPLAIN`. Also finds where the main statement starts after a `WITH` list.
+//! Finds the part of a statement that PostgreSQL executes. For example, the body in `CREATE
+//! FUNCTION` and the query after `EXPLAIN` are not executed. This module also finds where the main
+//! statement starts after a `WITH` list.
 
 use super::lexer::Token;
 
@@ -15,7 +16,7 @@ pub(super) struct DefinitionScanner {
 enum DefinitionKind {
     #[default]
     Nothing,
-    /// `CREATE`, before the kind of object is known.
+    /// The statement starts with `CREATE`, but the kind of object is not known yet.
     Pending,
     Routine,
     View,
@@ -65,7 +66,8 @@ impl DefinitionScanner {
                 };
                 false
             }
-            // A temporary table is not a view, and its query runs immediately.
+            // `CREATE TEMP` was assumed to start a view, but this statement creates a table or a
+            // sequence. The query in `CREATE TEMP TABLE … AS` is executed immediately.
             DefinitionKind::View
                 if self.words == 3 && (token.is("table") || token.is("sequence")) =>
             {
@@ -104,8 +106,8 @@ fn is_off(value: Token<'_>) -> bool {
     value.is("off") || value.is("false") || value == Token::Number("0")
 }
 
-/// Detects the start of the main statement after a `WITH` list. The keyword has other uses, such as
-/// `WITH TIME ZONE`, but those never start a statement.
+/// Detects the start of the main statement after a `WITH` list. Other uses of the keyword, such as
+/// `WITH TIME ZONE`, never appear at the start of a statement.
 #[derive(Default)]
 pub(super) struct MainScanner {
     state: Position,

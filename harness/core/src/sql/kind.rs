@@ -271,7 +271,8 @@ impl Parser<'_> {
         }
     }
 
-    /// Parses a `SET` that changes the search path.
+    /// Parses a `SET` statement. Returns [`StatementKind::Plain`] unless the statement changes the
+    /// search path.
     fn set(&mut self) -> StatementKind {
         let until_commit = self.skip("local");
         self.skip("session");
@@ -318,7 +319,8 @@ impl Parser<'_> {
         }
     }
 
-    /// Parses a `CREATE` of a temporary table.
+    /// Parses a `CREATE` statement. Returns [`StatementKind::Plain`] unless the statement creates a
+    /// temporary table.
     fn create(&mut self) -> StatementKind {
         let _ = self.skip("local") || self.skip("global");
         let temporary = self.skip("temp") || self.skip("temporary");
@@ -343,8 +345,8 @@ impl Parser<'_> {
         StatementKind::CreateTemporary { name, until_commit }
     }
 
-    /// Parses a `WITH` statement. If the main statement is an insert, returns its table. Otherwise
-    /// returns the tables that the statement deletes from.
+    /// Parses a statement that starts with `WITH`. Returns `Insert` if the main statement is an
+    /// insert. Otherwise returns `Delete` if any part deletes rows, and `Plain` if no part does.
     fn with_clause(&mut self) -> StatementKind {
         let (mut deleted, mut inserted, mut depth) = (Vec::new(), None, 0_usize);
         while let Some(token) = self.0.next() {

@@ -25,11 +25,11 @@ pub enum Token<'a> {
 /// The escape sequences that a string literal supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Escapes {
-    /// None, because the literal is dollar-quoted.
+    /// No escapes, as in `$$text$$`.
     None,
-    /// A doubled quote.
+    /// Only `''`, which stands for one quote.
     Quotes,
-    /// A doubled quote and backslash escapes.
+    /// Both `''` and backslash escapes such as `\n`.
     Backslashes,
 }
 
@@ -123,7 +123,8 @@ impl<'a> Lexer<'a> {
         self.sql.as_bytes()
     }
 
-    /// Returns the byte at `position`, or zero past the end. SQL never contains a zero byte.
+    /// Returns the byte at `position`, or zero if `position` is past the end. SQL never contains a
+    /// zero byte.
     fn byte(&self, position: usize) -> u8 {
         self.bytes().get(position).copied().unwrap_or(0)
     }
@@ -256,8 +257,8 @@ impl<'a> Lexer<'a> {
         Some((token, end))
     }
 
-    /// Returns the end of an operator. As in PostgreSQL, an operator does not include a following
-    /// comment or the sign of a number.
+    /// Returns the end offset of the operator at `start`. As in PostgreSQL, the operator stops
+    /// before a comment or the sign of a number. For example, the operator in `a=-1` is `=`.
     fn operator(&self, start: usize) -> usize {
         let bytes = self.bytes();
         let mut end = self.scan_while(start, is_operator);

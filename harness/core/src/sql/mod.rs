@@ -27,8 +27,8 @@ use rows::Rows;
 pub use split::prepared_text;
 pub use split::split;
 
-/// The text of a statement or a pattern. Repeated executions share one `Sql` value, so each
-/// statement is parsed only once.
+/// The text of a statement or a pattern. All executions of a prepared statement share one `Sql`
+/// value, so the statement is parsed only once.
 #[derive(Clone, Debug)]
 pub struct Sql(Arc<Texts>);
 
@@ -36,10 +36,12 @@ pub struct Sql(Arc<Texts>);
 struct Texts {
     /// The text with each run of whitespace collapsed to one space.
     text: String,
-    /// The original text, if it differs. Parsing needs it because a newline ends a comment.
+    /// The original text, if it differs from `text`. The parser needs the newlines, because a
+    /// newline ends a `--` comment.
     original: Option<String>,
     canonical: Canonical,
-    /// The canonical form with the session's schema applied, if the session has set one.
+    /// The canonical form in which the session's schema is added to table names that have none.
+    /// `None` unless the session has set a schema.
     qualified: Option<Canonical>,
     rows: OnceLock<Rows>,
     normalized: OnceLock<String>,
@@ -71,7 +73,8 @@ impl Sql {
         self.0.original.as_ref().unwrap_or(&self.0.text)
     }
 
-    /// Returns the statement with its names resolved in the given session.
+    /// Returns a copy of the statement in which table names are resolved with the session's schema
+    /// and temporary tables.
     #[must_use]
     pub fn in_session(&self, scope: NameScope<'_>) -> Self {
         Self::new(self.original().to_owned(), scope)

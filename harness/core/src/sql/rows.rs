@@ -11,17 +11,17 @@ pub enum Cell {
     Parameter(usize),
     /// A literal. Casts are ignored.
     Literal(String),
-    /// A computed or empty expression.
+    /// Any other expression, such as `now()`, or no expression at all.
     Other,
 }
 
-/// The values that are written out in a statement.
+/// The rows and literals that appear in the text of a statement.
 #[derive(Debug, Default)]
 pub(super) struct Rows {
     /// The longest `VALUES` list.
     pub(super) values: Vec<Vec<Cell>>,
     pub(super) literals: Vec<String>,
-    /// Whether the statement expands an array into rows instead of storing it in one column.
+    /// Whether the statement expands an array into rows, for example with `unnest`.
     pub(super) expands_arrays: bool,
 }
 

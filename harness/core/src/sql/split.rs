@@ -2,7 +2,7 @@
 
 use super::lexer::{Lexer, Token};
 
-/// Returns the non-empty statements of a simple query.
+/// Splits SQL at the semicolons between statements, and omits empty statements.
 ///
 /// `standard` is the session's `standard_conforming_strings` setting. If the setting is off,
 /// backslash escapes apply in every string.
@@ -37,10 +37,12 @@ pub fn prepared_text(sql: &str) -> Option<&str> {
 struct StatementState {
     empty: bool,
     parentheses: usize,
-    /// The number of words so far. The first two show whether the statement defines a routine.
+    /// The number of words read so far. The first two words show whether the statement defines a
+    /// function or a procedure.
     words: usize,
     routine: bool,
-    /// The nesting depth of `BEGIN ATOMIC … END` and `CASE … END` in a routine's body.
+    /// The nesting depth of `BEGIN ATOMIC … END` and `CASE … END` in the body of a function or
+    /// procedure.
     blocks: usize,
 }
 

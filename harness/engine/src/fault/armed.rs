@@ -19,28 +19,31 @@ use super::{CallFilter, Effect, Fault, Point, Trigger};
 #[derive(Default)]
 pub(crate) struct Faults {
     armed: Vec<ArmedFault>,
-    /// Whether the clock is running for time-based triggers. It starts when the system is ready.
+    /// Whether the timers for time-based triggers have been started. They are started when the
+    /// system is ready.
     timers_running: bool,
 }
 
 pub(crate) struct ArmedFault {
     pub(crate) id: FaultId,
     pub(crate) fault: Fault,
-    /// Whether the fault acts before or after the call. If `None`, the definition of the stage
-    /// decides.
+    /// Whether the fault is injected before or after the call that it targets. If `None`, the fault
+    /// is injected at the moment that the manifest defines for the stage.
     pub(crate) side: Option<Side>,
     pub(crate) phase: Phase,
     /// The phase for which a timer has been started.
     pub(crate) timer_phase: Option<Phase>,
     /// The targeted messages. This is a set because a scenario can target thousands of messages.
     targets: FxHashSet<MessageName>,
-    /// The number of stage hits counted toward the next trigger.
+    /// How often the stage in a [`Trigger::StageReached`] has been reached during the current
+    /// phase.
     trigger_hits: u32,
-    /// The number of hits so far for each message. If the fault targets any message, all hits are
-    /// counted under `None`.
+    /// The number of hits so far for each message. If the fault uses [`MessageFilter::Any`], all
+    /// hits are counted under `None`.
     hits: BTreeMap<Option<MessageName>, u32>,
-    /// Whether the fault acted on each SDK invocation. When the SDK retries a call, the fault
-    /// reuses this decision.
+    /// Whether the fault was injected, for each invocation ID and message. An SDK sends the same
+    /// invocation ID when it retries a request, so a retry gets the same treatment as the first
+    /// try.
     invocations: BTreeMap<(String, Option<MessageName>), bool>,
 }
 
@@ -53,11 +56,11 @@ pub(crate) enum Phase {
     Ended,
 }
 
-/// A trigger that has fired because a process reached a stage. For a [`Trigger::Total`], the caller
-/// must still check that the total has reached its value.
+/// A trigger to handle because a process has reached a stage. A [`Trigger::Total`] is only a
+/// candidate: the caller must still check that the total has reached the trigger's value.
 pub(crate) struct DueTrigger {
     pub(crate) fault: FaultId,
-    /// The phase that the trigger ends.
+    /// The phase that the fault leaves when the trigger fires.
     pub(crate) phase: Phase,
     pub(crate) trigger: Trigger,
 }
@@ -102,12 +105,12 @@ impl Faults {
         self.armed.iter()
     }
 
-    /// Returns the faults that trigger on each hit, including those that have ended.
+    /// Returns all faults except outages and partitions, including faults that have ended.
     pub(crate) fn per_hit(&self) -> impl Iterator<Item = &ArmedFault> {
         self.all().filter(|armed| !armed.fault.is_continuous())
     }
 
-    /// Returns the faults that a hit can trigger now.
+    /// Returns the active faults, except outages and partitions.
     pub(crate) fn waiting_for_hits(&mut self) -> impl Iterator<Item = &mut ArmedFault> {
         let all = self.armed.iter_mut();
         all.filter(|armed| armed.is_active() && !armed.fault.is_continuous())
@@ -165,7 +168,8 @@ impl Faults {
         })
     }
 
-    /// Describes the outages that will end on their own. The system is not idle until they do.
+    /// Describes the outages that will start or end without a scenario step. The system is not idle
+    /// while any of these outages remains.
     pub(crate) fn temporary_outages(&self) -> Vec<String> {
         let is_timed = |armed: &ArmedFault| {
             armed
@@ -195,10 +199,11 @@ impl Faults {
         indefinite.map(|(_, calls)| &calls.dependency).collect()
     }
 
-    /// Counts a stage hit toward every trigger and returns the triggers that are due.
+    /// Records that `process` has reached `stage`, and returns the triggers that may fire as a
+    /// result.
     ///
-    /// If `late` is true, this hit was already counted once, before its message was known. Triggers
-    /// that accept any message do not count the hit again.
+    /// If `late` is true, this hit was already recorded once, while its message was unknown.
+    /// Triggers that accept any message counted the hit then, so they do not count it again.
     pub(crate) fn count_stage(
         &mut self,
         stage: &StageName,
@@ -234,7 +239,8 @@ impl Faults {
                 }
             }
         }
-        // Sort `Trigger::Total` last, because the caller still has to compute those totals.
+        // Put `Trigger::Total` last, so that the other triggers do not have to wait while the
+        // caller computes totals.
         due.sort_by_key(|due| matches!(due.trigger, Trigger::Total { .. }));
         due
     }
@@ -263,7 +269,7 @@ impl ArmedFault {
         }
     }
 
-    /// Activates the fault. Returns false if it was not waiting.
+    /// Activates the fault if it is in `Phase::Waiting`. Returns whether the phase changed.
     pub(crate) fn activate(&mut self) -> bool {
         let was_waiting = self.phase == Phase::Waiting;
         if was_waiting {
@@ -272,7 +278,8 @@ impl ArmedFault {
         was_waiting
     }
 
-    /// Returns whether the fault currently makes the kernel refuse connections.
+    /// Returns whether the fault currently requires connection attempts to be refused at the TCP
+    /// level.
     pub(crate) fn refuses_connections(&self) -> bool {
         self.is_active()
             && self.fault.effect == Effect::Refuse
@@ -288,7 +295,8 @@ impl ArmedFault {
         }
     }
 
-    /// Returns whether the fault has acted on each targeted message as often as requested.
+    /// Returns whether the fault targets messages by name and has no injections left for any of
+    /// them.
     pub(crate) fn is_exhausted(&self) -> bool {
         let scope = &self.fault.scope;
         let is_done = |message: &MessageName| {
@@ -313,8 +321,8 @@ impl ArmedFault {
         triggers.any(|trigger| matches!(trigger, Trigger::Calls(last) if calls >= *last))
     }
 
-    /// Counts a hit whose message was identified only after the call had continued. Returns whether
-    /// the fault would have acted on that hit.
+    /// Counts a hit whose message was identified too late, after the proxy had already let the call
+    /// continue. Returns whether the fault would have been injected if the message had been known.
     pub(crate) fn count_late_hit(&mut self, message: &MessageName) -> bool {
         let filter = &self.fault.scope.messages;
         if !self.is_active() || !(*filter == MessageFilter::Each || self.targets_message(message)) {
@@ -324,7 +332,7 @@ impl ArmedFault {
         self.fault.scope.times.includes(number)
     }
 
-    /// Counts a hit and returns whether the fault acts on it.
+    /// Counts a hit and returns whether to inject the fault at this hit.
     pub(crate) fn acts_on(
         &mut self,
         invocation: Option<&str>,

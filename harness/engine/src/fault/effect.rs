@@ -7,19 +7,20 @@ use nix::sys::signal::Signal;
 use rehearsal_core::call::Side;
 use rehearsal_core::ids::{MessageName, StageName};
 
-/// The action that a fault takes.
+/// The result of injecting a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Sends a signal to the process that reaches the stage.
     ///
-    /// For SIGKILL, the proxy holds the call until the process has exited, and then drops the call.
-    /// For SIGSTOP, the proxy holds the call until the process resumes. Any other signal is
-    /// delivered before the call continues.
+    /// The proxy holds the call with which the process reached the stage. For SIGKILL, the proxy
+    /// drops that call after the process has exited. For SIGSTOP, the call continues when the
+    /// process resumes. For any other signal, the call continues after the signal is delivered.
     Signal(Signal),
-    /// Sends SIGKILL only to the child process that made the call. The proxy holds the call until
-    /// the child has exited, and then drops the call.
+    /// Sends SIGKILL only to the child process that reaches the stage. The proxy holds the child's
+    /// call until the child has exited, and then drops the call.
     KillChild,
-    /// Holds the process at the stage until the condition is met or a step releases the process.
+    /// Blocks the process at the stage until the [`HoldCondition`] is met or a scenario step
+    /// releases the process.
     Hold(Option<HoldCondition>),
     /// Ends the visibility timeout, so that the queue redelivers a message that is still in flight.
     Redeliver,
@@ -30,37 +31,41 @@ pub enum Effect {
     /// Replies with an error instead of forwarding the request. The code is an HTTP status, an SQS
     /// error name or a PostgreSQL SQLSTATE.
     ErrorReply(String),
-    /// Delays the request. If the call receives from a queue, delays the reply instead, because
-    /// only the reply identifies the message.
+    /// Delays the request. For a request that receives from a queue, the reply is delayed instead,
+    /// because only the reply shows which message is received.
     Delay(Duration),
-    /// Suspends the process for this long (SIGSTOP, then SIGCONT) before the call continues.
+    /// Suspends the process with SIGSTOP, and resumes it with SIGCONT after this duration. The
+    /// process's call is held in the meantime.
     Pause(Duration),
     /// Forwards the request twice. The caller gets the second reply.
     Duplicate,
     /// Replies with a fake success. The call has no effect on the dependency.
     FakeSuccess,
-    /// Acknowledges a commit immediately and forwards it after this delay.
+    /// Tells the caller immediately that its commit succeeded, but forwards the commit only after
+    /// this delay.
     EarlyReply(Duration),
     /// Changes one character of the data that the request stores.
     Corrupt,
-    /// Repeats the process's last receive call. This simulates a consumer that keeps polling when
-    /// it should have stopped or paused.
+    /// Repeats the last request with which the process polled a queue. This simulates a consumer
+    /// that keeps polling when it should have stopped or paused.
     KeepPolling,
     /// Changes the visibility timeout in the request to twelve hours.
     ExtendVisibility,
-    /// Replays the request after this delay and discards the second reply. HTTP and SQS only.
+    /// Sends the request again after this delay, and discards the second reply. This effect
+    /// supports only HTTP and SQS.
     Replay(Duration),
-    /// Removes one entry from a batch and reports it as failed with this code. The other entries
-    /// take effect.
+    /// Removes one entry from a batch request, and reports that entry as failed with this error
+    /// code. The other entries take effect.
     RejectEntry(String),
     /// Forwards the request and replaces its reply with an error that has this code.
     ReplaceReply(String),
     /// Forwards the request and holds its reply until the outage ends.
     HoldReply,
-    /// Refuses new connections. An open connection finishes its current call and is reset on the
-    /// next one. A connection that has not been used yet can still make one call.
+    /// Refuses new connections. On a connection that is already open, the current call finishes and
+    /// the next call causes a reset. An open connection that has not been used yet can still make
+    /// one call.
     Refuse,
-    /// Resets open connections immediately, and new ones when they are used.
+    /// Resets open connections immediately. A new connection is reset when it is first used.
     Reset,
     /// Holds all traffic until the outage ends, then forwards it.
     Hang,
@@ -86,9 +91,10 @@ pub struct HoldCondition {
 }
 
 impl Effect {
-    /// Returns whether the effect acts before or after the call. `None` means that the definition
-    /// of the stage decides. A redelivery returns `None` here, and `FaultSchedule` chooses its
-    /// timing.
+    /// Returns whether the effect is applied before or after the call that it targets. `None` means
+    /// that it is applied at the moment that the manifest defines for the stage.
+    /// [`Self::Redeliver`] is an exception: it returns `None`, but `FaultSchedule` chooses the
+    /// moment.
     pub fn side(&self) -> Option<Side> {
         match self {
             Self::Signal(_)
@@ -119,7 +125,8 @@ impl Effect {
         }
     }
 
-    /// Returns whether the effect acts on the server itself, and so needs a dedicated server.
+    /// Returns whether the effect suspends or kills the dependency's server. Such a server cannot
+    /// be shared with other rehearsals.
     pub fn needs_dedicated_server(&self) -> bool {
         matches!(self, Self::Freeze | Self::Crash)
     }

@@ -17,14 +17,15 @@ pub(crate) struct Injection {
     pub(crate) confirmation: Confirmation,
 }
 
-/// The point at which an injection counts as confirmed.
+/// The moment at which an injected fault is considered confirmed.
 #[derive(Clone)]
 pub(crate) enum Confirmation {
-    /// Immediately. The string describes what the fault did.
+    /// The fault is confirmed immediately. The string describes what the fault did.
     Immediate(String),
-    /// When both copies of a duplicated call have a reply.
+    /// The fault is confirmed when the original request and its duplicate have both received a
+    /// reply.
     BothCopies,
-    /// When the proxy reports that it has applied the fault.
+    /// The fault is confirmed when the proxy reports that it has applied the fault.
     ByProxy,
 }
 
@@ -46,14 +47,14 @@ impl Injection {
     }
 }
 
-/// Returns whether this effect created the call by repeating an earlier request. The repeated call
-/// must not trigger the fault again.
+/// Returns whether `effect` is [`Effect::Replay`] and `call` is a request that the harness sent
+/// again. Such a call must not trigger the fault a second time.
 pub(crate) fn is_replayed_call(effect: &Effect, call: &Call) -> bool {
     matches!(effect, Effect::Replay(_)) && call.request.inner().is_replay()
 }
 
-/// Returns the proxy instruction that applies `effect` to `call`, or the reason why that is
-/// impossible.
+/// Returns the proxy instruction that applies `effect` to `call`. If the effect cannot be applied,
+/// the error says why.
 pub(crate) fn for_request(effect: &Effect, call: &Call) -> Result<Injection, String> {
     let request = call.request.inner();
     let dropped = RequestAction::Disconnect(CloseMode::Close);
@@ -118,7 +119,8 @@ pub(crate) fn for_request(effect: &Effect, call: &Call) -> Result<Injection, Str
     })
 }
 
-/// Converts a decision about a request into the same decision about its reply.
+/// Converts an action on a request into the equivalent action on its reply. For example, `Respond`
+/// becomes `Replace`.
 pub(crate) fn for_reply(decision: RequestAction) -> ReplyAction {
     match decision {
         RequestAction::Disconnect(how) => ReplyAction::Disconnect(how),
@@ -127,7 +129,7 @@ pub(crate) fn for_reply(decision: RequestAction) -> ReplyAction {
     }
 }
 
-/// Describes a decision for the history.
+/// Describes what the proxy does with a request. The text is recorded in the history.
 pub(crate) fn describe(decision: &RequestAction) -> String {
     let description = match decision {
         RequestAction::Respond(reply) => return format!("answered {}", reply.describe()),

@@ -34,12 +34,13 @@ pub struct Fault {
     /// the fault lasts until a scenario step ends it.
     pub until: Vec<Trigger>,
     pub effect: Effect,
-    /// Whether the scenario can pass even if the fault never triggers.
+    /// Whether the scenario can pass even if the fault is never injected.
     pub optional: bool,
 }
 
 impl Fault {
-    /// Creates a fault that stays active until it is disarmed. The fault is not optional.
+    /// Creates a fault that is active from the start and has no `until` condition. The fault is not
+    /// optional.
     pub fn new(effect: Effect, point: Point, messages: MessageFilter, times: Times) -> Self {
         Self {
             scope: Scope {
@@ -54,13 +55,13 @@ impl Fault {
         }
     }
 
-    /// Sets whether the scenario can pass even if the fault never triggers.
+    /// Sets whether the scenario can pass even if the fault is never injected.
     #[must_use]
     pub fn with_optional(self, optional: bool) -> Self {
         Self { optional, ..self }
     }
 
-    /// Returns the affected calls if the fault is an outage.
+    /// If the fault is an outage, returns the filter that selects the affected calls.
     pub fn outage(&self) -> Option<&CallFilter> {
         match &self.scope.point {
             Point::Dependency(calls) => Some(calls),
@@ -68,14 +69,15 @@ impl Fault {
         }
     }
 
-    /// Returns whether the fault is an outage or a partition. These trigger once, when they begin.
-    /// Other faults can trigger each time a process reaches their stage or call.
+    /// Returns whether the fault is an outage or a partition. Such a fault is injected once and
+    /// then stays in effect. Any other fault can be injected each time a process reaches the
+    /// targeted stage or call.
     pub fn is_continuous(&self) -> bool {
         matches!(self.scope.point, Point::Dependency(_) | Point::Network(_))
     }
 
-    /// Returns how often the fault must be confirmed to avoid an inconclusive verdict. `message_count`
-    /// is the number of messages in the scenario.
+    /// Returns how many times the fault must be confirmed. With fewer confirmations, the verdict is
+    /// inconclusive. `message_count` is the number of messages in the scenario.
     pub fn required_confirmations(&self, message_count: usize) -> u32 {
         if self.optional || self.is_continuous() {
             return u32::from(!self.optional);

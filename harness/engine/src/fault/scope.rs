@@ -1,4 +1,4 @@
-//! The scope of a fault: where it acts, on which messages, and how often.
+//! The scope of a fault: where it is injected, for which messages, and how often.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use rehearsal_manifest::protocol::CallPattern;
 
 use super::Times;
 
-/// The location, messages and occurrences that an active fault affects.
+/// Where, for which messages and how often an active fault is injected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scope {
     pub point: Point,
@@ -17,30 +17,30 @@ pub struct Scope {
     pub times: Times,
 }
 
-/// The point at which a fault acts.
+/// The point at which a fault is injected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Point {
     /// A stage. If the fault modifies a call, it modifies the call that defines the stage.
     Stage {
         stage: StageName,
-        /// Limits the fault to one instance.
+        /// Limits the fault to the process instance with this number.
         instance: Option<u32>,
     },
-    /// Any stage of this role.
+    /// Any stage that a process with this role reaches.
     AnyStage { role: RoleName },
-    /// A call by this role that matches a pattern.
+    /// Any call that matches `pattern` and comes from a process with this role.
     Call {
         role: RoleName,
-        /// Limits the fault to one instance.
+        /// Limits the fault to the process instance with this number.
         instance: Option<u32>,
         side: Side,
         pattern: CallPattern,
     },
     /// The client's submission of a message.
     Submission,
-    /// A dependency, for an outage.
+    /// The calls to a dependency. Outages use this point.
     Dependency(CallFilter),
-    /// The network of a process, for a partition.
+    /// The network connection of a process. Partitions use this point.
     Network(Incarnation),
 }
 
@@ -48,19 +48,24 @@ pub enum Point {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallFilter {
     pub dependency: DependencyName,
-    /// A call description: a queue action (`DeleteMessage`), an HTTP method and path (`POST
-    /// /parcels`), or part of a statement (`insert into quarantine`).
+    /// Selects only the calls that match this text. The text is a queue action (`DeleteMessage`),
+    /// an HTTP method and path (`POST /parcels`), or part of a statement (`insert into
+    /// quarantine`).
     pub call_pattern: Option<String>,
-    /// The calling role, and optionally one instance of it.
+    /// Selects only the calls from this role. If an instance number is given, selects only the
+    /// calls from that instance.
     pub caller: Option<(RoleName, Option<u32>)>,
-    /// Whether to select only the instance that triggered the outage by reaching a stage.
+    /// Whether to select only the calls from the process instance that started the outage by
+    /// reaching a stage.
     pub triggering_instance_only: bool,
-    /// Selects the calls for every Nth declared message.
+    /// Selects only the calls that belong to every Nth message of the scenario. For example, 3
+    /// selects M3, M6 and so on.
     pub one_in: Option<u32>,
 }
 
 impl Scope {
-    /// Returns whether the scope covers every call that the selected callers make to a dependency.
+    /// Returns whether the scope describes an outage that is not limited to certain kinds of call
+    /// or to certain messages. The outage may still be limited to certain callers.
     pub(crate) fn is_whole_dependency(&self) -> bool {
         matches!(&self.point, Point::Dependency(calls)
             if calls.call_pattern.is_none() && calls.one_in.is_none() && self.messages == MessageFilter::Any)

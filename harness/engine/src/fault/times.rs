@@ -1,10 +1,10 @@
-//! Selects which occurrences a fault acts on.
+//! Selects how often a fault is injected.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// The occurrences that a fault acts on. Each time a process reaches the fault's stage or call is
-/// one *hit*, and hits are numbered from 1.
+/// The hits at which a fault is injected. A *hit* occurs each time a process reaches the stage or
+/// call that the fault targets. Hits are numbered from 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Times {
     Every,
@@ -17,7 +17,7 @@ pub enum Times {
 }
 
 impl Times {
-    /// Returns whether the fault acts on the hit with this number.
+    /// Returns whether the fault is injected at the hit with this number.
     pub fn includes(&self, number: u32) -> bool {
         match self {
             Self::Every => true,
@@ -27,7 +27,8 @@ impl Times {
         }
     }
 
-    /// Returns how often the fault must be confirmed to avoid an inconclusive verdict.
+    /// Returns how many times the fault must be confirmed. With fewer confirmations, the verdict is
+    /// inconclusive.
     pub fn required_confirmations(&self) -> u32 {
         match self {
             Self::Every | Self::Nth(_) => 1,
@@ -36,7 +37,7 @@ impl Times {
         }
     }
 
-    /// Returns whether the fault can no longer act after this many hits.
+    /// Returns whether no further hit will be selected after the first `hits` hits.
     pub fn is_exhausted(&self, hits: u32) -> bool {
         match self {
             Self::Every => false,

@@ -8,7 +8,8 @@ use rehearsal_core::ids::{MessageName, StageName};
 /// A condition that starts or ends a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trigger {
-    /// A total, or one of its labels, has reached this value.
+    /// A total has reached `value`. If `label` is set, only the count for that label is compared,
+    /// as in `1 quarantined (attempt limit)`.
     Total {
         total: String,
         label: Option<String>,
@@ -134,7 +135,8 @@ impl Trigger {
         matches!(self, Self::StageReached { message: None, .. })
     }
 
-    /// Returns whether the trigger counts the event that `hit_message` reached the stage `reached`.
+    /// Returns whether the trigger waits for the stage `reached`, either for `hit_message` or for
+    /// any message.
     pub fn counts(&self, reached: &StageName, hit_message: Option<&MessageName>) -> bool {
         match self {
             Self::StageReached { stage, message, .. } => {

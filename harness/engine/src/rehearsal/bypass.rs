@@ -1,7 +1,7 @@
 //! Detects connections that bypassed the proxies, and queues that the manifest does not declare.
 //!
-//! Each dependency records the ports that its clients connected from. After all processes have
-//! exited, the harness checks that each of those ports belonged to a proxy.
+//! Each dependency records the source port of every connection that it accepts. After all processes
+//! have exited, the harness checks that each of those ports belonged to a proxy.
 
 use std::sync::Arc;
 
@@ -58,9 +58,9 @@ impl BypassAudit {
         }
     }
 
-    /// Reports the queues that the manifest does not declare. Creating or sending to such a queue
-    /// causes a warning. Receiving from one causes a harness error, because its messages were not
-    /// checked.
+    /// Reports the queues that the system used but the manifest does not declare. Creating such a
+    /// queue or sending to it causes a warning. Receiving from such a queue causes a harness error,
+    /// because the harness has not checked the messages in that queue.
     pub(super) fn record_undeclared_queues(&self) {
         for warning in self.coordinator.pending_work().check_consumers() {
             self.environment.record_inferred(&warning);

@@ -1,4 +1,5 @@
-//! The client that submits messages to the system. Its requests also go through a proxy.
+//! The client that submits messages to the system. Like the system's own calls, the client's
+//! requests go through a proxy.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -46,16 +47,17 @@ pub enum Submission {
 /// The parts of one submission request.
 #[derive(Clone, Debug)]
 pub struct SubmissionRequest {
-    /// The message that provides the content.
+    /// The message whose content is submitted.
     pub content: MessageName,
-    /// The message that provides the idempotency key.
+    /// The message whose idempotency key is sent. It differs from `content` if a scenario reuses a
+    /// key for other content.
     pub key: MessageName,
     /// Whether to reverse the order of the JSON keys.
     pub reversed: bool,
 }
 
 impl SubmissionRequest {
-    /// Returns the normal request for a message.
+    /// Returns the request that submits `message` with its own content and idempotency key.
     pub fn for_message(message: &MessageName) -> Self {
         Self {
             content: message.clone(),
@@ -94,7 +96,7 @@ pub(super) struct Client {
     dependencies: Arc<Dependencies>,
     processes: Processes,
     observer: Arc<Observer>,
-    /// The scenario's override for the reply timeout.
+    /// The reply timeout that the scenario has set, if any. It replaces the default timeout.
     timeout: Option<Duration>,
 }
 
@@ -231,8 +233,9 @@ impl Client {
         })
     }
 
-    /// Returns the default reply timeout, which is 75% of the step timeout. It is generous because
-    /// a slow reply is not a violation, and replies are slow on a busy machine.
+    /// Returns the default reply timeout, which is 75% of `limits.step` but at least
+    /// [`FAULT_REPLY_TIMEOUT`]. The timeout is long because replies are slow on a busy machine, and
+    /// a slow reply does not break any rule.
     fn default_timeout(&self) -> Duration {
         self.manifest
             .limits
@@ -263,8 +266,9 @@ impl Client {
         }
     }
 
-    /// Submits a message by sending it straight to a queue. The message's key serves as the job ID.
-    /// If the body contains the message's UUID but not its key, the UUID is used instead.
+    /// Submits a message by sending it straight to a queue. The value of `${message.key}` serves as
+    /// the job ID. If the body contains `${message.uuid}` but not `${message.key}`, the UUID is the
+    /// job ID instead.
     async fn send_to_queue(
         &self,
         put: &SubmitToQueue,
@@ -372,8 +376,8 @@ fn placeholder_error(role: &RoleName, source: UnknownPlaceholder) -> RehearsalEr
     ProcessError::Placeholder { role, source }.into()
 }
 
-/// Returns the shared HTTP client. It opens one connection per request, so that a fault on one call
-/// cannot affect another.
+/// Returns the shared HTTP client. The client opens a new connection for each request, so that a
+/// fault in one request cannot affect another request.
 pub(super) fn http_client() -> &'static reqwest::Client {
     static CLIENT: LazyLock<reqwest::Client> = LazyLock::new(|| {
         reqwest::Client::builder()

@@ -48,13 +48,14 @@ impl ConsumptionMode {
             if self.mode().await?.as_deref() == Some(expected) {
                 return Ok(());
             }
-            // This cannot fail, because the history owns the sender.
+            // `changed` fails only if the channel's sender is dropped, and the history keeps the
+            // sender alive.
             let _ = watch.changed().await;
         }
     }
 
-    /// Returns whether the consumers will stay paused until an operator acts or a step ends an
-    /// outage. Messages may stay in their queues during such a pause.
+    /// Returns whether the consumers will stay paused until an operator resumes them or a scenario
+    /// step ends an outage. During such a pause, messages are allowed to stay in their queues.
     pub(super) async fn is_paused_indefinitely(&self) -> Result<bool, RehearsalError> {
         let Some(consumption) = &self.manifest.consumption else {
             return Ok(false);

@@ -1,7 +1,7 @@
 //! The dependencies of one rehearsal.
 //!
-//! The harness's own calls in this module bypass the proxies, because they are not part of the
-//! system under test.
+//! The calls that this module makes bypass the proxies, because they come from the harness and not
+//! from the system under test.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -27,7 +27,7 @@ pub enum DependencyError {
     Query {
         dependency: DependencyName,
         query: String,
-        /// The query's location in the manifest, in parentheses. Empty if it is not from the
+        /// The query's location in the manifest, in parentheses. Empty if the query is not from the
         /// manifest.
         location: String,
         reason: String,
@@ -83,7 +83,8 @@ impl Dependencies {
         self.provided[name].server.address()
     }
 
-    /// Returns a dependency's placeholder values for a client that connects to the given address.
+    /// Returns the values of a dependency's placeholders, such as `${database.url}`, so that they
+    /// point to `address`.
     pub(super) fn values(
         &self,
         name: &DependencyName,
@@ -120,13 +121,13 @@ impl Dependencies {
         self.queues(dependency).observed_waiting(queue)
     }
 
-    /// Returns the name that a queue of the manifest has on its server.
+    /// Converts a queue's name in the manifest to its name on the server.
     pub(super) fn queue_name(&self, dependency: &DependencyName, queue: &str) -> String {
         self.queues(dependency).server_name(queue)
     }
 
-    /// Returns the name that each queue has on its server. The key is the dependency and the
-    /// queue's name in the manifest.
+    /// Returns the name that each queue has on its server. Each map key consists of the dependency
+    /// and the queue's name in the manifest.
     pub(super) fn queue_names(&self) -> BTreeMap<(DependencyName, String), String> {
         let named = self.manifest.queues().map(|(dependency, queue)| {
             let server_name = self.queue_name(dependency, queue);
@@ -149,7 +150,8 @@ impl Dependencies {
         expired.map_err(|failure| queue_error(dependency, queue, failure))
     }
 
-    /// Puts a message on a queue of the manifest and returns its queue message ID.
+    /// Puts a message on a queue and returns its queue message ID. `queue` is the name in the
+    /// manifest.
     pub(super) async fn put(
         &self,
         dependency: &DependencyName,
@@ -176,7 +178,7 @@ impl Dependencies {
         moved.map_err(|failure| queue_error(dependency, queue, failure))
     }
 
-    /// Calls [`Queues::end_timer`] on each dependency until one has the queue message.
+    /// Calls [`Queues::expire_timer`] on each dependency until one of them finds the queue message.
     pub(super) async fn end_timer(
         &self,
         queue: &str,
@@ -207,8 +209,8 @@ impl Dependencies {
         released.map_err(|failure| queue_error(dependency, &queues.server_name(queue), failure))
     }
 
-    /// Returns the queue messages that one `put` created. Each pair is a server-side queue name and
-    /// a queue message ID.
+    /// Returns the queue messages that one `put` created. There are several if the server routed
+    /// copies to other queues. Each item is a queue's name on the server and a queue message ID.
     pub(super) fn created_queue_messages(
         &self,
         dependency: &DependencyName,
@@ -291,7 +293,7 @@ impl Dependencies {
         location.map_or_else(String::new, |location| format!(" ({location})"))
     }
 
-    /// Runs a `select` and returns each row by column name.
+    /// Runs a `select` and returns each row as a JSON object, with one member for each column.
     pub(super) async fn select(
         &self,
         dependency: &DependencyName,
@@ -391,7 +393,8 @@ impl Dependencies {
     }
 }
 
-/// Registers the values of sensitive columns, including those that the database computed itself.
+/// Tells the redactor about the values in sensitive columns. Values that the database computed
+/// itself may not have appeared in any call.
 fn register_sensitive(table: &str, rows: &[Map<String, Value>]) {
     for name in redactor().names(Source::Column) {
         let (owner_table, column) = name.rsplit_once('.').unwrap_or((table, &name));

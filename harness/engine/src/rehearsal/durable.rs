@@ -1,4 +1,5 @@
-//! The state that outlives the processes: rows, writes to external services, and queue contents.
+//! Reads the state that remains after the processes have exited: database rows, writes to external
+//! services, and queue lengths.
 //!
 //! IDs are replaced with message names, so that two rehearsals can be compared.
 
@@ -26,7 +27,7 @@ const MIN_NUMERIC_ID_LEN: usize = 5;
 pub struct DurableState {
     /// The rows that contain the ID of a message.
     pub rows: Vec<Row>,
-    /// All other rows, such as balances, counters and child rows.
+    /// All other rows, such as account balances, counters, and rows that only refer to another row.
     pub other_rows: Vec<Row>,
     /// The writes that external services performed.
     pub writes: Vec<Write>,
@@ -42,7 +43,8 @@ pub struct Row {
     /// The table name. It includes the schema, except for `public`. If there are several databases,
     /// it also includes the dependency's name.
     pub table: String,
-    /// The JSON value of each column, with every ID of M1 replaced by `<M1>`, and so on.
+    /// The JSON value of each column. Each ID is replaced with the name of its message, such as
+    /// `<M1>`.
     pub columns: BTreeMap<String, String>,
     /// The messages whose IDs appear in the row.
     pub messages: BTreeSet<MessageName>,
@@ -125,7 +127,7 @@ impl IdReplacer {
     /// Replaces the IDs that appear as whole words in a text.
     fn replace_in_text(&self, text: &str, found: &mut BTreeSet<MessageName>) -> String {
         let mut ids: Vec<_> = occurrences(&self.0, text.as_bytes()).into_iter().collect();
-        // Replace the longest first, because one ID can contain another.
+        // Replace the longest ID first, because one ID can contain another.
         ids.sort_by_key(|(id, _)| std::cmp::Reverse(id.len()));
         let mut text = text.to_owned();
         for (id, message) in ids {
@@ -144,7 +146,8 @@ impl IdReplacer {
                     continue;
                 }
                 let name = format!("<{message}>");
-                // Skip a name that an earlier replacement inserted.
+                // The name `M1` is itself an ID. Do not replace it again inside a `<M1>` that was
+                // inserted earlier.
                 if text[..at].ends_with('<') && text[end..].starts_with('>') {
                     from = end;
                     continue;

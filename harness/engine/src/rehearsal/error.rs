@@ -28,7 +28,7 @@ pub enum RehearsalError {
     /// The pending items of a background task could not be counted.
     #[error(transparent)]
     Backlog(#[from] BacklogError),
-    /// The stable address of a process could not be bound.
+    /// The harness could not open the port on which it forwards connections to a process.
     #[error("cannot open a port for connections between processes: {0}")]
     Forwarder(std::io::Error),
     #[error("cannot start a thread for a rehearsal: {0}")]

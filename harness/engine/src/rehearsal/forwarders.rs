@@ -1,8 +1,9 @@
 //! Stable addresses for processes that other processes connect to.
 //!
-//! A *forwarder* listens on an address that stays the same across restarts, and passes each
-//! connection to the current incarnation. It records nothing. If the process is also a dependency,
-//! the proxies connect to its forwarder.
+//! A process may get a new address each time it restarts. A *forwarder* listens on an address that
+//! stays the same, and passes each connection to the current incarnation of the process. A
+//! forwarder records nothing. If the manifest also declares the process as a dependency, the
+//! proxies for that dependency connect to the forwarder.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -16,10 +17,11 @@ use tokio::task::JoinSet;
 
 use super::processes::Processes;
 
-/// The listeners of one rehearsal, bound but not accepting connections yet.
+/// The listening sockets of a rehearsal's forwarders. They are bound, but do not accept connections
+/// yet.
 pub(super) struct Forwarders(Vec<(RoleName, TcpListener)>);
 
-/// The running forwarders. Dropping this stops them.
+/// The running forwarders. Dropping this value stops them.
 pub(super) struct RunningForwarders(
     #[expect(dead_code, reason = "dropping the set aborts its tasks")] JoinSet<()>,
 );
@@ -34,7 +36,8 @@ impl Forwarders {
         Ok(Self(listeners))
     }
 
-    /// Returns the values of `${process.….address}`, `${process.….host}` and `${process.….port}`.
+    /// Returns the values of the placeholders `${process.ROLE.address}`, `${process.ROLE.host}` and
+    /// `${process.ROLE.port}`.
     pub(super) fn values(&self) -> io::Result<Vec<(String, String)>> {
         let mut values = Vec::new();
         for (role, listener) in &self.0 {
@@ -49,8 +52,8 @@ impl Forwarders {
         Ok(values)
     }
 
-    /// Starts forwarding. A connection waits until the process is ready for the first time. After
-    /// that, connections are reset while the process is down.
+    /// Starts forwarding. While a process is starting for the first time, connections to it wait.
+    /// If the process is down later, connections to it are reset.
     pub(super) fn start(self, processes: &Processes) -> RunningForwarders {
         let mut tasks = JoinSet::new();
         for (role, listener) in self.0 {

@@ -1,17 +1,18 @@
 //! Waits until the system is idle.
 //!
-//! The system is idle when all of these hold:
+//! The system is idle when all of these conditions are met:
 //!
-//! - No fault is in progress, no call is held, and no live process has a message in flight.
+//! - No fault is in progress, the harness is not holding any call, and no live process has a
+//!   message in flight.
 //! - Each consumer has started to poll again since its last effect, and its queues are empty.
 //! - Each timer has ticked since the last effect.
 //!
-//! An *effect* is anything that changes the state of a message: a queue operation, a write or
-//! reaching a stage. A *timer* is a periodic task under `background` in the manifest. A *tick* is
-//! one run of that task, and its *backlog* is the number of items that it has yet to process.
+//! An *effect* is an event that changes the state of a message: a queue operation, a write or a
+//! stage hit. A *timer* is a periodic task that the manifest lists under `background`. A *tick* is
+//! one run of that task. A timer's *backlog* is the number of items that it still has to process.
 //!
-//! If an accepted message is unfinished and is not in any queue, the wait continues until the time
-//! limit.
+//! A message that the system has accepted may be neither finished nor in any queue. The wait then
+//! continues for as long as the message could still finish, up to the time limit.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,14 +41,15 @@ use super::queue_admin::QueueAdmin;
 use super::resources::Resources;
 use super::settling::SettleTimer;
 
-/// The polling interval for queues that do not report changes.
+/// How often to check the queues while no new history entries arrive.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The minimum pause between two checks. A busy system appends thousands of entries per second.
+/// The minimum pause between two checks. A busy system causes thousands of history entries per
+/// second, which is too many to check after each one.
 const MIN_PAUSE: Duration = Duration::from_millis(4);
 
-/// The pause between two checks is the elapsed time divided by this number, up to
-/// [`POLL_INTERVAL`].
+/// The pause between two checks grows as the wait goes on. It is the time waited so far divided by
+/// this number, but at most [`POLL_INTERVAL`].
 const PAUSE_DIVISOR: u32 = 100;
 
 /// Waits until the system has no work left to do on its own.
@@ -61,8 +63,9 @@ pub(super) struct IdleWaiter {
     backlog: Arc<BacklogProbe>,
     consumption: Arc<ConsumptionMode>,
     report: Arc<IdleReport>,
-    /// A process may delete a message and then keep working on it. Such a process counts as idle
-    /// only after it has done nothing but poll for this long.
+    /// How long a process must do nothing except poll before it counts as idle. This applies to a
+    /// process that has deleted an unfinished message, because it may still be working on that
+    /// message.
     idle_after: Duration,
 }
 
@@ -93,10 +96,11 @@ impl IdleWaiter {
     pub(super) async fn wait(&self) -> Result<Result<(), IdleError>, RehearsalError> {
         let timeout = self.manifest.limits.idle;
         let started = Instant::now();
-        // Extend the deadline while the system makes progress, up to the step timeout.
+        // The deadline is extended while the system makes progress. `max_deadline` limits the
+        // extension, so that the wait ends before the scenario step times out.
         let step = self.manifest.limits.step.mul_f64(0.9);
         let max_deadline = started + (2 * timeout).min(step).max(timeout);
-        // A process that is still starting gets more time.
+        // While a process is still starting, the deadline can be extended further.
         let max_start_deadline = started + step.max(timeout);
         let mut deadline = started + timeout;
         let last_effect = || self.coordinator.pending_work().last_effect();
@@ -137,15 +141,16 @@ impl IdleWaiter {
             }
             let ahead = reasons.is_empty() && self.is_table_ahead_of_history().await;
             let timed_out = Instant::now() >= deadline;
-            // A consumer that polls in a tight loop keeps adding history entries. Once the deadline
-            // has passed, ignore the calls that had no effect.
+            // The system counts as idle only if the history did not change during the check. A
+            // consumer that polls in a tight loop would prevent that forever. Once the deadline has
+            // passed, ignore the calls that had no effect.
             let is_unchanged = self.coordinator.history().last() == before
                 || (timed_out
                     && last_effect() == latest_effect
                     && self.observer.unchanged_since(before));
             if reasons.is_empty() && is_unchanged {
-                // Keep waiting if a message may be in transit. For example, an API may reply before
-                // it enqueues the job.
+                // Keep waiting if an unfinished message is in no queue but may still finish. For
+                // example, an API may reply to the client before it enqueues the job.
                 if timed_out || !(ahead || self.has_message_in_transit()) {
                     tracing::debug!(waited = ?started.elapsed(), "the system is idle");
                     self.record_idle().await?;
@@ -180,7 +185,8 @@ impl IdleWaiter {
         }
     }
 
-    /// Ends open long polls early if they are the only pending work. Each poll is ended only once.
+    /// If the harness is only waiting for consumers to poll again, makes their open long polls
+    /// return early. `released` ensures that this is done only once for each poll.
     async fn release_stale_polls(
         &self,
         reasons: &[Reason],
@@ -232,8 +238,8 @@ impl IdleWaiter {
         Ok(reasons)
     }
 
-    /// Returns whether an unfinished message is outside the queues but may still finish. Either it
-    /// has not been enqueued yet, or the process that deleted it is still working.
+    /// Returns whether an unfinished message is in no queue but may still finish. Either the
+    /// message has not been enqueued yet, or a process has deleted it and is still working.
     fn has_message_in_transit(&self) -> bool {
         let is_working = |process: &Incarnation| {
             self.coordinator.processes().is_registered(process)
@@ -259,7 +265,8 @@ impl IdleWaiter {
     }
 
     /// Returns whether the tables that serve as queues hold fewer rows than the history predicts.
-    /// This can happen briefly, because a commit becomes visible before the proxy sees its reply.
+    /// This can happen briefly, because the harness can see a committed delete in the table before
+    /// the proxy has recorded the commit.
     async fn is_table_ahead_of_history(&self) -> bool {
         let has_tables = self.manifest.dependencies.values().any(|dependency| {
             dependency.protocol.receive_mode() == Some(ReceiveMode::Claimed)
@@ -273,8 +280,8 @@ impl IdleWaiter {
         observed > 0 && self.queues.count_messages().await.is_ok_and(has_fewer)
     }
 
-    /// Returns a reason for each running timer that has a backlog. Skips timers that are blocked
-    /// until a step ends an outage.
+    /// Returns a reason for each running timer that has a backlog. Skips a timer whose dependency
+    /// will stay down until a scenario step ends the outage.
     async fn backlogs(&self, progress: &mut Progress) -> Result<Vec<Reason>, RehearsalError> {
         let mut reasons = Vec::new();
         for background in &self.manifest.background {
@@ -302,11 +309,13 @@ impl IdleWaiter {
         Ok(reasons)
     }
 
-    /// Returns two lists: the reasons that can be ignored because their timer is idle, and the
-    /// backlogs of timers that still have work waiting.
+    /// Checks the timers that `reasons` lists as `Reason::NotTicked`, and returns two lists. The
+    /// first contains the reasons that can be ignored because the timer is idle. The second
+    /// contains a `Reason::Backlog` for each timer that still has items to process.
     ///
-    /// A timer is idle if its backlog is empty and it has no unfinished call or transaction. In
-    /// addition, it must have ticked since the last effect or made no call for a while.
+    /// A timer is idle if its backlog is empty and its process has no unfinished call or
+    /// transaction. In addition, the timer must have ticked since the last effect, or its process
+    /// must have made no call for [`TIMER_IDLE_AFTER`].
     async fn idle_timers(
         &self,
         reasons: &[Reason],
@@ -320,8 +329,8 @@ impl IdleWaiter {
                 continue;
             };
             let backlog = self.manifest.background[*timer].backlog.as_ref();
-            // A SQL query is cheap. Run a command or HTTP request only if the timer has stopped
-            // making calls.
+            // Measuring a backlog with a SQL query is cheap. A command or an HTTP request costs
+            // more, so use those only after the timer has stopped making calls.
             let should_measure = |backlog: &Backlog| {
                 matches!(backlog, Backlog::Query(_))
                     && self
@@ -360,8 +369,9 @@ impl IdleWaiter {
         Ok(())
     }
 
-    /// Records the number of attempts that were started and then abandoned. Does nothing unless the
-    /// consumers are running normally, because only then must they reclaim those attempts.
+    /// Records the number of attempts that were started and then abandoned. Does nothing if the
+    /// consumers are paused or stopped, because they are then not expected to resume those
+    /// attempts.
     async fn record_orphaned_attempts(&self, mode: &str) -> Result<(), RehearsalError> {
         let consumption = self.manifest.consumption.as_ref();
         let normal = consumption.filter(|consumption| consumption.normal == mode);
@@ -419,8 +429,8 @@ impl IdleWaiter {
     }
 }
 
-/// Logs the variant name of each reason. The details are left out because they can contain the text
-/// of calls.
+/// Logs the variant name of each reason. The details are left out because they can quote the
+/// system's requests, which may contain sensitive data.
 fn log_timeout(reasons: &[Reason]) {
     for reason in reasons {
         let described = format!("{reason:?}");

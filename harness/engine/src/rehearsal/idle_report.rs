@@ -1,7 +1,7 @@
 //! Explains each reason why the system is not idle, using the history.
 //!
-//! An explanation says how long the work has been pending and which call failed last. It also says
-//! whether the system is only waiting for a visibility timeout.
+//! An explanation says how long the work has been pending, and names the process's most recent
+//! failed call. It also says whether the system is only waiting for a visibility timeout to expire.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -80,8 +80,8 @@ impl IdleReport {
     }
 
     /// Returns how long the system must wait for a visibility timeout to expire. Returns `None` if
-    /// it is waiting for a process instead. `invisible` holds the deliveries that `reason` refers
-    /// to.
+    /// the system is waiting for a process instead. `invisible` contains the deliveries that
+    /// `reason` refers to.
     fn time_until_visible(
         &self,
         index: &HistoryIndex<'_>,
@@ -112,8 +112,9 @@ impl IdleReport {
         }
     }
 
-    /// Returns the remaining visibility timeout of a delivery, or `None` if it has expired or
-    /// exceeds the allowed timeout.
+    /// Returns the time until a delivery's visibility timeout expires. Returns `None` if the
+    /// timeout has already expired, or if the consumer set a longer timeout than the manifest
+    /// allows.
     fn remaining_timeout(&self, index: &HistoryIndex<'_>, delivery: &Delivery) -> Option<Duration> {
         let Delivery {
             dependency,
@@ -185,8 +186,8 @@ fn describe_details(manifest: &Manifest, index: &HistoryIndex<'_>, reason: &Reas
     }
 }
 
-/// Detects a finished message that its consumer forgot to delete or release: the consumer has
-/// already polled again. Returns the sequence number at which the message finished.
+/// Detects that a consumer finished a message and polled again without deleting or releasing that
+/// message. Returns the number of the history entry in which the message finished.
 fn finished_at(index: &HistoryIndex<'_>, reason: &Reason) -> Option<u64> {
     let Reason::InFlight {
         owner,
@@ -197,8 +198,8 @@ fn finished_at(index: &HistoryIndex<'_>, reason: &Reason) -> Option<u64> {
         return None;
     };
     let finish_position = index.finish_position(message, owner)?;
-    // The job may have been delivered again after it finished, so require a poll after that
-    // delivery too.
+    // The message may have been delivered again after it finished. In that case, the consumer must
+    // also have polled after the new delivery.
     let delivered = index.delivery(receipt)?;
     let has_polled = index.has_polled_since(owner, finish_position.max(delivered.position));
     has_polled.then_some(index.entries[finish_position].seq)
@@ -210,8 +211,8 @@ fn describe_age(entries: &[Entry], entry: &Entry) -> String {
     format!(" after {} (history: {})", format_seconds(ago), entry.seq)
 }
 
-/// Returns the latest visibility timeout of a delivery, as its start in microseconds and its length
-/// in seconds.
+/// Returns the start and the length of a delivery's current visibility timeout. The start is in
+/// microseconds since the rehearsal began, and the length is in seconds.
 fn visibility_window(
     index: &HistoryIndex<'_>,
     receipt: &str,

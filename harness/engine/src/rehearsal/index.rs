@@ -1,7 +1,7 @@
 //! An index for looking up deliveries, polls and failed calls in a history.
 //!
-//! The index is built once for the whole report, because thousands of messages may be in flight
-//! when the system fails to become idle.
+//! When the system fails to become idle, the report explains every message that is still in flight.
+//! There may be thousands, so the index avoids scanning the history once for each message.
 
 use rehearsal_checker::history::{Entry, Event};
 use rehearsal_core::ids::{CallId, Incarnation, RoleName};
@@ -12,23 +12,24 @@ use rustc_hash::FxHashMap;
 #[derive(Default)]
 pub(super) struct HistoryIndex<'e> {
     pub(super) entries: &'e [Entry],
-    /// The latest delivery for each receipt.
+    /// The latest delivery for each receipt handle.
     delivery: FxHashMap<&'e str, IndexedDelivery>,
     /// The position of each process's latest poll.
     last_polls: FxHashMap<&'e Incarnation, usize>,
-    /// The position at which each message last finished, per role if there are subscribers.
+    /// The position at which each message last reached a terminal state. If the manifest has
+    /// subscribers, each role finishes a message separately, so the key includes the role.
     finish_positions: FxHashMap<(&'e str, Option<&'e RoleName>), usize>,
-    /// The failed calls of each process, with the newest request first. Each new failure removes
-    /// the entries for older requests. The list therefore stays sorted, and a binary search finds
-    /// the last failure since any position.
+    /// The failed calls of each process, sorted from the newest request to the oldest. When a call
+    /// fails, the entries for calls that started earlier are removed. This keeps the list sorted,
+    /// so that `last_failed_call` can use a binary search.
     failed_calls: FxHashMap<&'e Incarnation, Vec<FailedCall<'e>>>,
 }
 
-/// The latest delivery for a receipt.
+/// The latest delivery for a receipt handle.
 #[derive(Clone, Copy)]
 pub(super) struct IndexedDelivery {
     pub(super) position: usize,
-    /// The start of the visibility timeout, in microseconds.
+    /// The start of the visibility timeout, in microseconds since the rehearsal began.
     pub(super) since: u64,
     /// The visibility timeout in seconds, if the consumer set one.
     pub(super) visibility_timeout: Option<u64>,
@@ -38,7 +39,7 @@ pub(super) struct IndexedDelivery {
 pub(super) struct FailedCall<'e> {
     /// The position of the request.
     position: usize,
-    /// The sequence number of the reply.
+    /// The number of the history entry for the reply.
     pub(super) seq: u64,
     pub(super) request: &'e str,
     pub(super) reply: &'e str,
@@ -119,7 +120,7 @@ impl<'e> HistoryIndex<'e> {
             .is_some_and(|last| *last >= since)
     }
 
-    /// Returns the last call that failed, among those that `owner` made at or after the position
+    /// Returns the most recent failure among the calls that `owner` made at or after the position
     /// `since`.
     pub(super) fn last_failed_call(
         &self,

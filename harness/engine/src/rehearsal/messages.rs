@@ -17,7 +17,7 @@ use super::coordinator::{Coordinator, CoordinatorSlot};
 use super::error::RehearsalError;
 use super::plan::PlannedMessage;
 
-/// The content of each message, which stub services serve to the system.
+/// The content of each message. The system can fetch this content from a stub service.
 #[derive(Default)]
 pub(super) struct Contents(Mutex<ContentsState>);
 
@@ -130,7 +130,7 @@ impl stub::ContentSource for ContentProvider {
     }
 
     fn for_job(&self, job: &str) -> Option<StubContent> {
-        // The system may start on a job before the client has learned its ID.
+        // The system may start processing a job before the client has learned the job ID.
         let accepted = self.contents.state().jobs.get(job).cloned();
         let message =
             accepted.or_else(|| self.coordinator.get()?.messages().infer_job_message(job))?;
@@ -138,7 +138,8 @@ impl stub::ContentSource for ContentProvider {
     }
 }
 
-/// Returns the idempotency key of a message, which is the same for every attempt.
+/// Returns the idempotency key of a message. The key is the same each time the message is
+/// submitted.
 pub(super) fn key_of(message: &MessageName) -> String {
     format!("key-of-{message}")
 }

@@ -4,9 +4,10 @@
 //! plan ─▶ start ─▶ submissions and faults ─▶ idle ─▶ snapshot ─▶ end ─▶ verdict
 //! ```
 //!
-//! [`Rehearsal`] is the entry point. The `coordinator` decides what happens to each proxied call,
-//! `correlation` decides which message a call belongs to, and `processes` supervises the system under
-//! test. The child modules have no import cycles, and none of them imports `Rehearsal`.
+//! [`Rehearsal`] is the entry point. The `coordinator` module decides what happens to each call
+//! that passes through a proxy. The `correlation` module decides which message a call belongs to.
+//! The `processes` module supervises the system under test. The child modules have no import
+//! cycles, and none of them imports `Rehearsal`.
 
 mod backlog;
 mod bypass;
@@ -103,7 +104,7 @@ pub struct RehearsalInfo {
 
 /// A running scenario with its own deployment.
 ///
-/// This type is the entry point for steps. It delegates the work to its components.
+/// Scenario steps call the methods of this type, which delegate the work to its components.
 pub struct Rehearsal {
     manifest: Arc<Manifest>,
     coordinator: Coordinator,
@@ -119,10 +120,10 @@ pub struct Rehearsal {
     accounting: Snapshotter,
     durable: DurableReader,
     audit: BypassAudit,
-    /// The latest snapshot and the sequence number at which it was taken.
+    /// The latest snapshot, and the number of the last history entry at the time it was taken.
     snapshot: Option<(u64, Snapshot)>,
-    /// The only strong reference to the object that carries out faults. Dropping the rehearsal
-    /// therefore stops all faults.
+    /// The only strong reference to the [`Injector`], which sends signals and requeues messages.
+    /// Once the rehearsal is dropped, faults can no longer do either.
     _injector: Arc<dyn Injector>,
     /// The stable addresses at which processes reach each other.
     _forwarders: RunningForwarders,
@@ -132,7 +133,8 @@ pub struct Rehearsal {
 
 impl Drop for Rehearsal {
     fn drop(&mut self) {
-        // Resume any frozen server, in case `end` was never called.
+        // If `end` was never called, an outage may have left a server suspended. Ending the outages
+        // resumes that server.
         self.coordinator
             .faults()
             .deactivate_all(|fault| fault.outage().is_some());
@@ -318,7 +320,8 @@ impl Rehearsal {
         self.coordinator.faults().arm(fault)
     }
 
-    /// Runs a `select` on a database of the manifest, bypassing the proxies. Each row is a JSON object.
+    /// Runs a `select` on one of the manifest's databases, bypassing the proxies. Each row is a
+    /// JSON object.
     ///
     /// # Errors
     /// Fails if the database rejects the query.
@@ -335,8 +338,8 @@ impl Rehearsal {
         self.coordinator.faults().disarm_all();
     }
 
-    /// Stops every instance of a role with SIGTERM, then SIGKILL after its grace period. The
-    /// instances are not restarted.
+    /// Stops every instance of a role. Sends SIGTERM, and then SIGKILL if the instance has not
+    /// exited within the role's `stop_within` time. The instances are not restarted.
     ///
     /// # Errors
     /// Currently never fails.
@@ -344,7 +347,7 @@ impl Rehearsal {
         Ok(self.processes.stop(role).await?)
     }
 
-    /// Starts every instance of a role that is down.
+    /// Starts those instances of a role that are not running.
     ///
     /// # Errors
     /// Fails if a process cannot be started.
@@ -352,7 +355,8 @@ impl Rehearsal {
         Ok(self.processes.start(role).await?)
     }
 
-    /// Kills every instance of a role with SIGKILL. The supervisor restarts them.
+    /// Kills every instance of a role with SIGKILL. The instances are then restarted according to
+    /// the manifest.
     ///
     /// # Errors
     /// Fails if an instance is not running.
@@ -377,7 +381,7 @@ impl Rehearsal {
         Ok(self.processes.heal_partition(role).await?)
     }
 
-    /// Kills every process, waits for its connections to close, and removes the rehearsal's
+    /// Kills every process, waits for their connections to close, and removes the rehearsal's
     /// resources. Cleanup errors are recorded in the history.
     pub async fn end(&mut self) {
         self.coordinator.call_survey().report_untriggered_faults();
@@ -403,18 +407,20 @@ impl Rehearsal {
         tracing::info!(history = %self.history().path().display(), "rehearsal ended");
     }
 
-    /// Returns every call in normalized form. Requires [`Plan::enable_survey`].
+    /// Returns every call in normalized form. The list may be empty unless [`Plan::enable_survey`]
+    /// was called.
     pub fn survey(&self) -> Vec<SurveyedCall> {
         self.coordinator.call_survey().calls()
     }
 
-    /// Returns whether at least one fault is unconfirmed and all unconfirmed faults are optional.
+    /// Returns whether at least one fault has never been confirmed and all such faults are
+    /// optional. Outages and partitions are ignored.
     pub fn has_only_optional_unconfirmed(&self) -> bool {
         self.coordinator.log().has_only_optional_unconfirmed()
     }
 
-    /// Returns the complete calls and all known IDs. Calls are stored only after
-    /// [`Plan::enable_recording`].
+    /// Returns every call with its reply, and a map from each known ID to its message. The list of
+    /// calls is empty unless [`Plan::enable_recording`] was called.
     pub fn recording(&self) -> (Vec<RecordedCall>, BTreeMap<String, MessageName>) {
         (
             self.coordinator.call_recording().calls(),
@@ -422,7 +428,8 @@ impl Rehearsal {
         )
     }
 
-    /// Records the result of the scenario's own steps in the history.
+    /// Records in the history whether the scenario's steps succeeded. The checker's rules are
+    /// applied separately.
     pub fn conclude(&self, verdict: Conclusion, reasons: Vec<String>) {
         self.coordinator
             .history()
@@ -454,10 +461,11 @@ impl Rehearsal {
             .map(|content| content.bytes.to_vec())
     }
 
-    /// Waits for the system to start, then starts the clock for time-based faults.
+    /// Waits for the system to start, then starts the timers for time-based triggers.
     ///
-    /// The system may be unable to start until a timed outage ends. The clock therefore starts
-    /// anyway after half of the shortest readiness timeout.
+    /// An outage may prevent the system from starting, and may itself end only when its timer
+    /// fires. To avoid a deadlock, the timers start at the latest after half of the shortest
+    /// `ready_within` in the manifest.
     pub(crate) async fn wait_until_ready<T>(&self, starting: impl Future<Output = T>) -> T {
         let processes = self.manifest.processes.values();
         let shortest = processes.map(|process| process.ready_within).min();
@@ -490,17 +498,17 @@ impl Rehearsal {
         provided.is_some_and(|provided| provided.dedicated.is_some())
     }
 
-    /// Waits until a process of a role is held at a stage.
+    /// Waits until a process with the given role is held at a stage.
     pub async fn wait_until_held(&self, role: &RoleName) {
         self.coordinator.effects().wait_until_held(role).await;
     }
 
-    /// Releases every held process of a role.
+    /// Releases every process with the given role that is held at a stage.
     pub fn release(&self, role: &RoleName) {
         self.coordinator.effects().release(role);
     }
 
-    /// Ends the visibility timeout wherever `message` is in flight.
+    /// Ends the visibility timeout of every in-flight delivery of `message`.
     pub async fn end_visibility(&self, message: &MessageName) -> Result<(), ExpireError> {
         self.coordinator
             .redelivery()
@@ -508,8 +516,8 @@ impl Rehearsal {
             .await
     }
 
-    /// Ends the visibility timeout of one queue message. Queue messages are numbered from 1 in the
-    /// order in which they were sent.
+    /// Ends the visibility timeout of one of the queue messages that were sent for `message`. These
+    /// are numbered from 1 in the order in which they were sent.
     pub async fn end_visibility_of_queue_message(
         &self,
         message: &MessageName,
@@ -527,7 +535,8 @@ impl Rehearsal {
         self.coordinator.redelivery().expire_now(deliveries).await
     }
 
-    /// Permanently suspends the running instances of a role, or one instance.
+    /// Permanently suspends the running instances of `role`. If `instance` is set, suspends only
+    /// that instance.
     ///
     /// # Errors
     /// Fails if no such instance is running, or the signal has no effect.
@@ -542,7 +551,8 @@ impl Rehearsal {
         Ok(())
     }
 
-    /// Returns the running incarnations of a role or instance. Fails if there are none.
+    /// Returns the running incarnations of `role`, limited to `instance` if that is set. Fails if
+    /// there are none.
     fn running_incarnations(
         &self,
         role: &RoleName,
@@ -556,13 +566,14 @@ impl Rehearsal {
         Ok(incarnations)
     }
 
-    /// Returns the incarnation that has a message in flight.
+    /// Returns the incarnation that has `message` in flight.
     pub fn holder_of(&self, message: &MessageName) -> Option<Incarnation> {
         let deliveries = self.coordinator.redelivery().in_flight(message);
         deliveries.last().map(|delivery| delivery.owner.clone())
     }
 
-    /// Sends a signal to the running instances of a role, or to one instance.
+    /// Sends a signal to the running instances of `role`. If `instance` is set, signals only that
+    /// instance.
     ///
     /// # Errors
     /// Fails if no such instance is running, or the signal has no effect.
@@ -581,7 +592,7 @@ impl Rehearsal {
     /// Sends a signal to one incarnation.
     ///
     /// # Errors
-    /// Fails if it is not running, or the signal has no effect.
+    /// Fails if the incarnation is not running, or the signal has no effect.
     pub async fn signal_one(
         &self,
         incarnation: Incarnation,
@@ -593,7 +604,8 @@ impl Rehearsal {
             .map_err(RehearsalError::Process)
     }
 
-    /// Waits until a message has reached a stage `times` times and all triggered faults have acted.
+    /// Waits until `message` has reached `stage` at least `times` times, and every triggered fault
+    /// has been applied.
     pub async fn wait_for_stage(&self, message: &MessageName, stage: &StageName, times: usize) {
         self.coordinator
             .wait_until(|| {
@@ -622,12 +634,12 @@ impl Rehearsal {
         history.tally(|tally| tally.hit_count(message, stage))
     }
 
-    /// Waits until the system is idle and counts all totals. Reuses the previous snapshot if
-    /// nothing has happened since.
+    /// Waits until the system is idle, then computes the value of every total. Reuses the previous
+    /// snapshot if nothing has happened since it was taken.
     ///
     /// # Errors
-    /// Fails if a total cannot be counted. The inner error means that the system did not become
-    /// idle.
+    /// Returns the outer error if a total cannot be computed. Returns the inner error if the system
+    /// does not become idle.
     pub async fn snapshot(&mut self) -> Result<Result<Snapshot, IdleError>, RehearsalError> {
         if let Some((at, snapshot)) = &self.snapshot
             && self.observer.unchanged_since(*at)
@@ -652,15 +664,17 @@ impl Rehearsal {
         self.coordinator.log().has_untriggered_fault()
     }
 
-    /// Waits for the observation period (`limits.observe`), so that background tasks can run even
-    /// if the manifest does not declare them. A fault may be waiting for such a task. If any fault
-    /// has not triggered yet, first waits up to two extra periods for it.
+    /// Waits for the observation period (`limits.observe`). This gives background tasks time to
+    /// run, even those that the manifest does not declare.
+    ///
+    /// A fault may target a call that only such a task makes. If a fault has not been triggered
+    /// yet, this method first waits up to two additional periods for that to happen.
     pub async fn wait_observation_period(&self) {
         let period = self.manifest.limits.observe;
         let mut changes = self.coordinator.history().watch();
         let triggered =
             async { while self.has_untriggered_fault() && changes.changed().await.is_ok() {} };
-        // The checker reports a fault that never triggers.
+        // Ignore the timeout. If a fault is never triggered, the checker reports that later.
         let _ = tokio::time::timeout(period.saturating_mul(2), triggered).await;
         tokio::time::sleep(period).await;
     }
@@ -676,19 +690,21 @@ impl Rehearsal {
         self.observer.with_ledger(f)
     }
 
-    /// Returns the job ID that the client received for a message. Falls back to the ID that the
-    /// system stored. If the harness enqueued the message, returns its `MessageId`.
+    /// Returns the job ID that the client received for a message. If the client received none,
+    /// returns an ID that the harness saw in the traffic. For a message that the harness enqueued
+    /// itself, that is its `MessageId`.
     pub fn job_of(&self, message: &MessageName) -> Option<String> {
         self.observer.job_of(message)
     }
 
-    /// Describes each stage that a fault is waiting for and that was never reached. Each
-    /// description lists the most similar calls.
+    /// Describes each stage that a fault targets but that no process has reached. Each description
+    /// lists the calls that came closest to matching the stage's pattern.
     pub fn unreached_stages(&self) -> Vec<String> {
         self.observer.unreached_stages()
     }
 
-    /// Returns the times of a process's matching calls, in microseconds since the rehearsal began.
+    /// Returns the times at which a process made calls that match `pattern`, in microseconds since
+    /// the rehearsal began.
     pub fn call_times(
         &self,
         role: &RoleName,
@@ -698,7 +714,8 @@ impl Rehearsal {
         self.observer.call_times(role, instance, pattern)
     }
 
-    /// Suggests a corrected pattern if `pattern` is a typo for a call that the process made.
+    /// Suggests a corrected pattern if `pattern` would match one of the process's calls except for
+    /// a typo.
     pub fn suggest_pattern(
         &self,
         role: &RoleName,
@@ -708,7 +725,8 @@ impl Rehearsal {
         self.observer.suggest_pattern(role, instance, pattern)
     }
 
-    /// Explains that a process made no matching call, and lists its most similar calls.
+    /// Returns a message that says that the process made no call matching `pattern`. The message
+    /// lists the most similar calls that the process did make.
     pub fn describe_missing_call(
         &self,
         role: &RoleName,
@@ -718,7 +736,8 @@ impl Rehearsal {
         self.observer.describe_missing_call(role, instance, pattern)
     }
 
-    /// Moves all messages in a dead-letter queue back to their source queues. Returns their number.
+    /// Moves all messages in a dead-letter queue back to their source queues. Returns how many were
+    /// moved.
     ///
     /// # Errors
     /// Fails if a queue request fails or a message has no source queue.
@@ -726,7 +745,7 @@ impl Rehearsal {
         self.queues.redrive(queue).await
     }
 
-    /// Returns the number of visible messages in a queue of the manifest.
+    /// Returns the number of visible messages in `queue`, which is a name from the manifest.
     ///
     /// # Errors
     /// Fails if the queue request fails.
@@ -746,18 +765,20 @@ impl Rehearsal {
         self.queues.put_duplicate(message, queue).await
     }
 
-    /// Returns the warnings so far, including those from the preflight checks.
+    /// Returns the warnings so far, including those from the checks that ran before the rehearsal
+    /// started.
     pub fn warnings(&self) -> Vec<String> {
         self.observer.warnings()
     }
 
-    /// Returns a value that was captured the last time a message reached a stage.
+    /// Returns the value called `name` that the stage's `capture` setting selected when `message`
+    /// last reached `stage`.
     pub fn captured(&self, message: &MessageName, stage: &StageName, name: &str) -> Option<String> {
         self.observer.captured(message, stage, name)
     }
 
-    /// Returns the last output and the log path of a role's latest process. The text starts with a
-    /// newline, or is empty if the process printed nothing.
+    /// Returns the log path and the last lines of output of the most recently started process with
+    /// this role. The text starts with a newline, or is empty if the process printed nothing.
     pub fn output_tail(&self, role: &RoleName) -> String {
         self.observer.output_tail(role)
     }
@@ -775,8 +796,8 @@ impl Rehearsal {
         self.client.submit(message).await
     }
 
-    /// Submits messages concurrently. After the first rejection, starts no more submissions and
-    /// returns the rejected message with its outcome.
+    /// Submits messages concurrently. Once the system rejects a message, no more submissions are
+    /// started. Returns the first rejected message and its outcome, if any.
     ///
     /// # Errors
     /// Fails if the process that accepts submissions is not running.
@@ -822,8 +843,8 @@ impl Rehearsal {
         self.observer.rejection_cause(message, status)
     }
 
-    /// Returns each message's contribution to a total, or `None` if the total has no observed
-    /// value.
+    /// Returns how much each of `messages` contributes to the total called `name`. Returns `None`
+    /// if the harness does not count that total itself.
     pub fn total_of_each(&self, name: &str, messages: &[MessageName]) -> Option<Vec<i64>> {
         self.observer.total_of_each(name, messages)
     }
@@ -841,7 +862,8 @@ impl Rehearsal {
         self.queues.end_delay(message).await
     }
 
-    /// Waits until a stub or queue holds a deduplication key for a message, and expires the key.
+    /// Waits until a stub or a queue would treat another request for `message` as a duplicate, and
+    /// then makes it forget the first request.
     ///
     /// # Errors
     /// Fails if the queue does not support this.
@@ -849,7 +871,7 @@ impl Rehearsal {
         self.queues.end_deduplication(message).await
     }
 
-    /// Puts a message with this body on a queue of the manifest.
+    /// Puts a message with this body on `queue`, which is a name from the manifest.
     ///
     /// # Errors
     /// Fails if the queue rejects the message.
@@ -862,7 +884,8 @@ impl Rehearsal {
         self.queues.put(message, queue, body).await
     }
 
-    /// Reads the current durable state. Call this while the system is idle.
+    /// Reads the database rows, external writes and queue lengths. Call this method while the
+    /// system is idle.
     ///
     /// # Errors
     /// Fails if a request to a dependency fails.
@@ -873,8 +896,8 @@ impl Rehearsal {
     /// Waits until the system is idle.
     ///
     /// # Errors
-    /// Fails if a request to a dependency fails. The inner error means that the system did not
-    /// become idle, and lists the pending work.
+    /// Returns the outer error if a request to a dependency fails. Returns the inner error, which
+    /// lists the pending work, if the system does not become idle.
     pub async fn wait_until_idle(&mut self) -> Result<Result<(), IdleError>, RehearsalError> {
         self.idle.wait().await
     }
@@ -895,8 +918,8 @@ impl Rehearsal {
     /// Reads one of the manifest's observations for a message.
     ///
     /// # Errors
-    /// Fails if the harness cannot make the request. The inner error means that the system returned
-    /// no usable value.
+    /// Returns the outer error if the harness cannot make the request. Returns the inner error if
+    /// the system provides no usable value.
     pub async fn observe(
         &mut self,
         name: &str,
@@ -905,7 +928,9 @@ impl Rehearsal {
         self.operator.observe(name, message).await
     }
 
-    /// Returns the consumption mode, if the manifest has a query for it and the query returns one.
+    /// Returns the *consumption mode*, which says whether the system's consumers are running,
+    /// paused or stopped. Returns `None` if the manifest has no query for the mode, or the query
+    /// returns no value.
     ///
     /// # Errors
     /// Fails if the query fails.
@@ -913,7 +938,7 @@ impl Rehearsal {
         self.consumption.mode().await
     }
 
-    /// Waits until consumption is in a mode, checking again after each new history entry.
+    /// Waits until [`Self::mode`] returns `mode`. Checks again after each new history entry.
     ///
     /// # Errors
     /// Fails if the query fails.
@@ -921,13 +946,13 @@ impl Rehearsal {
         self.consumption.wait_for_mode(mode).await
     }
 
-    /// Returns a description if consumption stopped and the scenario did not expect it.
+    /// Returns a description if the consumers have stopped and the scenario did not expect that.
     pub fn unexpected_stop(&self) -> Option<String> {
         self.observer.unexpected_stop()
     }
 
-    /// Waits until `role` has made `calls` more calls. Describes what happened in the meantime:
-    /// stages reached, deliveries, deletions, exits and external writes.
+    /// Waits until `role` has made `calls` more calls. Returns a description of each stage hit,
+    /// delivery, deletion, exit and external write that happened in the meantime.
     pub async fn events_during_calls(&self, role: &RoleName, calls: usize) -> Vec<String> {
         self.observer.events_during_calls(role, calls).await
     }

@@ -1,9 +1,9 @@
 //! The reasons why the system is not idle.
 //!
-//! An *effect* is anything that changes the state of a message. A *timer* is a periodic task under
-//! `background` in the manifest, and a *tick* is one run of that task.
+//! An *effect* is an event that changes the state of a message. A *timer* is a periodic task that
+//! the manifest lists under `background`, and a *tick* is one run of that task.
 //!
-//! Code must match on these types, and never parse their display text.
+//! To tell reasons apart, match on the enum variants. Never parse the text that `Display` produces.
 
 use std::fmt;
 use std::time::Duration;
@@ -19,21 +19,22 @@ pub enum Reason {
     Submitting { message: MessageName },
     /// The harness is holding a call.
     Held {
-        /// A description of the call, its caller, and whether the request or the reply is held.
+        /// A description that names the call and its caller, and says whether the request or the
+        /// reply is held.
         description: String,
     },
-    /// An outage is in progress and will end on its own.
+    /// An outage will start or end without a scenario step.
     Outage { outage: String },
     /// A fault has triggered, but its effect has not been observed yet.
     FaultInProgress {
         fault: String,
-        /// The number of confirmations so far.
+        /// How many times the fault has been confirmed so far.
         confirmed: u32,
     },
     /// A live process has a message in flight.
     InFlight {
         owner: Incarnation,
-        /// The name of the message, or its queue message ID if it is uncorrelated.
+        /// The name of the message, such as M1. If that is unknown, the ID of the queue message.
         message: String,
         receipt: String,
     },
@@ -42,7 +43,7 @@ pub enum Reason {
         consumer: Incarnation,
         /// The queue, if the consumer has several.
         queue: Option<String>,
-        /// The sequence number of the last effect, or 0 if there was none.
+        /// The number of the history entry for the consumer's last effect, or 0 if there was none.
         effect: u64,
         /// Whether the consumer has ever polled.
         observed_before: bool,
@@ -51,10 +52,10 @@ pub enum Reason {
     Writing { caller: Caller },
     /// A timer has not completed a tick since the last effect of any process.
     NotTicked {
-        /// The timer's index in the manifest.
+        /// The timer's index in the manifest's `background` list.
         timer: usize,
         incarnation: Incarnation,
-        /// A description of the call that marks a tick.
+        /// A description of the call by which the harness recognizes a tick.
         call: String,
         /// Whether any process of this role has ever made that call.
         observed_before: bool,
@@ -77,7 +78,8 @@ pub enum Reason {
     },
     /// The manifest's `settle` time has not passed since the last effect.
     Settling { duration: Duration },
-    /// The process that reports a backlog is not reachable.
+    /// The harness cannot reach the process that reports how many items a timer still has to
+    /// process.
     BacklogUnavailable { role: RoleName },
     /// A running timer still has items to process.
     Backlog { role: RoleName, waiting: i64 },
@@ -89,8 +91,8 @@ impl Reason {
         matches!(self, Self::Held { .. } | Self::FaultInProgress { .. })
     }
 
-    /// Returns whether the manifest may be wrong, because it describes something that was never
-    /// observed.
+    /// Returns whether the reason suggests a mistake in the manifest. This is the case if the
+    /// harness never saw a timer's call, or never saw a consumer for a queue.
     pub fn suggests_manifest_error(&self) -> bool {
         matches!(
             self,
@@ -223,25 +225,26 @@ pub struct ExplainedReason {
     /// Text to append to the reason, such as how long the work has been pending. Empty if nothing
     /// is known.
     pub details: String,
-    /// Whether the consumer finished the message and polled again without deleting it. Waiting
-    /// longer would not help.
+    /// Whether the consumer finished the message and polled again without deleting the message. If
+    /// so, waiting longer would not help.
     pub is_finished_but_held: bool,
-    /// Whether the work can continue only after a timeout in the queue expires.
+    /// Whether the work can continue only after a visibility timeout or a delivery delay expires.
     pub awaits_queue_timeout: bool,
 }
 
 /// Whether the system was making progress when the time limit expired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProgressStatus {
-    /// Nothing new has happened for `since`.
+    /// Nothing new has happened for the duration `since`.
     Stuck {
         since: Duration,
-        /// The history entry of the latest progress.
+        /// The number of the last history entry that counted as progress.
         seq: u64,
-        /// The message that was redelivered most often since then, and its number of deliveries.
+        /// The message that was delivered most often after that entry, and how many times it was
+        /// delivered.
         looping: Option<(String, usize)>,
     },
-    /// The system made progress shortly before the limit.
+    /// The system made progress shortly before the time limit expired.
     Progressing { seq: u64 },
 }
 
@@ -294,8 +297,8 @@ fn format_reasons(reasons: &[ExplainedReason]) -> String {
     items.join("; ")
 }
 
-/// Describes the faults that are still active, because they may explain an apparent failure.
-/// Returns an empty string if there are none.
+/// Describes the faults that are still active. Such a fault may explain why the system appears to
+/// have failed. Returns an empty string if there are none.
 pub(super) fn describe_active_faults(active_faults: &[String]) -> String {
     if active_faults.is_empty() {
         return String::new();
@@ -338,9 +341,9 @@ impl NotIdle {
                 .any(|explained| explained.is_finished_but_held)
     }
 
-    /// Returns whether the system is only waiting for timeouts in the queue, and is not
-    /// redelivering a message in a loop. The harness cannot know what would happen after those
-    /// timeouts expire.
+    /// Returns whether the system is only waiting for visibility timeouts or delivery delays, and
+    /// is not receiving the same message in a loop. The harness then cannot know whether the system
+    /// would have finished after those timeouts.
     fn waits_for_queue_timeout(&self) -> bool {
         let is_looping = matches!(
             &self.progress,

@@ -18,7 +18,7 @@ use super::coordinator::Coordinator;
 use super::plan::Plan;
 use super::resources::Resources;
 
-/// A role, optionally narrowed to one instance.
+/// A role, and optionally the number of one of its instances.
 type ProcessFilter<'a> = (&'a RoleName, Option<u32>);
 
 /// The number of log lines that are shown when a process fails.
@@ -31,11 +31,12 @@ pub enum RejectionCause {
     System,
     /// A fault replied in place of the system, or dropped the call or its reply.
     Scenario,
-    /// The harness is holding the process that should reply.
+    /// The process that should reply is suspended or held at a stage.
     Harness,
     /// The system accepted the submission, but the manifest's selector does not find the job ID.
     Manifest,
-    /// No submission has been accepted, and the system reports that the request is malformed.
+    /// The system replied with a status such as 404 or 405, and has not accepted any submission.
+    /// The request in the manifest is probably wrong.
     Request,
 }
 
@@ -93,8 +94,8 @@ impl Observer {
         Some(format!("{stop}, which the scenario did not expect"))
     }
 
-    /// Returns whether the only history entries after sequence number `since` are calls, steps and
-    /// connection events.
+    /// Returns whether nothing of interest happened after the history entry with the number
+    /// `since`. Calls, replies, scenario steps and connection events are ignored.
     pub(super) fn unchanged_since(&self, since: u64) -> bool {
         self.coordinator.history().read(|entries| {
             entries
@@ -162,8 +163,8 @@ impl Observer {
                     .any(|entry| matches!(entry.event, Event::Accepted { .. })),
             )
         });
-        // A killed process fails all its open requests, including those that the fault did not
-        // target.
+        // When a fault kills a process, all requests to that process fail, including those that the
+        // fault did not target.
         if call_affected || (signaled && status.is_none()) {
             RejectionCause::Scenario
         } else if status.is_some_and(|status| (200..300).contains(&status)) {
@@ -279,8 +280,8 @@ impl Observer {
             entries[later..]
                 .iter()
                 .filter_map(|entry| match &entry.event {
-                    // Ignore a stage that every poll reaches, because it shows no work on a
-                    // message.
+                    // Ignore a stage that every poll reaches. Reaching such a stage does not mean
+                    // that the system worked on a message.
                     Event::Stage {
                         stage,
                         message: None,
@@ -378,7 +379,7 @@ impl Observer {
     }
 }
 
-/// Explains a missing call by listing the most similar calls that were made.
+/// Explains that no call matched `pattern`, and lists the most similar calls that were made.
 fn describe_similar_calls(
     tally: &Tally,
     filter: ProcessFilter<'_>,
@@ -434,7 +435,7 @@ fn was_signaled(since: &[Entry], role: &RoleName) -> bool {
     })
 }
 
-/// Returns whether a fault acted on one of the client's calls.
+/// Returns whether a fault was injected into one of the client's calls.
 fn was_client_call_affected(since: &[Entry]) -> bool {
     let is_client_call = |call_id: CallId| {
         since.iter().any(|entry| {

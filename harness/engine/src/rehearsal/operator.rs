@@ -1,4 +1,5 @@
-//! Runs operator commands. Each command has its own proxies, so its calls appear in the history.
+//! Runs the commands that the manifest lists under `operator`. They stand for the actions of a
+//! human operator. Each command has its own proxies, so its calls appear in the history.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -42,7 +43,7 @@ pub struct OperatorOutput {
     pub stderr: String,
 }
 
-/// An operator command or observation that produced no usable value.
+/// The reason why an operator command or an observation produced no usable value.
 #[derive(Debug, thiserror::Error)]
 pub enum OperatorError {
     #[error("`{command}` {outcome}: {stderr}")]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use rehearsal_core::ids::{Incarnation, RoleName};
 
-/// A role, optionally narrowed to one instance.
+/// A role, and optionally the number of one of its instances.
 type Instances = (RoleName, Option<u32>);
 
 /// Per-process settings and environment variables.
@@ -44,8 +44,8 @@ impl Overrides {
     }
 }
 
-/// Returns the values for the role, followed by the values for the instance. The later values take
-/// precedence.
+/// Returns the values for the incarnation's role, followed by the values for its instance. When the
+/// result is collected into a map, the values for the instance therefore take precedence.
 fn values_for<'a>(
     values: &'a BTreeMap<Instances, BTreeMap<String, String>>,
     incarnation: &Incarnation,

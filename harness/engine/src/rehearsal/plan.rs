@@ -83,7 +83,8 @@ impl Plan {
         {
             self.dedicated(calls.dependency.clone());
         }
-        // Put outages last, because starting one takes time.
+        // Insert outages and partitions after all other faults. Starting an outage takes time, and
+        // the other faults should be registered first.
         let index = self
             .faults
             .partition_point(|other| fault.is_continuous() || !other.is_continuous());
@@ -96,7 +97,7 @@ impl Plan {
         self.dedicated.insert(dependency);
     }
 
-    /// Allows the consumers to stop.
+    /// Declares that the scenario expects the system's consumers to stop.
     pub fn expect_stop(&mut self) {
         self.stop_expected = true;
     }
@@ -124,7 +125,8 @@ impl Plan {
         })
     }
 
-    /// Declares a message that the harness puts on a queue instead of submitting it.
+    /// Declares a message that the harness puts directly on a queue, without a submission by the
+    /// client.
     pub fn declare_enqueued(&mut self, message: &MessageName) {
         self.enqueued.insert(message.clone());
     }
@@ -134,14 +136,16 @@ impl Plan {
         self.client_timeout = Some(client_timeout);
     }
 
-    /// Collects every call in normalized form. Also advances the database sequences by `offset`, so
-    /// that small numbers are not mistaken for IDs.
+    /// Makes the rehearsal collect every call in normalized form. Also advances the database
+    /// sequences by `offset`. Generated IDs are then large, so that they cannot be confused with
+    /// other small numbers.
     pub fn enable_survey(&mut self, offset: i64) {
         self.survey_offset = Some(offset);
     }
 
-    /// Sets how long a process must do nothing but poll before it counts as idle. This applies to a
-    /// process that deleted a message before finishing it.
+    /// Sets how long a process must do nothing except poll before it counts as idle. This applies
+    /// to a process that has deleted an unfinished message, because it may still be working on that
+    /// message.
     pub fn set_idle_after(&mut self, idle_after: Duration) {
         self.idle_after = Some(idle_after);
     }
@@ -150,7 +154,7 @@ impl Plan {
         self.idle_after
     }
 
-    /// Stores every call with its reply.
+    /// Makes the rehearsal store every call with its reply.
     pub fn enable_recording(&mut self) {
         self.recorded = true;
     }
@@ -204,8 +208,8 @@ impl Plan {
             .unwrap_or(process.instances)
     }
 
-    /// Returns the values of `${setting.…}`. Settings that the scenario did not set use their
-    /// default.
+    /// Returns the values of the `${setting.…}` placeholders. A setting that the scenario did not
+    /// override has its default value.
     pub(super) fn settings(&self, manifest: &Manifest) -> BTreeMap<String, String> {
         manifest
             .settings

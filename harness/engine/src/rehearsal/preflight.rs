@@ -1,7 +1,8 @@
-//! Checks that run before a rehearsal starts.
+//! Checks the manifest and the plan before a rehearsal starts.
 //!
-//! One check warns if a queue would dead-letter a message before the system has used all its
-//! attempts. Others warn if the harness cannot confirm a terminal state.
+//! One check warns if a queue would move a message to its dead-letter queue before the system has
+//! used all its attempts. Other checks warn if the harness cannot verify that a job has really
+//! finished.
 
 use nix::sys::signal::Signal;
 use rehearsal_manifest::protocol::DeadLetter;
@@ -29,7 +30,7 @@ pub(super) fn warnings(manifest: &Manifest, plan: &Plan) -> Vec<String> {
     warnings
 }
 
-/// Returns a warning for each queue that could dead-letter a message too early.
+/// Returns a warning for each queue that could move a message to its dead-letter queue too early.
 fn redrive_warnings(manifest: &Manifest, plan: &Plan) -> Vec<String> {
     let settings = plan.settings(manifest);
     let number = |template: &Template| -> Option<u64> {
@@ -56,7 +57,8 @@ fn redrive_warnings(manifest: &Manifest, plan: &Plan) -> Vec<String> {
                 .iter()
                 .map(|fault| extra_receives_of(manifest, fault))
                 .sum();
-            // It takes one more receive after the last attempt to give up on the message.
+            // After the last attempt, the system must receive the message once more to notice that
+            // no attempts are left.
             let needed = attempts + 1 + expected + injected;
             (allowed < needed).then(|| {
                 format!(
@@ -71,11 +73,12 @@ fn redrive_warnings(manifest: &Manifest, plan: &Plan) -> Vec<String> {
         .collect()
 }
 
-/// Returns how many extra times a message is received because of `fault`. Receives that the system
+/// Returns how many additional deliveries of a message `fault` causes. Deliveries that the system
 /// counts as failed attempts are excluded.
 fn extra_receives_of(manifest: &Manifest, fault: &Fault) -> u64 {
     let uses_receive = match (&fault.effect, &fault.scope.point) {
-        // A graceful stop causes an extra receive. A crash counts as a failed attempt instead.
+        // After a graceful stop, the message is delivered again without using up an attempt. A
+        // crash uses up an attempt instead.
         (Effect::Signal(Signal::SIGTERM | Signal::SIGINT) | Effect::Redeliver, _) => true,
         (Effect::LoseReply, Point::Stage { stage, .. }) => matches!(
             &manifest.stages[stage].trigger,
@@ -88,7 +91,7 @@ fn extra_receives_of(manifest: &Manifest, fault: &Fault) -> u64 {
         (true, Times::First(_) | Times::Nth(_) | Times::Among(_)) => {
             u64::from(fault.scope.times.required_confirmations())
         }
-        // With `Every`, the number of receives is unknown.
+        // With `Times::Every`, the number of additional deliveries is unknown.
         (true, Times::Every) | (false, _) => 0,
     }
 }
@@ -103,7 +106,7 @@ mod tests {
 
     const GOOD: &str = include_str!("../../../fixtures/manifests/good.yaml");
 
-    /// Builds a manifest whose `orders` queue has the given redrive policy.
+    /// Builds a manifest whose `orders` queue has `policy` as its `dead_letter` setting.
     fn shop(policy: &str) -> Manifest {
         let text = GOOD
             .replace(
@@ -185,7 +188,7 @@ mod tests {
                 insta::assert_snapshot!("two_extra_receives", warnings(Times::First(2))[0]);
                 insta::assert_snapshot!("three_extra_receives", warnings(Times::Among([1, 3, 4].into()))[0]);
             }
-            // With `Every`, the number of receives is unknown.
+            // With `Times::Every`, the number of additional deliveries is unknown.
             assert!(warnings(Times::Every).is_empty(), "{effect}");
         }
     }

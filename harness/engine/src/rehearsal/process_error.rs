@@ -21,13 +21,14 @@ pub enum ProcessError {
         dependency: DependencyName,
         source: std::io::Error,
     },
-    /// The command uses a placeholder that is not available to it.
+    /// The process's command in the manifest uses a placeholder that has no value.
     #[error("invalid command for `{role}`: {source}")]
     Placeholder {
         role: RoleName,
         source: UnknownPlaceholder,
     },
-    /// The process exited repeatedly before it was ready or had made a call.
+    /// The process exited several times in a row, each time before it was ready or before its first
+    /// call.
     #[error(
         "`{process}` is in a crash loop: it exited {times} times in a row without doing any \
          work, and most recently it {outcome}\nlast output ({log}):{output}"
@@ -55,7 +56,7 @@ pub enum ProcessError {
         signal: Signal,
         reason: String,
     },
-    /// The supervisor gave up on the process because of this earlier error.
+    /// The harness no longer restarts the process because of this earlier error.
     #[error("{0}")]
     Failed(Arc<ProcessError>),
 }

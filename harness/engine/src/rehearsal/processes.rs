@@ -1,7 +1,7 @@
 //! Supervises the processes of one rehearsal.
 //!
-//! Each instance has a supervisor task that opens its proxies, starts it, cleans up after it exits,
-//! and restarts it. A kill goes through these steps:
+//! Each process instance has a supervisor task. The task opens the instance's proxies, starts the
+//! process, cleans up after the process exits, and restarts it. A kill goes through these steps:
 //!
 //! ```text
 //! traffic blocked ─▶ signal sent ─▶ process reaped ─▶ held call dropped
@@ -64,7 +64,8 @@ struct ProcessesInner {
 }
 
 impl Processes {
-    /// Returns whether timeouts are left to expire instead of being ended early.
+    /// Returns whether the harness waits for visibility timeouts to expire instead of ending them
+    /// early.
     pub(super) fn is_real_time(&self) -> bool {
         self.0.real_time
     }
@@ -185,8 +186,8 @@ impl Processes {
         Ok(evidence)
     }
 
-    /// Sends SIGTERM to every instance of a role, and SIGKILL after its grace period. The instances
-    /// are not restarted.
+    /// Sends SIGTERM to every instance of a role, and then SIGKILL if the instance has not exited
+    /// within the role's `stop_within` time. The instances are not restarted.
     pub(super) async fn stop(&self, role: &RoleName) -> Result<(), ProcessError> {
         let grace = self.process_config(role).stop_within;
         for slot in self.slots_of(role) {
@@ -194,7 +195,7 @@ impl Processes {
             if let Some(current) = slot.handle() {
                 self.record_signal(&current.incarnation, Signal::SIGTERM, None);
                 let stopping = self.terminate(&current, Signal::SIGTERM, ExitCause::Requested);
-                // A process that outlives its grace period is killed below.
+                // If the process is still running after `grace`, `bring_down` kills it.
                 let _ = tokio::time::timeout(grace, stopping).await;
             }
             self.bring_down(&slot, ExitCause::Requested).await;
@@ -202,7 +203,8 @@ impl Processes {
         Ok(())
     }
 
-    /// Kills every instance of a role. The supervisors restart them.
+    /// Kills every instance of a role. The supervisors then restart the instances according to the
+    /// manifest.
     pub(super) async fn kill(&self, role: &RoleName) -> Result<(), ProcessError> {
         for slot in self.slots_of(role) {
             let Some(current) = slot.handle() else {
@@ -219,10 +221,10 @@ impl Processes {
         Ok(())
     }
 
-    /// Starts every instance of a role that is down, and waits until all are ready.
+    /// Starts those instances of a role that are not running, and waits until all are ready.
     pub(super) async fn start(&self, role: &RoleName) -> Result<(), ProcessError> {
         if self.slots_of(role).is_empty() {
-            // The role has no instances by default, so start one.
+            // The role was configured with zero instances, so create one.
             return self.start_all([(role.clone(), 1)]).await;
         }
         for slot in self.slots_of(role) {
@@ -248,8 +250,9 @@ impl Processes {
         })
     }
 
-    /// Returns the address that a role's first instance listens on, bypassing the proxy. Waits if
-    /// the instance is starting for the first time. Returns `None` if the instance is down.
+    /// Returns the address that a role's first instance listens on. Connections to this address do
+    /// not go through a proxy. Waits if the instance is starting for the first time. Returns `None`
+    /// if the instance is down.
     pub(super) async fn direct_address(&self, role: &RoleName) -> Option<SocketAddr> {
         let slot = self.slots_of(role).into_iter().next()?;
         let first = slot
@@ -261,7 +264,8 @@ impl Processes {
         slot.handle().and_then(|current| current.direct_address)
     }
 
-    /// Waits until an instance is up. If it is being killed, waits for its next incarnation.
+    /// Waits until an instance is ready. If the instance is being killed, waits for its next
+    /// incarnation.
     async fn wait_until_stable(&self, slot: &Slot) -> Result<(), ProcessError> {
         loop {
             slot.wait_until_up().await?;
@@ -274,12 +278,13 @@ impl Processes {
             if !ending {
                 return Ok(());
             }
-            // The supervisor outlives every incarnation.
+            // `changed` fails only if the channel's sender is dropped, and `slot` keeps the sender
+            // alive.
             let _ = current.changed().await;
         }
     }
 
-    /// Returns the running incarnations of a role, or of one instance.
+    /// Returns the running incarnations of `role`, limited to `instance` if that is set.
     pub(super) fn running(&self, role: &RoleName, instance: Option<u32>) -> Vec<Incarnation> {
         self.slots_of(role)
             .into_iter()
@@ -288,7 +293,7 @@ impl Processes {
             .collect()
     }
 
-    /// Sends a signal on behalf of a step.
+    /// Sends a signal that a scenario step has requested.
     pub(super) async fn send(
         &self,
         incarnation: Incarnation,
@@ -328,7 +333,7 @@ impl Processes {
             })
     }
 
-    /// Kills every process without restarting it, and waits for its connections to close.
+    /// Kills every process without restarting it, and waits for all their connections to close.
     pub(super) async fn shut_down(&self) {
         let slots: Vec<Arc<Slot>> = locked(&self.0.slots).values().cloned().collect();
         for slot in &slots {
@@ -357,7 +362,8 @@ impl Processes {
         Ok(())
     }
 
-    /// Partitions one incarnation. The partition is recorded as a fault, so it must be confirmed.
+    /// Disconnects one incarnation from the network. The partition is recorded as a fault, so the
+    /// verdict is inconclusive unless the partition is confirmed.
     async fn partition_one(
         &self,
         placement: &dyn Placement,
@@ -403,7 +409,8 @@ impl Processes {
         Ok(())
     }
 
-    /// Suspends an incarnation permanently and makes its in-flight messages visible.
+    /// Suspends an incarnation permanently, and lets the queue redeliver the messages that the
+    /// incarnation had in flight.
     pub(super) async fn suspend_permanently(
         &self,
         incarnation: Incarnation,
@@ -418,8 +425,8 @@ impl Processes {
         Ok(())
     }
 
-    /// Kills an instance that should no longer run, even if it is still starting, and waits for the
-    /// cleanup.
+    /// Kills an instance that should no longer run, even if it is still starting. Waits until its
+    /// supervisor has cleaned up.
     async fn bring_down(&self, slot: &Slot, cause: ExitCause) {
         let mut current = slot.current.subscribe();
         let mut state = slot.state.subscribe();
@@ -503,8 +510,8 @@ impl Processes {
             } else if locked(&requested_cause).is_none() {
                 failed_starts += 1;
             }
-            // If the scenario expects the exits, leave the process down instead of reporting a
-            // crash loop.
+            // If the scenario expects the process to exit, repeated exits are not an error. Stop
+            // restarting the process instead of reporting a crash loop.
             let stays_down = expected && failed_starts >= MAX_FAILED_STARTS;
             if stays_down {
                 failed_starts = 0;
@@ -535,8 +542,8 @@ impl Processes {
         }
     }
 
-    /// Waits for an incarnation to become ready, and returns false if it exits first. After an
-    /// error, the process has exited or been killed and must not be restarted.
+    /// Waits for an incarnation to become ready, and returns false if it exits first. If this
+    /// function returns an error, the process has exited or been killed, and must not be restarted.
     async fn await_ready(
         &self,
         slot: &Slot,
@@ -550,7 +557,8 @@ impl Processes {
             ..
         } = &running.current;
         let timeout = process.ready_within;
-        // The first start happens during a scenario step, so it must fit in the step timeout.
+        // The first start happens during a scenario step, so stop waiting before that step times
+        // out.
         let step = self.0.coordinator.manifest().limits.step.mul_f64(0.9);
         let max_wait = readiness::max_timeout(timeout).min(step).max(timeout);
         let condition = self.ready_condition(process, running);
@@ -569,8 +577,9 @@ impl Processes {
             }
             Err(mut error) => {
                 error.observed = self.diagnose(process, incarnation, error.observed);
-                // Waiting here for the exit to be recorded would deadlock, because this task
-                // records it later.
+                // Send the signal directly instead of calling `terminate`, which waits for the exit
+                // to be recorded. That would deadlock, because this same task records the exit
+                // later.
                 locked(cause).get_or_insert(ExitCause::Shutdown);
                 let wrong_listen_address = wrong_listen_address(running);
                 let _ = child.signal(Signal::SIGKILL);
@@ -581,8 +590,8 @@ impl Processes {
     }
 
     /// Explains why a process is not ready, and mentions the dependencies that it never connected
-    /// to. If the process answered its HTTP probe, those dependencies are unlikely to be the cause
-    /// and are left out.
+    /// to. If the process replied to the HTTP readiness check, those dependencies are unlikely to
+    /// be the cause and are left out.
     fn diagnose(
         &self,
         process: &Process,
@@ -598,8 +607,8 @@ impl Processes {
         }
     }
 
-    /// Lists the dependencies that a process never connected to, although it was given their
-    /// address.
+    /// Lists the dependencies whose address was passed to a process, but to which the process never
+    /// connected.
     fn unused_dependencies(&self, process: &Process, incarnation: &Incarnation) -> Option<String> {
         let mut uses: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         let words = process
@@ -649,7 +658,7 @@ impl Processes {
         slot.state.send_replace(SlotState::Failed(Arc::new(error)));
     }
 
-    /// Opens the proxies of a new incarnation and starts it.
+    /// Starts a new incarnation after opening its proxies.
     async fn spawn_incarnation(
         &self,
         slot: &Slot,
@@ -749,8 +758,9 @@ impl Processes {
         }
     }
 
-    /// Cleans up after an exit. Blocks any remaining traffic, waits for the connections to close at
-    /// both ends, and makes the in-flight messages visible again.
+    /// Cleans up after a process has exited. Blocks any remaining traffic from the process, and
+    /// waits until both the process and its dependencies have closed their connections. Then lets
+    /// the queue redeliver the messages that were in flight.
     async fn clean_up(&self, slot: &Slot, running: Running) -> ExitOutcome {
         let Running {
             current,
@@ -761,7 +771,8 @@ impl Processes {
         } = running;
         let coordinator = &self.0.coordinator;
         let outcome = current.child.exited().await;
-        // Do this first, or the system could appear idle between the exit and the restart.
+        // Set the state first. Otherwise the system could appear idle between the exit and the
+        // restart.
         slot.state.send_replace(SlotState::Exiting);
         current.gate.close().await;
         let (code, signal) = match outcome {
@@ -783,7 +794,8 @@ impl Processes {
         }
         ended.send_replace(true);
         slot.current.send_replace(None);
-        // Heal any partition, or the dependencies would never see the connections close.
+        // Reconnect the process's network if it was partitioned. Otherwise the dependencies would
+        // never see the connections close.
         if let Err(reason) = placement.heal().await {
             let reason = reason.to_string();
             coordinator.history().append(Event::HarnessError { reason });
@@ -807,8 +819,8 @@ impl Processes {
         outcome
     }
 
-    /// Makes deliveries that have lost their consumer visible immediately. With `--real-time`,
-    /// their visibility timeouts expire normally instead.
+    /// Ends the visibility timeouts of deliveries that no process owns. With `--real-time`, does
+    /// nothing, so that the timeouts expire normally.
     async fn expire_all(&self, orphans: Vec<Delivery>) {
         if !self.0.real_time {
             self.force_visible(orphans).await;
@@ -844,7 +856,8 @@ impl Processes {
                 .expire(&dependency, &queue, &receipt)
                 .await
             {
-                // The harness cannot release this delivery. The system must reclaim it.
+                // The harness cannot make this message visible. The system under test must recover
+                // it.
                 Ok(Expiry::Unchanged) => {}
                 Ok(Expiry::Lost(call)) => {
                     self.0.coordinator.history().append(Event::Deleted {
@@ -890,13 +903,14 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The number of consecutive failed starts that counts as a crash loop. A start fails if the
-/// process exits on its own before it is ready or has made a call.
+/// process exits on its own, either before it is ready or before its first call.
 const MAX_FAILED_STARTS: u32 = 5;
 
 /// The number of output lines that are reported after an unexpected exit.
 const OUTPUT_TAIL_LINES: usize = 10;
 
-/// Lists the addresses that a process listens on, if it is not listening on its assigned port.
+/// If a process listens only on ports other than the one that the harness assigned, returns a
+/// message that lists those addresses.
 fn wrong_listen_address(running: &Running) -> Option<String> {
     let assigned = running.current.direct_address?;
     let found = sockets::listening(running.current.child.pid());

@@ -1,7 +1,7 @@
 //! Decides whether a system that is not idle is still making progress.
 //!
-//! Progress is any event that has not happened before. Receiving the same message again is not
-//! progress.
+//! An event counts as progress only the first time that it happens to a message. For example,
+//! receiving the same message again is not progress.
 
 use std::collections::{BTreeMap, HashSet};
 use std::hash::BuildHasher as _;
@@ -23,15 +23,18 @@ const MIN_STUCK_TIME: Duration = Duration::from_secs(2);
 pub(super) struct Progress {
     /// The sequence number of the last entry that was read.
     read: u64,
-    /// The hashes of the events that have counted as progress. There are about twenty per message.
+    /// The hashes of the events that have counted as progress. Each message causes about twenty
+    /// such events.
     seen: HashSet<u64>,
     backlogs: BTreeMap<RoleName, i64>,
-    /// The time of the latest progress. `seq` is its history entry.
+    /// The time of the latest progress. `seq` is the number of the corresponding history entry.
     advanced_at: Instant,
     seq: u64,
-    /// The number of deliveries since the latest progress, by message or queue message ID.
+    /// How often each message has been delivered since the latest progress. The key is the
+    /// message's name, or the queue message ID if the name is unknown.
     redeliveries: BTreeMap<String, usize>,
-    /// The processes that are not ready yet, with the history entry and time of their start.
+    /// The processes that are not ready yet. Each value is the number of the `Started` history
+    /// entry and the time of the start.
     starts: BTreeMap<Incarnation, (u64, Instant)>,
 }
 
@@ -62,7 +65,7 @@ impl Progress {
         }
     }
 
-    /// Reads the entries that were appended since the last call.
+    /// Reads the history entries that were appended since this method last ran.
     pub(super) fn read(&mut self, entries: &[Entry]) {
         let later = entries.partition_point(|entry| entry.seq <= self.read);
         for entry in &entries[later..] {
@@ -101,8 +104,8 @@ impl Progress {
         }
     }
 
-    /// Finds the newest process that is still starting and has not timed out. Returns the sequence
-    /// number of its start.
+    /// Finds the newest process that is still starting and has not timed out. Returns the number of
+    /// its `Started` history entry.
     pub(super) fn pending_start(&self, manifest: &Manifest) -> Option<u64> {
         let is_pending = |(incarnation, (_, since)): &(&Incarnation, &(u64, Instant))| {
             let process = manifest.processes.get(&incarnation.role);
@@ -119,7 +122,8 @@ impl Progress {
         self.redeliveries.clear();
     }
 
-    /// Returns whether the system made progress in the second half of the time limit.
+    /// Reports the system as progressing if it made progress during the last half of `timeout`, and
+    /// as stuck otherwise.
     pub(super) fn status(&self, timeout: Duration) -> ProgressStatus {
         let since = self.advanced_at.elapsed();
         if since < MIN_STUCK_TIME.max(timeout / 2) {
@@ -135,8 +139,8 @@ impl Progress {
     }
 }
 
-/// Returns a key that is equal for repetitions of the same event. The key names the message instead
-/// of the queue message, so enqueuing a message again is not progress.
+/// Returns a key that is equal for repetitions of the same event. The key uses the message's name
+/// instead of the queue message ID, so enqueuing the same message again does not count as progress.
 fn progress_key(event: &Event) -> Option<ProgressKey<'_>> {
     fn subject<'e>(message: Option<&'e MessageName>, id: &'e str) -> &'e str {
         message.map_or(id, MessageName::as_str)

@@ -1,7 +1,7 @@
 //! Operations that a scenario performs on queues directly, bypassing the proxies.
 //!
-//! These operations enqueue messages and redrive dead letters. They can also cut short a delay, a
-//! deduplication window or a long poll.
+//! These operations enqueue messages, and move messages from a dead-letter queue back to their
+//! source queue. They can also end a delivery delay, a deduplication window or a long poll early.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,12 +17,14 @@ use super::error::RehearsalError;
 use super::processes::Processes;
 use super::resources::Resources;
 
-/// The sends that may belong to one message, updated incrementally from the history.
+/// The `Sent` history entries that belong to one message or have not been attributed to a message
+/// yet. The list is updated as the history grows.
 #[derive(Default)]
 struct Sends {
     /// The sequence number of the last entry that was read.
     last_read: u64,
-    /// The queue message ID and queue of each send, by sequence number.
+    /// The queue message ID and the queue name from each `Sent` entry, keyed by the number of the
+    /// entry.
     candidates: BTreeMap<u64, (String, String)>,
 }
 
@@ -49,7 +51,7 @@ impl Sends {
     }
 }
 
-/// Acts on the queues of a rehearsal.
+/// Performs the harness's own operations on the queues of a rehearsal.
 pub(super) struct QueueAdmin {
     manifest: Arc<Manifest>,
     coordinator: Coordinator,
@@ -135,8 +137,8 @@ impl QueueAdmin {
         self.end_timer(message, MessageTimer::Deduplication).await
     }
 
-    /// Ends the delay or the deduplication window of `message`. If there is none yet, waits until
-    /// the message is sent with one.
+    /// Ends the delivery delay or the deduplication window of `message`, depending on `timer`. If
+    /// the message has no such timer yet, waits until the message is sent with one.
     async fn end_timer(
         &self,
         message: &MessageName,
@@ -164,8 +166,8 @@ impl QueueAdmin {
         }
     }
 
-    /// Returns the queue messages that were sent for `message`. The map goes from ID to server-side
-    /// queue name.
+    /// Returns the queue messages that were sent for `message`. The result maps each queue message
+    /// ID to the name that its queue has on the server.
     fn queue_messages(&self, sends: &mut Sends, message: &MessageName) -> BTreeMap<String, String> {
         self.coordinator
             .history()
@@ -181,8 +183,8 @@ impl QueueAdmin {
             .collect()
     }
 
-    /// Ends the long polls on a queue as if they had timed out. Does nothing with `--real-time` or
-    /// on an external queue server.
+    /// Makes the open long polls on a queue return as if they had timed out. Does nothing with
+    /// `--real-time`, or if the queue server does not support this.
     pub(super) async fn release_polls(
         &self,
         dependency: &DependencyName,
@@ -213,7 +215,7 @@ impl QueueAdmin {
         Ok(())
     }
 
-    /// Returns the number of messages in source queues and in dead-letter queues.
+    /// Returns two counts: the messages in ordinary queues, and the messages in dead-letter queues.
     pub(super) async fn count_messages(&self) -> Result<(i64, i64), RehearsalError> {
         let (mut left, mut dead) = (0, 0);
         for (name, dependency) in &self.manifest.dependencies {

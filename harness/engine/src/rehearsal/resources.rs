@@ -11,7 +11,8 @@ use super::environment::Environment;
 use super::messages::Contents;
 use super::processes::Processes;
 
-/// The handles to one deployment. Each component clones those that it needs.
+/// The shared parts of one deployment. Each component of a rehearsal clones the fields that it
+/// needs.
 pub(super) struct Resources {
     pub(super) manifest: Arc<Manifest>,
     pub(super) environment: Arc<Environment>,

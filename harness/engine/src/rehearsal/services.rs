@@ -1,5 +1,5 @@
-//! Sets up the external services of one rehearsal: stubs, and real services that are observed
-//! through their proxies.
+//! Sets up the external services of one rehearsal. A service is either a stub that the harness
+//! runs, or a real service whose requests the harness sees through a proxy.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -49,8 +49,8 @@ pub(super) async fn start_stubs(
     Ok(stubs)
 }
 
-/// Returns an observer for each service that is not a stub. If a service has invalid routes, the
-/// error includes that service's name.
+/// Returns an [`ObservedService`] for each service that is not a stub. If a service has invalid
+/// routes, the error includes that service's name.
 pub(super) fn observed_services(
     manifest: &Manifest,
     settings: &BTreeMap<String, String>,

@@ -1,4 +1,5 @@
-//! Waits for the manifest's `settle` time, to allow for work that the proxies cannot observe.
+//! Waits for the duration that the manifest sets as `settle`. This gives the system time to finish
+//! work that the proxies cannot see.
 //!
 //! The wait restarts after each *effect*, which is any event that changes the state of a message.
 
@@ -16,8 +17,8 @@ pub(super) struct SettleTimer {
 }
 
 impl SettleTimer {
-    /// Starts the wait at `now`. The time of the last effect is unknown, because `effect` is only a
-    /// sequence number.
+    /// Starts the wait at `now`. `effect` is the number of the history entry for the last effect.
+    /// That number does not say when the effect happened, so the full duration is waited.
     pub(super) fn new(duration: Option<Duration>, effect: u64, now: Instant) -> Self {
         Self {
             duration,
@@ -26,7 +27,8 @@ impl SettleTimer {
         }
     }
 
-    /// Returns a reason to keep waiting if the settle time has not passed since the latest effect.
+    /// Returns a reason to keep waiting if the latest effect is more recent than the `settle`
+    /// duration.
     pub(super) fn check(&mut self, effect: u64, now: Instant) -> Option<Reason> {
         let duration = self.duration?;
         if effect > self.effect {

@@ -1,4 +1,5 @@
-//! Counts all totals once the system is idle, and records both the observed and reported values.
+//! Computes the value of every total once the system is idle. Records both the value that the
+//! harness observed and the value that the system reports.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,15 +23,17 @@ use super::operator::Operator;
 use super::queue_admin::QueueAdmin;
 use super::resources::Resources;
 
-/// All totals at one moment.
+/// The values of all totals at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot {
-    /// The counts of each total by label. A total without labels uses the empty label.
+    /// The counts of each total, keyed by label. A total without labels has one count, whose key is
+    /// the empty string.
     pub totals: BTreeMap<String, TotalValues>,
 }
 
 impl Snapshot {
-    /// Returns the count for one label of a total, or the sum of all its labels.
+    /// Returns a total's count for `label`. If `label` is `None`, returns the sum of the counts for
+    /// all labels.
     pub fn total(&self, name: &str, label: Option<&str>) -> i64 {
         let Some(counts) = self.totals.get(name) else {
             return 0;
@@ -138,8 +141,8 @@ impl Snapshotter {
         }
     }
 
-    /// Reports a label that the manifest does not list. Otherwise its count would be silently
-    /// ignored.
+    /// Records an `Ambiguous` event if the manifest does not list `label` for this total. Without
+    /// the event, the count for that label would be silently ignored.
     fn check_label(&self, name: &str, total: &Total, label: &str) {
         if label.is_empty() || total.labels.iter().any(|known| known == label) {
             return;
@@ -159,11 +162,12 @@ impl Snapshotter {
         });
     }
 
-    /// Counts the messages in source and dead-letter queues, and records the counts next to the
-    /// number that the history predicts.
+    /// Counts the messages in ordinary queues and in dead-letter queues. Records these counts, and
+    /// also the number of messages that the history predicts.
     async fn count_queues(&self) -> Result<(i64, i64), RehearsalError> {
         let (left, dead) = self.queues.count_messages().await?;
-        // If some deletions are uncertain, accept any count within the possible range.
+        // The harness cannot always tell whether a deletion took effect, so the history predicts a
+        // range. Accept any count within that range.
         let (min, max) = self.observer.ledger(Ledger::remaining_queue_messages);
         let held = left + dead;
         self.record_count(
@@ -178,8 +182,8 @@ impl Snapshotter {
         Ok((left, dead))
     }
 
-    /// Reads what the system stored about each message that used up its attempts, and records it
-    /// for the checker. If a value cannot be read, records an ambiguous observation.
+    /// Reads what the system stored about each message that used up its attempts, and records that
+    /// data for the checker. If a value cannot be read, records an `Ambiguous` event.
     async fn record_exhausted(&self) -> Result<(), RehearsalError> {
         let attempts = self.manifest.attempts.clone();
         let Some(exhausted) = attempts.and_then(|attempts| attempts.exhausted) else {
@@ -233,8 +237,10 @@ impl Snapshotter {
         Ok(())
     }
 
-    /// Reads the terminal state's observation for each finished message, and records it for the
-    /// checker. Also checks whether the system reports an unfinished message as finished.
+    /// Reads what the system stored about each finished message, using the observation that the
+    /// manifest defines for its terminal state. Records the value for the checker. Also records an
+    /// `Ambiguous` event if the stored value says that a message is finished, but the harness never
+    /// saw it finish.
     async fn record_observations(&self) -> Result<(), RehearsalError> {
         let terminal_states = self.manifest.terminal.clone();
         for (state, expectation) in terminal_states
@@ -279,7 +285,8 @@ impl Snapshotter {
         Ok(())
     }
 
-    /// Reads one observation. The outer `None` means that reading it failed.
+    /// Reads one of the manifest's observations for `message`. Returns `Ok(None)` if the read
+    /// failed, and `Ok(Some(None))` if there is no value.
     async fn read_observation(
         &self,
         observation: Option<&String>,

@@ -31,14 +31,15 @@ pub(super) struct Wiring {
     /// The proxy between the client and the process.
     pub(super) client_proxy: Option<Proxy>,
     values: BTreeMap<String, String>,
-    /// The environment variables that make the process trust its proxies' certificates.
+    /// The environment variables that make the process trust the TLS certificates of the proxies.
     tls_variables: Variables,
     /// The environment variables that the scenario sets for this process only.
     variables: BTreeMap<String, String>,
 }
 
 impl Wiring {
-    /// Opens all proxies for an incarnation. Also returns the process's own address if it listens.
+    /// Opens all proxies for an incarnation. If `listens` is true, also returns the address at
+    /// which the process accepts connections.
     pub(super) async fn for_process(
         coordinator: &Coordinator,
         dependencies: &Dependencies,
@@ -139,7 +140,8 @@ impl Wiring {
         })
     }
 
-    /// Applies the scenario's overrides for an incarnation.
+    /// Applies the settings and environment variables that the scenario overrides for an
+    /// incarnation.
     pub(super) fn apply_overrides(&mut self, overrides: &Overrides, incarnation: &Incarnation) {
         let owned = |(name, value): (&String, &String)| (name.clone(), value.clone());
         self.values
@@ -153,7 +155,7 @@ impl Wiring {
         self.values.insert(name.to_owned(), value);
     }
 
-    /// Renders a command into the options for starting it.
+    /// Fills in the placeholders of `command` and returns the options for starting the process.
     pub(super) fn render_command(
         &self,
         manifest: &Manifest,
@@ -194,7 +196,8 @@ impl Wiring {
         })
     }
 
-    /// Waits until every connection has closed at both ends. Call this after the process exits.
+    /// Waits until every proxied connection is closed on both the client side and the server side.
+    /// Call this after the process exits.
     pub(super) async fn drain(&self) {
         futures::future::join_all(self.proxies.iter().map(Proxy::drain)).await;
         self.checkpoint.drain().await;

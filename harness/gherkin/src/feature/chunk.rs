@@ -8,7 +8,8 @@ use cucumber::gherkin::{Feature, GherkinEnv, ParseError, Scenario, Span};
 /// Files smaller than this many bytes are parsed in one pass.
 const MIN_CHUNKED_SIZE: usize = 32 * 1024;
 const SCENARIOS_PER_CHUNK: usize = 100;
-/// Prepended to each chunk after the first to make it a valid feature.
+/// The line that is prepended to every chunk except the first, so that the chunk parses as a
+/// feature.
 const CHUNK_HEADER: &str = "Feature: chunk\n";
 
 pub(crate) fn parse(text: &str) -> Result<Feature, ParseError> {
@@ -19,7 +20,8 @@ pub(crate) fn parse(text: &str) -> Result<Feature, ParseError> {
     }
 }
 
-/// Returns `None` if the file is small, cannot be split safely, or has an invalid chunk.
+/// Parses a file in chunks. Returns `None` if the file is small, cannot be split safely, or has an
+/// invalid chunk.
 fn parse_chunked(text: &str) -> Option<Feature> {
     if text.len() < MIN_CHUNKED_SIZE {
         return None;
@@ -49,7 +51,8 @@ fn parse_chunked(text: &str) -> Option<Feature> {
     (whole.scenarios.len() == starts.len()).then_some(whole)
 }
 
-/// Finds the first invalid scenario, or an invalid preamble, in a large file.
+/// Finds the first part of a large file that does not parse. A part is either one scenario or the
+/// text before the first scenario.
 ///
 /// Returns that part as a standalone feature, together with a line offset. Add the offset to a line
 /// number in the part to get the line number in the file.
@@ -72,9 +75,10 @@ pub(crate) fn find_invalid_chunk(text: &str) -> Option<(String, usize)> {
         .map(|(chunk, start)| (chunk, line(start).saturating_sub(1)))
 }
 
-/// Returns the byte offset of each scenario, including the tags and comments directly above it.
+/// Returns the byte offset at which each scenario starts. Tags and comments directly above a
+/// scenario count as part of it.
 ///
-/// Returns `None` if the file has rules or a `language` directive.
+/// Returns `None` if the file has a `Rule:` section or a `# language:` line.
 fn scenario_starts(text: &str) -> Option<Vec<usize>> {
     let mut starts = Vec::new();
     let mut open_fence: Option<&str> = None;
@@ -209,7 +213,8 @@ mod tests {
             reads.min().unwrap_or(Duration::MAX)
         };
         let (small, large) = (measure(500), measure(4000));
-        // Quadratic parsing would take 64 times as long.
+        // The large file has 8 times as many scenarios, so quadratic parsing would take 64 times as
+        // long.
         assert!(large < small * 24, "{small:?} and {large:?}");
     }
 }

@@ -43,8 +43,8 @@ fn suggest_heading(line: &str) -> Option<&'static str> {
 
 /// Returns the line number and intended keyword of each misspelled heading.
 ///
-/// The parser treats a misspelled heading as free-form description. To avoid reporting real
-/// descriptions, a line is only reported if a step or a table row follows it.
+/// The parser treats a misspelled heading as free-form description text. A real description could
+/// also resemble a heading, so a line is reported only if a step or a table row follows it.
 pub(crate) fn find_misspelled(text: &FeatureText) -> Vec<(usize, &'static str)> {
     let is_english = |line: &str| {
         let language = line.trim_start().strip_prefix('#').map(str::trim_start);

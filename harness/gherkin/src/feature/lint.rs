@@ -90,7 +90,8 @@ impl Lint<'_> {
         }
     }
 
-    /// Checks row widths, because the parser silently truncates rows that are wider than the first.
+    /// Checks that all rows have the same number of cells. The parser silently drops the extra
+    /// cells of a row that is longer than the first row.
     fn check_table(&mut self, table: &gherkin::Table) {
         let expected = table.row_width();
         for line in row_lines(self.text, table.span.start, table.rows.len()) {
@@ -130,8 +131,8 @@ impl Lint<'_> {
         }
     }
 
-    /// Checks whether the first step has a misspelled keyword. The parser would treat that step as
-    /// part of the description.
+    /// Checks whether the first step of a scenario or background has a misspelled keyword. The
+    /// parser would treat that step as free-form description text.
     fn check_description(&mut self, start: usize, description: Option<&str>) {
         const KEYWORDS: [&str; 5] = ["Given", "When", "Then", "And", "But"];
         if description.is_none() {
@@ -186,10 +187,10 @@ fn cells(row: &str) -> usize {
 }
 
 /// Locates a syntax error by finding the longest prefix of the file that parses. The error is on
-/// the next line.
+/// the first line after that prefix.
 ///
-/// The position in the parser's own error is not useful, because it points to the last alternative
-/// that the parser tried.
+/// The position that the parser reports is not useful. The parser backtracks, and it reports where
+/// the last grammar rule that it tried failed.
 pub(crate) fn locate_syntax_error(text: &Arc<FeatureText>) -> Vec<Problem> {
     let Some((chunk, line_offset)) = chunk::find_invalid_chunk(&text.text) else {
         return locate(text);

@@ -47,7 +47,8 @@ pub fn read(text: &Arc<FeatureText>) -> Result<Feature, Vec<Problem>> {
     })
 }
 
-/// Appends the line number to duplicate names, because reports identify scenarios by name.
+/// Appends the line number to a scenario's name if an earlier scenario has the same name. Names
+/// must be unique because reports identify scenarios by name.
 fn disambiguate_names(scenarios: &mut [Scenario]) {
     let mut seen: HashSet<String> = HashSet::with_capacity(scenarios.len());
     for scenario in scenarios {
@@ -131,8 +132,9 @@ impl Expander<'_> {
 
     /// Converts the steps of one background or scenario.
     ///
-    /// The parser classifies a `*` step as `Given`, along with any `And` or `But` that follows it.
-    /// This function gives those steps the keyword of the previous step instead.
+    /// The parser classifies a `*` step as `Given`, and does the same for any `And` or `But` steps
+    /// that follow it. This function corrects that: each of those steps gets the `StepKind` of the
+    /// step before it.
     fn steps(&self, steps: &[gherkin::Step], row: &ExampleRow<'_>) -> Vec<StepText> {
         let mut previous_kind = StepKind::Given;
         let mut follows_star = false;
@@ -151,9 +153,10 @@ impl Expander<'_> {
 
     /// Returns whether the step's keyword means `And` or `But`, in any language.
     ///
-    /// The parser does not expose this for languages other than English. However, a conjunction
-    /// inherits the type of the previous step. So a keyword must be a conjunction if it is parsed
-    /// as `Given` here and as `When` or `Then` elsewhere.
+    /// The parser does not say which keywords mean `And` or `But` in other languages. However, only
+    /// those keywords take their type from the previous step, so only their type can vary. A
+    /// keyword must therefore be one of them if `step` is parsed as `Given` and another step with
+    /// the same keyword is parsed as `When` or `Then`.
     fn is_conjunction(&self, step: &gherkin::Step) -> bool {
         let keyword = step.keyword.trim();
         let scenarios = self.feature.rules.iter().flat_map(|rule| &rule.scenarios);
@@ -207,7 +210,8 @@ impl Expander<'_> {
         span.end.min(self.text.text.len())
     }
 
-    /// Returns the lines of a block, including the tags and comments directly above it.
+    /// Returns the range of line numbers that a scenario or rule covers, including the tags and
+    /// comments directly above it.
     fn lines(&self, span: gherkin::Span) -> Range<usize> {
         let mut first = self.text.line(span.start);
         let is_tag_or_comment = |line: usize| {
@@ -249,7 +253,8 @@ impl ExampleRow<'static> {
 }
 
 impl ExampleRow<'_> {
-    /// Substitutes placeholders in one pass, so that a value is never treated as a placeholder.
+    /// Replaces each `<column>` in `text` with this row's value. This is done in one pass, so a
+    /// `<column>` inside an inserted value is not replaced.
     fn fill(&self, text: &str) -> String {
         let mut filled = String::with_capacity(text.len());
         let mut rest = text;

@@ -28,7 +28,7 @@ impl Problem {
         }
     }
 
-    /// Returns the location in command-line form, such as `features/a.feature:12`.
+    /// Returns the location as `FILE:LINE`, such as `features/a.feature:12`.
     pub fn location(&self) -> String {
         format!("{}:{}", self.text.path, self.text.line(self.span.start))
     }
@@ -65,13 +65,13 @@ pub enum ProblemKind {
     },
     #[error("this scenario has no steps")]
     NoSteps,
-    /// A step with a misspelled keyword, which the parser treats as description.
+    /// A step with a misspelled keyword. The parser treats such a line as description text.
     #[error("this line would be ignored because it does not start with `{keyword}`")]
     MisspelledKeyword {
         /// The suggested keyword.
         keyword: String,
     },
-    /// A misspelled heading, which the parser treats as description.
+    /// A misspelled heading. The parser treats such a line as description text.
     #[error("this line would be ignored because it does not start with `{keyword}:`")]
     MisspelledHeading {
         /// The suggested heading.
@@ -97,7 +97,7 @@ pub enum ProblemKind {
     },
     #[error("unknown {kind} `{text}`")]
     UnknownName {
-        /// What the name should refer to, such as `stage`.
+        /// The kind of name that was expected, such as `stage`.
         kind: String,
         text: String,
         /// The most similar known name.
@@ -111,7 +111,8 @@ pub enum ProblemKind {
         /// A description of the expected format.
         expected_format: &'static str,
     },
-    /// An error from validating a step's arguments or a whole scenario before the run.
+    /// An error that was found before the run, by a check of a step's arguments or of a whole
+    /// scenario.
     #[error("{message}")]
     Check {
         message: String,

@@ -92,7 +92,7 @@ impl FromStr for TagExpression {
     }
 }
 
-/// One shard of the scenarios, written as `2/3`.
+/// One part of a test suite that is split across several runs. `2/3` is the second of three parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Shard {
     /// The shard's number, starting at 1.
@@ -322,8 +322,9 @@ fn feature_files(path: &Path) -> Result<Vec<PathBuf>, SelectionError> {
     Ok(files)
 }
 
-/// Returns the scenarios that `line` selects. The innermost element that contains the line decides:
-/// an example row, an `Examples` table, a scenario, a rule or the feature.
+/// Returns the scenarios in the innermost element that contains `line`. From innermost to
+/// outermost, the elements are an example row, an `Examples` table, a scenario, a rule and the
+/// feature.
 fn scenarios_at_line(feature: &Feature, line: usize) -> Option<Vec<Arc<Scenario>>> {
     let matching = |predicate: &dyn Fn(&Scenario) -> bool| {
         let found: Vec<_> = feature

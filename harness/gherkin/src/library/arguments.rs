@@ -32,8 +32,9 @@ impl Arguments {
         }
     }
 
-    /// Returns whether the arguments belong to a custom step. A custom step parses its own
-    /// arguments, so they are unknown before it runs.
+    /// Returns whether the arguments belong to a step that was created with
+    /// [`Step::custom`](crate::Step::custom). Such a step parses its own arguments, so their values
+    /// are unknown before it runs.
     pub fn is_custom(&self) -> bool {
         self.custom
     }
@@ -73,7 +74,7 @@ macro_rules! arguments {
     )*};
 }
 
-// An `{int}` is never negative.
+// The parser for `{int}` rejects negative numbers, so the unsigned conversions never lose a sign.
 arguments! {
     i64: "int"; Value::Int(number) => *number;
     u64: "int"; Value::Int(number) => number.unsigned_abs();
@@ -90,8 +91,8 @@ arguments! {
     DependencyName: "dependency"; Value::Name(name) => DependencyName::new(name.as_str());
 }
 
-/// An argument that consumes no parameter. A generic handler uses `()` for expressions that lack a
-/// parameter at this position.
+/// An argument that consumes no parameter. It lets one generic handler serve two expressions, one
+/// of which has fewer parameters: the handler takes `()` in place of the missing parameter.
 impl Argument for () {
     const KINDS: &[&str] = &[];
 

@@ -60,8 +60,8 @@ impl From<StepIssue> for StepError {
     }
 }
 
-/// The type of block that a step accepts below its text. Any other block is an error, because it
-/// would otherwise be silently ignored.
+/// Whether a step accepts a table, a doc string or neither below its text. An attachment that the
+/// step does not accept is an error, because it would otherwise be silently ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Attachment {
     None,
@@ -88,16 +88,18 @@ impl Attachment {
     }
 }
 
-/// The purpose of a step. Mutation testing uses the category to remove a scenario's faults, and
-/// then checks that the scenario no longer passes.
+/// The purpose of a step. Mutation testing uses the category to find and remove the steps that
+/// inject faults. The scenario should then fail, which shows that its assertions depend on those
+/// faults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StepCategory {
-    /// Any other step, such as setup, a wait or an assertion.
+    /// A step that fits none of the other categories, such as setup, a wait or an assertion.
     #[default]
     Plain,
     /// A step that injects a fault.
     Fault,
-    /// A step that only makes sense together with a fault on the same process or dependency.
+    /// A step that is only useful if another step injects a fault into the same process or
+    /// dependency. An example is `the worker resumes`.
     FaultFollowUp,
     /// A step that submits messages to the system.
     Submission,
@@ -115,7 +117,8 @@ pub struct StepDefinition {
     pub expression: String,
     /// Alternative expressions for the same step.
     pub aliases: Vec<String>,
-    /// Extra words for `rehearse steps` searches and for suggestions.
+    /// Extra words that help to find this step. They are used when searching with `rehearse steps`,
+    /// and when suggesting a replacement for an undefined step.
     pub synonyms: Vec<String>,
     /// A one-line description.
     pub doc: String,
@@ -186,7 +189,7 @@ impl StepDefinition {
         self
     }
 
-    /// Adds space-separated synonyms for searches and suggestions.
+    /// Adds the space-separated `words` to the step's `synonyms`.
     pub fn with_synonyms(mut self, words: &str) -> Self {
         let words = words.split_whitespace().map(str::to_owned);
         self.synonyms.extend(words);
@@ -211,7 +214,7 @@ impl StepDefinition {
         self
     }
 
-    /// Marks the step as depending on a fault on the same process or dependency.
+    /// Puts the step in the category [`StepCategory::FaultFollowUp`].
     pub fn fault_follow_up(mut self) -> Self {
         self.category = StepCategory::FaultFollowUp;
         self
@@ -238,8 +241,8 @@ impl StepDefinition {
         }
     }
 
-    /// Completes the definition with a parser and a handler: `read` builds a value from the
-    /// arguments, and `act` receives it.
+    /// Completes the definition with a parser and a handler. `read` builds a value from the step's
+    /// arguments, and `handler` receives that value.
     ///
     /// Errors from `read` are reported before the run starts, as with [`Step::with_check`].
     pub fn read_and_run<W, C, A, T, E>(
@@ -302,7 +305,8 @@ pub struct Step<W> {
     pub definition: StepDefinition,
     pub(super) signatures: Vec<Signature>,
     check: Option<StepCheck>,
-    /// For a custom step, the regular expression to match instead of the Cucumber expression.
+    /// The regular expression of a step that was created with [`Step::custom`]. It is used instead
+    /// of the Cucumber expression.
     pub(super) regex: Option<String>,
     pub(crate) run: Handler<W>,
 }

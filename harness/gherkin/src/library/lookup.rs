@@ -31,7 +31,8 @@ pub(crate) enum Lookup {
 }
 
 impl Lookup {
-    /// Returns whether the invalid value has too many words to be a name or a message list.
+    /// Returns whether `self` is an `InvalidValue` whose text has too many words to be a name or a
+    /// list of messages.
     pub(super) fn is_value_too_long(&self) -> bool {
         let Self::InvalidValue { kind, text, .. } = self else {
             return false;
@@ -46,7 +47,8 @@ impl Lookup {
                 > 2
     }
 
-    /// Returns whether the invalid value is a single word that resembles a known name.
+    /// Returns whether `self` is an `InvalidValue` whose text is a single word that resembles a
+    /// known name.
     pub(super) fn is_typo(&self) -> bool {
         let Self::InvalidValue { text, reason, .. } = self else {
             return false;

@@ -12,13 +12,14 @@ use super::definition::Step;
 use super::lookup::Lookup;
 use super::parameter::{Parameter, Parameters, Value};
 
-/// The size limit for compiled patterns. It is high because a pattern set contains hundreds of
-/// expressions, which include the names from the manifest.
+/// The size limit for compiled patterns, in bytes. It is high because one `RegexSet` holds hundreds
+/// of patterns, and each pattern can list many names from the manifest.
 pub(super) const SIZE_LIMIT: usize = 1 << 30;
 
 /// A regular expression that is compiled on first use.
 ///
-/// A run needs only a few patterns. Compiling all of them takes about 300 ms and 30 MB.
+/// A run uses only a few of the library's patterns. Compiling all of them would take about 300 ms
+/// and 30 MB.
 pub(super) struct LazyPattern {
     pub(super) text: String,
     compiled: OnceLock<Regex>,
@@ -43,11 +44,12 @@ pub(super) struct Matcher {
     pub(super) step: usize,
     pub(super) expression: String,
     pub(super) parameters: Vec<Parameter>,
-    /// The capture group of each parameter, or `None` if the expression omits the parameter.
+    /// The index of the capture group for each parameter. An entry is `None` if this matcher is for
+    /// an alias that omits the parameter.
     groups: Vec<Option<usize>>,
     pub(super) strict: LazyPattern,
     pub(super) lenient: LazyPattern,
-    /// The length of the expression's literal text.
+    /// The length of the expression, not counting parameters such as `{int}`.
     pub(super) literal_len: usize,
     custom: bool,
 }
@@ -98,7 +100,7 @@ impl Matcher {
         })
     }
 
-    /// Creates the matcher of a custom step.
+    /// Creates the matcher for a step that was created with [`Step::custom`].
     pub(super) fn custom(step: usize, expression: &str, regex: &str) -> Self {
         let pattern = || LazyPattern {
             text: regex.to_owned(),
@@ -163,12 +165,13 @@ fn parse_parameters(
     Ok(parameters)
 }
 
-/// Maps each parameter of the main expression to its capture group in an alias.
+/// Returns, for each parameter of a step's main expression, the index of the corresponding capture
+/// group in an alias.
 ///
 /// An alias may reorder the parameters. It may also omit a parameter that accepts the empty string.
 ///
-/// Returns `None` if the alias has different parameters. In that case, the handler receives the
-/// alias's parameters in the order they appear.
+/// Returns `None` if the parameters differ in any other way. In that case, the handler receives the
+/// values in the order in which they appear in the alias.
 fn align(main: &[Parameter], alias: &[Parameter]) -> Option<Vec<Option<usize>>> {
     let mut unused: Vec<(&Parameter, usize)> = alias.iter().zip(1..).collect();
     let mut groups = Vec::new();

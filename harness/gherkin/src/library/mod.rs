@@ -26,8 +26,9 @@ use self::parameter::{Parameter, Parameters, Value};
 use crate::scenario::StepKind;
 use crate::{Scenario, StepText};
 
-/// The similarity that a definition needs to be suggested for a step that already matches a
-/// catch-all expression (one that consists only of parameters).
+/// The similarity threshold for a step that only matches a catch-all expression (one that consists
+/// only of parameters), and has an invalid value for it. If another definition is at least this
+/// similar, the error suggests that definition instead of reporting the invalid value.
 const MIN_PREFERRED_SIMILARITY: f64 = 0.5;
 
 /// An error found by checking a whole scenario.
@@ -71,7 +72,7 @@ impl<W> StepLibrary<W> {
     }
 
     /// Adds a check that validates each scenario before the run starts. `check` receives the
-    /// scenario, and the expression and arguments of each step.
+    /// scenario and a list with one `(expression, arguments)` pair per step.
     #[must_use]
     pub fn with_check(
         mut self,
@@ -179,12 +180,13 @@ impl<W> CompiledLibrary<W> {
         parameters
     }
 
-    /// Returns the description of a stage or other item from the manifest, if it has one.
+    /// Returns the description that the manifest gives for `name`, if any. `kind` is a parameter
+    /// type, such as `stage`.
     pub fn name_description(&self, kind: &str, name: &str) -> Option<&str> {
         self.names.doc(kind, name)
     }
 
-    /// Runs the scenario-level checks.
+    /// Runs the checks that were added with [`StepLibrary::with_check`].
     pub(crate) fn check_scenario(
         &self,
         scenario: &Scenario,
@@ -288,7 +290,8 @@ impl<W> CompiledLibrary<W> {
         let Some((candidate, invalid)) = self.find_lenient(kind, text) else {
             return undefined();
         };
-        // An expression that consists only of parameters matches almost any text.
+        // An expression that consists only of parameters matches almost any text, so a similar
+        // definition may be a better guess at what the user meant.
         let is_catch_all = similarity::is_catch_all(&candidate.expression);
         let candidate_expression = self.steps[candidate.step].expression.as_str();
         let is_better_match = |(similarity, candidate): &(f64, &str)| {
@@ -329,8 +332,8 @@ impl<W> CompiledLibrary<W> {
     /// Rewrites any deprecated wording in a step. Returns the updated step and one warning per
     /// change.
     ///
-    /// Text that already matches a definition is never rewritten, so a custom step can use any
-    /// wording.
+    /// Text that already matches a definition is never rewritten. A user can therefore define a
+    /// step whose wording is the same as that of a deprecated step.
     pub(crate) fn upgrade<'s>(&self, step: &'s StepText) -> (Cow<'s, StepText>, Vec<String>) {
         upgrade::apply(step, |text| match self.find(step.kind, text) {
             Lookup::Match { arguments, .. } => Some(arguments),
@@ -338,8 +341,8 @@ impl<W> CompiledLibrary<W> {
         })
     }
 
-    /// Reports duplicate expressions. Custom steps are skipped here. If a custom step is ambiguous,
-    /// the error is reported when a feature uses the step.
+    /// Reports duplicate expressions. Steps that were created with [`Step::custom`] are skipped. If
+    /// such a step overlaps with another, the error is reported only when a feature uses the step.
     fn find_duplicates(&self, errors: &mut Vec<DefinitionError>) {
         for (position, matcher) in self.matchers.iter().enumerate() {
             let step = &self.steps[matcher.step];
@@ -364,11 +367,11 @@ impl<W> CompiledLibrary<W> {
 
     /// Checks that each example matches its own definition and no other.
     ///
-    /// An example may use names that this manifest does not define, so it only needs to match the
-    /// lenient pattern, which accepts any name.
+    /// An example may use names that the user's manifest does not define. It is therefore enough
+    /// for the example to match its definition's lenient pattern, which accepts any name.
     fn check_examples(&self, errors: &mut Vec<DefinitionError>) {
-        // Matching the examples fills about 7 MB of caches. Match against a clone of the set, so
-        // that the caches are freed afterward.
+        // Matching the examples makes the `RegexSet` allocate about 7 MB of internal caches. Use a
+        // temporary clone, so that this memory is freed afterward.
         let regex_set = self.regex_set.clone();
         for (index, step) in self.steps.iter().enumerate() {
             if step.regex.is_some() {

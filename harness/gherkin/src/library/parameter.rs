@@ -1,7 +1,8 @@
 //! The parameter types of step expressions.
 //!
-//! A parameter's *kind* is the word between its braces. Some kinds are values, such as `{int}` and
-//! `{duration}`. Others are names from the manifest, such as `{stage}`.
+//! A parameter's *kind* is the word between its braces. Some kinds, such as `{int}` and
+//! `{duration}`, accept any value in the right format. Others, such as `{stage}`, accept only names
+//! from the manifest.
 //!
 //! Each parameter has two patterns. The *strict* pattern matches valid values. The *lenient*
 //! pattern matches almost anything, and is only used to tell an invalid value from an undefined
@@ -22,7 +23,7 @@ use rehearsal_core::ids::{MessageName, RoleName};
 pub struct Parameters {
     types: Vec<ParameterType>,
     kinds: BTreeMap<String, Vec<String>>,
-    /// Optional descriptions, by kind and name.
+    /// The descriptions of the names that have one. The key is `(kind, name)`.
     docs: BTreeMap<(String, String), String>,
 }
 
@@ -92,7 +93,7 @@ pub enum Value {
     Int(i64),
     /// `{float}`
     Float(f64),
-    /// `{word}` and `{string}`, without their quotes
+    /// A `{word}` or a `{string}`, with any surrounding quotes removed.
     Text(String),
     /// `{duration}`
     Duration(Duration),
@@ -114,7 +115,7 @@ pub(crate) enum ValueError {
         nearest: Option<String>,
         known: Vec<String>,
     },
-    /// The text does not have the described format.
+    /// The text has the wrong format. The string describes the expected format.
     Format(&'static str),
 }
 
@@ -140,7 +141,7 @@ pub struct ParameterType {
     pub parse: fn(&str) -> Option<Value>,
 }
 
-/// Parameter types that use their strict pattern for lenient matching too.
+/// The parameter types whose lenient pattern is the same as their strict pattern.
 const ALWAYS_STRICT: [&str; 4] = ["int", "float", "word", "string"];
 
 fn built_in() -> [ParameterType; 7] {
@@ -303,7 +304,8 @@ impl Parameter {
     }
 }
 
-/// Strips optional quotes, which allow a word to be empty or to contain spaces.
+/// Removes the quotes around `text`, if there are any. Users add quotes to write a `{word}` that is
+/// empty or contains spaces.
 fn unquoted(text: &str) -> &str {
     let quoted = |quote| text.strip_prefix(quote)?.strip_suffix(quote);
     quoted('"').or_else(|| quoted('\'')).unwrap_or(text)

@@ -1,7 +1,7 @@
 //! Typed arguments for step handlers.
 //!
-//! A handler's signature is known without calling it, so the library can check it against the
-//! step's expressions.
+//! The argument types of a handler are known without calling the handler. The library can therefore
+//! check them against the parameters of the step's expressions before the run starts.
 
 use std::any::type_name;
 use std::slice;
@@ -17,7 +17,8 @@ use crate::{DocString, StepError, StepText, Table};
 /// except `{process}`.
 pub(super) const ANY_NAME: &str = "any name";
 
-/// The inputs of a step that the handler has not consumed yet: its values, table and doc string.
+/// The parameter values, table and doc string of a step. A handler's arguments are taken from here
+/// one at a time.
 pub struct Inputs<'a> {
     pub(super) values: slice::Iter<'a, Value>,
     pub(super) table: Option<&'a Table>,
@@ -69,7 +70,7 @@ pub trait Argument: Sized + 'static {
     /// type consumes no parameter.
     const KINDS: &[&str];
 
-    /// Set if the type consumes the step's table or doc string.
+    /// The attachment (table or doc string) that this type is read from, if any.
     const ATTACHMENT: Option<Attachment> = None;
 
     /// Takes the argument from the inputs. Returns `None` if the next value has a different type.

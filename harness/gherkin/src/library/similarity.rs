@@ -1,8 +1,8 @@
 //! Suggests step definitions that are similar to an undefined step.
 //!
-//! Similarity is the weighted overlap of words, where rare words count more. A name from the
-//! manifest matches the corresponding parameter, so the name of a stage matches `{stage}`. A
-//! definition can also list synonyms (see
+//! Similarity measures how many words a step shares with a definition. Rare words count more than
+//! common ones. A name from the manifest counts as a match for the corresponding parameter. For
+//! example, the name of a stage matches `{stage}`. A definition can also list synonyms (see
 //! [`StepDefinition::with_synonyms`](crate::StepDefinition::with_synonyms)).
 
 use std::collections::BTreeMap;
@@ -20,10 +20,11 @@ const WRONG_KIND_FACTOR: f64 = 0.8;
 
 const MAX_SUGGESTIONS: usize = 3;
 
-/// The weight of a name from the manifest. It is about the weight of an uncommon word.
+/// How much a name from the manifest counts toward the similarity. An uncommon word counts about
+/// the same.
 const NAME_WEIGHT: f64 = 1.5;
 
-/// The weight of a number, a duration or a message list.
+/// How much a number, a duration or a list of messages counts toward the similarity.
 const VALUE_WEIGHT: f64 = 0.7;
 
 /// A word or a value in a step or an expression.
@@ -70,7 +71,7 @@ pub(crate) fn nearest<'v, W>(
         .collect()
 }
 
-/// Returns whether an expression consists only of parameters and stop words.
+/// Returns whether an expression consists only of parameters and very common words such as "the".
 pub(crate) fn is_catch_all(expression: &str) -> bool {
     tokenize_expression(expression).iter().all(|tokens| {
         tokens.iter().all(|token| match token {
@@ -129,7 +130,7 @@ impl Weights {
         }
     }
 
-    /// Scores the weighted overlap between an expression and a step, from 0 to 1.
+    /// Returns the similarity between an expression (`pattern`) and a step (`actual`), from 0 to 1.
     fn similarity(&self, pattern: &[Vec<Token>], synonyms: &[String], actual: &[Token]) -> f64 {
         let mut rest: Vec<&Token> = actual.iter().collect();
         let (mut shared, mut missing) = (0.0, 0.0);
@@ -157,8 +158,9 @@ impl Weights {
         };
         let synonym_weight = weight(synonym_tokens);
         shared += synonym_weight;
-        // A synonym makes up for a missing word. Missing words count only half as much as extra
-        // words, because users often omit details.
+        // `missing` covers words that are only in the expression, and `extra` covers words that are
+        // only in the step. A synonym in the step makes up for a missing word. Missing words count
+        // half as much as extra words, because users often omit details.
         let missing = (missing - synonym_weight).max(0.0) / 2.0;
         let total = 2.0 * shared + missing + weight(extra);
         if total > 0.0 {
@@ -181,7 +183,8 @@ fn tokens_match(pattern: &Token, actual: &Token) -> bool {
     }
 }
 
-/// Tokenizes an expression. Each element lists the alternatives for one position.
+/// Splits an expression into tokens. Each word becomes a list of alternatives, so `comes/is`
+/// becomes a list of two tokens.
 fn tokenize_expression(expression: &str) -> Vec<Vec<Token>> {
     expression
         .split_whitespace()
@@ -301,8 +304,8 @@ pub fn stem(word: &str) -> String {
     word.trim_end_matches('e').to_owned()
 }
 
-/// Returns whether a word is too common to carry meaning. The list holds the output of [`stem`], so
-/// "the" appears as `th`.
+/// Returns whether a word is too common to carry meaning. `word` and the entries of `STOP_WORDS`
+/// have been shortened by [`stem`], so "the" appears as `th`.
 fn is_stop_word(word: &str) -> bool {
     const STOP_WORDS: [&str; 24] = [
         "th", "a", "an", "of", "be", "have", "to", "at", "by", "in", "for", "and", "it", "its",

@@ -34,7 +34,7 @@ impl Write for Stream {
 pub enum Destination {
     /// A file that is replaced atomically.
     File(PathBuf),
-    /// A file that other tools also write to, so the report is appended.
+    /// A file to which the report is appended, because other tools also write to it.
     Appended(PathBuf),
     /// A stream that receives only the final report.
     Stream(Stream),
@@ -47,7 +47,7 @@ impl<P: Into<PathBuf>> From<P> for Destination {
 }
 
 impl Destination {
-    /// Returns whether an intermediate report can be written and replaced later.
+    /// Returns whether a partial report can be written here during the run and overwritten later.
     pub(super) fn is_rewritable(&self) -> bool {
         matches!(self, Self::File(_))
     }

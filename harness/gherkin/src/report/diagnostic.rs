@@ -55,8 +55,9 @@ fn render(
     Ok(())
 }
 
-/// A wrapper that hides an error's related errors. It also hides the cause if the error's message
-/// already ends with that cause.
+/// A wrapper around an error that makes `miette` skip the errors listed in [`Diagnostic::related`].
+/// The wrapper also hides the error's cause if the error's message already ends with the text of
+/// that cause.
 #[derive(Clone, Copy)]
 struct Standalone<'e> {
     error: &'e dyn Diagnostic,

@@ -20,8 +20,8 @@ pub enum ReportError {
     Output(#[from] io::Error),
 }
 
-/// Replaces a file atomically. A device, pipe or symlink is written to directly instead of being
-/// replaced.
+/// Replaces a file atomically. If `path` is a device, pipe or symlink, writes to it directly
+/// instead of replacing it.
 pub(super) fn write(path: &Path, content: &str) -> Result<(), ReportError> {
     let failed = |source| ReportError::File {
         path: path.to_owned(),

@@ -5,7 +5,8 @@ use std::io::Write;
 use super::{Report, ReportError};
 use crate::{Exit, RunEvent, RunResult};
 
-/// Writes workflow commands, which the Actions runner reads from a step's output.
+/// A report that prints workflow commands such as `::error`. GitHub Actions finds them in the job's
+/// output and displays them as annotations.
 pub struct Annotations<W> {
     writer: W,
 }

@@ -104,7 +104,8 @@ impl Junit {
             suites[position].1.add_test_case(case);
         }
         if !result.evidence.is_empty() {
-            // Errors outside any scenario must also fail the report.
+            // Add a test suite for errors that belong to no scenario. Otherwise, CI would not show
+            // them as failures.
             let mut suite = TestSuite::new("run");
             for evidence in &result.evidence {
                 let mut status = TestCaseStatus::non_success(NonSuccessKind::Error);

@@ -16,8 +16,8 @@ pub struct Markdown {
     run: Option<Arc<RunInfo>>,
 }
 
-/// The maximum length of the failure list and of the warning list. CI systems truncate long
-/// summaries.
+/// The maximum number of failures to list, and also the maximum number of warnings. The limit
+/// exists because CI systems truncate long summaries.
 const MAX_LISTED: usize = 50;
 /// The maximum number of lines to show from each failure message.
 const MAX_MESSAGE_LINES: usize = 12;

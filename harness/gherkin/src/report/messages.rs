@@ -1,7 +1,7 @@
 //! `messages.ndjson`: Cucumber Messages for third-party report tools.
 //!
-//! Scenarios are written in expanded form: each example row is a scenario that includes its
-//! background steps.
+//! Each row of an `Examples` table is written as a separate scenario. Background steps are repeated
+//! in every scenario.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,8 @@ use crate::{Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome};
 /// The version of the Cucumber Messages protocol.
 const PROTOCOL_VERSION: &str = "32.0.0";
 
-/// The ID of a synthetic `After` hook. Results that belong to no step are reported on this hook.
+/// The ID of a Cucumber `After` hook that exists only in this report. Failures and warnings that
+/// belong to no step are reported as the result of this hook.
 const HOOK_ID: &str = "check";
 
 /// The Cucumber Messages report.
@@ -100,8 +101,8 @@ impl Messages {
 
 /// Reconstructs a feature's source from the run's results, where secrets are already masked.
 ///
-/// Reading the feature file could leak secrets, because `rehearse report` does not know which
-/// values to mask.
+/// Copying the feature file itself could leak secrets. `rehearse report` regenerates this report
+/// after the run, when the secret values are no longer known and so cannot be masked.
 fn source(path: &str, indices: &[usize], result: &RunResult) -> Value {
     let mut lines = BTreeMap::new();
     for (scenario, outcome) in indices.iter().map(|index| &result.scenarios[*index]) {
@@ -236,7 +237,8 @@ fn test_case(index: usize, run: &str, outcome: &ScenarioOutcome) -> Value {
     } })
 }
 
-/// Appends the execution messages of one scenario, in order.
+/// Appends the Cucumber messages that mark the start and end of one scenario and of each of its
+/// steps.
 fn append_execution(
     messages: &mut Vec<Value>,
     index: usize,

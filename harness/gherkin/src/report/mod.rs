@@ -62,7 +62,7 @@ pub trait Report: Send {
     /// If the report cannot be written.
     fn event(&mut self, event: &RunEvent) -> Result<(), ReportError>;
 
-    /// Updates the report while no events arrive. Called periodically.
+    /// Called periodically, so that the report can update itself even if no events arrive.
     ///
     /// # Errors
     /// If the report cannot be written.
@@ -71,7 +71,7 @@ pub trait Report: Send {
     }
 }
 
-/// Returns a scenario's verdict as displayed, or `not run`.
+/// Returns a scenario's verdict as text, or `not run` if the scenario did not run.
 fn status_label(outcome: &ScenarioOutcome) -> String {
     match outcome.verdict {
         _ if !outcome.ran => "not run".to_owned(),
@@ -79,7 +79,8 @@ fn status_label(outcome: &ScenarioOutcome) -> String {
     }
 }
 
-/// Returns a hint to run `rehearse explain ID` for each distinct ID, in the given order.
+/// Returns one hint for each distinct ID in `ids`, in order. Each hint tells the user to run
+/// `rehearse explain ID`.
 pub fn explain_hints<'a>(ids: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     let mut seen = BTreeSet::new();
     let distinct = ids.into_iter().filter(|id| seen.insert(*id));
@@ -93,7 +94,7 @@ fn scenario_hints(outcome: &ScenarioOutcome) -> Vec<String> {
     explain_hints(outcome.evidence.iter().filter_map(Evidence::id))
 }
 
-/// Counts scenarios by their displayed verdict.
+/// Counts how many scenarios have each [`status_label`].
 fn counts(result: &RunResult) -> BTreeMap<String, usize> {
     let mut counts = BTreeMap::new();
     for (_, outcome) in &result.scenarios {
@@ -139,7 +140,8 @@ impl Reports {
         for slot in &mut self.reports {
             let Some(report) = slot else { continue };
             if let Err(error) = notify(report.as_mut()) {
-                // Disable the report, because it would be misleading with an event missing.
+                // Disable the report. It has missed an event, so any later output would be
+                // misleading.
                 *slot = None;
                 let is_broken_pipe = matches!(&error, ReportError::Output(error) if error.kind() == io::ErrorKind::BrokenPipe);
                 if !is_broken_pipe {

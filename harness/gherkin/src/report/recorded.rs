@@ -40,7 +40,8 @@ pub enum LoadRunError {
 #[derive(Clone, Debug)]
 pub struct RecordedResults {
     pub run: Arc<RunInfo>,
-    /// The result. If the run did not finish, its remaining scenarios are marked as not run.
+    /// The result of the run. If the run ended early, the scenarios without a result are marked as
+    /// `not run`.
     pub result: Arc<RunResult>,
     /// The rerun command of each scenario, in order.
     pub rerun: Vec<String>,

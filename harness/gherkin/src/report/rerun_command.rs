@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use crate::ScenarioInfo;
 
-/// Returns the libtest name of a scenario, such as `delivery/five::Poison is dead-lettered`.
+/// Returns the name of a scenario under `cargo test`, such as `delivery/five::Poison is
+/// dead-lettered`.
 pub fn test_name(path: &str, name: &str, features: &Path) -> String {
     let path = Path::new(path)
         .strip_prefix(features)
@@ -19,16 +20,17 @@ pub fn test_name(path: &str, name: &str, features: &Path) -> String {
 pub enum RerunCommand {
     /// `rehearse FILE:LINE …`
     Rehearse {
-        /// The arguments to repeat from the original command, because they affect the result.
+        /// The arguments of the original command that can affect the result. The rerun command
+        /// repeats them.
         arguments: Vec<String>,
     },
     /// The commands saved by an earlier run, by scenario index.
     Recorded(Arc<Vec<String>>),
-    /// `cargo test` with a libtest filter.
+    /// A `cargo test` command that selects the scenario by name.
     Test {
         /// The target's name, as in `cargo test --test TARGET`.
         target: String,
-        /// The features directory, which is stripped from test names.
+        /// The directory that contains the feature files. Test names are relative to it.
         features: PathBuf,
     },
 }
@@ -50,8 +52,8 @@ impl RerunCommand {
     }
 }
 
-/// Returns a shell-quoted `rehearse` command line. `first` is a scenario's location or a
-/// subcommand.
+/// Returns a shell-quoted `rehearse` command line. `first` is the first argument, which is either a
+/// subcommand or the `FILE:LINE` of a scenario.
 pub fn command_line(first: &str, arguments: &[String]) -> String {
     let mut words = vec!["rehearse".to_owned(), quote(first)];
     words.extend(arguments.iter().map(|argument| quote(argument)));

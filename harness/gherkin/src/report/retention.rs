@@ -16,12 +16,14 @@ use serde::Deserialize;
 use super::{Report, ReportError};
 use crate::{Exit, RunEvent, ScenarioOutcome};
 
-/// The retention policy for passed scenarios. Other scenarios always keep all their files.
+/// Determines which files are kept for a scenario that passed. A scenario that did not pass always
+/// keeps all its files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Keep {
     /// Keep all files.
     All,
-    /// Keep the timeline and a compressed history.
+    /// Keep the timeline and a compressed history. The name means that only failed scenarios keep
+    /// all their files.
     #[default]
     Failed,
     /// Keep only the timeline.
@@ -46,13 +48,15 @@ impl FromStr for Keep {
     }
 }
 
-/// The number of runs to keep. Passed runs and all other runs are counted separately.
+/// The number of runs to keep. The limit applies separately to runs that passed and to runs that
+/// did not.
 const MAX_KEPT_RUNS: usize = 10;
 
 /// A run whose summary has not been updated for this long is assumed to have crashed.
 const STALE_AFTER: Duration = Duration::from_hours(24);
 
-/// Applies the retention policy as a run progresses.
+/// Deletes the unneeded files of each scenario that passes, and deletes old runs when the current
+/// run ends.
 pub struct Pruner {
     reports: PathBuf,
     keep: Keep,
@@ -84,7 +88,7 @@ impl Pruner {
             };
             (sender, std::thread::spawn(prune_all))
         });
-        // The worker only exits after this sender is dropped.
+        // Sending cannot fail, because the background thread runs until `sender` is dropped.
         let _ = sender.send(scenario_dir);
     }
 
@@ -134,15 +138,15 @@ fn scenario_directory(run: &Path, outcome: &ScenarioOutcome) -> Option<PathBuf> 
     (scenario_dir.parent() == Some(run)).then(|| scenario_dir.to_owned())
 }
 
-/// The fields of `summary.json` that retention depends on.
+/// The fields of `summary.json` that decide whether a run can be deleted.
 #[derive(Deserialize)]
 struct RunStatus {
     state: String,
     exit: Option<Exit>,
 }
 
-/// Removes the oldest runs. Runs that may still be in progress are kept, as are unrelated
-/// directories.
+/// Removes the oldest runs. Never removes a run that may still be in progress, or a directory that
+/// is not a run.
 fn remove_old(reports: &Path) -> io::Result<()> {
     let mut runs: Vec<PathBuf> = fs::read_dir(reports)?
         .filter_map(|entry| Some(entry.ok()?.path()))

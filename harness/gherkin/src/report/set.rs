@@ -35,7 +35,8 @@ impl ReportOptions {
         if let Some(path) = self.ci.summary {
             reports.add(Markdown::appended(path, self.rerun));
         }
-        // Pruning must come after every report that reads a scenario's files.
+        // Add the pruner after every report that reads a scenario's files, because the pruner
+        // deletes some of those files.
         reports.add(Pruner::new(self.reports, self.keep));
         if self.ci.annotations {
             reports.add(Annotations::new(self.out));

@@ -12,7 +12,8 @@ use serde::Serialize;
 use super::{Destination, Report, ReportError, RerunCommand, status_label};
 use crate::{Evidence, Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds};
 
-/// The format version. Increment it for changes that would break existing readers.
+/// The version of the file format. Increment it for changes that would break programs that read the
+/// file.
 pub(super) const VERSION: u32 = 2;
 
 /// The JSON report.
@@ -23,7 +24,7 @@ pub struct Summary {
     run: Option<Arc<RunInfo>>,
     scenarios: Vec<Arc<ScenarioInfo>>,
     outcomes: BTreeMap<usize, Arc<ScenarioOutcome>>,
-    /// The earliest time for the next intermediate write.
+    /// The earliest time at which the file may be rewritten while the run is still in progress.
     next_write: Instant,
 }
 
@@ -69,10 +70,10 @@ impl Summary {
         }
     }
 
-    /// Writes an intermediate summary unless one was written recently.
+    /// Writes the results so far, unless the file was written recently.
     ///
-    /// Writing after every scenario would slow down a large run, so writes are limited to about 5%
-    /// of the run time.
+    /// Writing after every scenario would slow down a large run. After each write, this function
+    /// waits 20 times as long as that write took, so writing uses about 5% of the total time.
     fn write_if_due(&mut self) -> Result<(), ReportError> {
         let started = Instant::now();
         if started < self.next_write {

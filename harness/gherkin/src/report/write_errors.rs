@@ -31,7 +31,8 @@ pub fn describe_errors(errors: &[ReportError]) -> Vec<String> {
     messages.collect()
 }
 
-/// Returns the OS error without the name of the temporary file.
+/// Returns the operating system's message for an error. The full error can also name a temporary
+/// file, which would prevent errors with the same cause from being grouped.
 fn cause(error: &std::io::Error) -> String {
     match error.raw_os_error().or_else(|| inner_code(error)) {
         Some(code) => std::io::Error::from_raw_os_error(code).to_string(),

@@ -21,7 +21,7 @@ pub(super) struct ActiveScenarios {
 
 struct Running {
     started: Instant,
-    /// The current phase, as named in error messages.
+    /// The name of the current phase for error messages, such as `setup` or `teardown`.
     phase: String,
     deadline: Instant,
     interrupted: bool,
@@ -51,8 +51,8 @@ impl ActiveScenarios {
         self.running.insert(scenario.info.id, running);
     }
 
-    /// Records an event and returns whether to pass it on to the reports. Events from abandoned
-    /// scenarios are dropped.
+    /// Updates the state of the scenario that `event` belongs to. Returns whether the event should
+    /// be sent to the reports, which is not the case if the scenario has been abandoned.
     pub(super) fn record_event(&mut self, event: &RunEvent) -> bool {
         match event {
             RunEvent::StepStarted { scenario, step, .. } => self

@@ -10,7 +10,7 @@ use super::outcome::{Evidence, ScenarioOutcome};
 use super::world::{RunInfo, ScenarioInfo};
 use crate::Exit;
 
-/// A scenario's index in the plan.
+/// A scenario's index in the [`Plan`](crate::Plan).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ScenarioId(pub usize);
 
@@ -69,10 +69,10 @@ pub struct RunResult {
     pub exit: Exit,
     /// Errors that occurred outside any scenario.
     pub evidence: Vec<Evidence>,
-    /// All scenarios, in plan order.
+    /// All scenarios, in the order of their `ScenarioId`.
     pub scenarios: Vec<(Arc<ScenarioInfo>, Arc<ScenarioOutcome>)>,
     pub duration: Duration,
-    /// Run-level warnings, which do not affect the exit code.
+    /// Warnings about the run as a whole. They do not affect the exit code.
     pub warnings: Vec<String>,
     /// The directory that contains the run's reports.
     pub directory: PathBuf,
@@ -96,19 +96,20 @@ impl RunResult {
     }
 }
 
-/// A message to the dispatcher, which puts all events in order.
+/// A message from a worker thread to the thread that coordinates the run. That thread forwards
+/// events to the reports one at a time.
 #[derive(Debug)]
 pub(crate) enum Message {
     Event(RunEvent),
-    /// A scenario entered a phase with a time limit.
+    /// A scenario started a phase, such as setup or a step, that must finish within `timeout`.
     Phase {
         scenario: ScenarioId,
         name: String,
         timeout: Duration,
     },
-    /// The scenario or test with this ID is only waiting from now on, so the scheduler may start
-    /// another.
+    /// The rehearsal with this ID has nothing left to do but wait, so the scheduler may start
+    /// another rehearsal.
     Released(usize),
-    /// The thread that runs the scenario or test with this ID is about to exit.
+    /// The thread that runs the rehearsal with this ID is about to exit.
     Exited(usize),
 }

@@ -1,4 +1,4 @@
-//! Captures panics, and runs futures with a timeout and an interrupt.
+//! Captures panics, and runs futures so that a timeout or an interrupt can cancel them.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -11,7 +11,8 @@ use futures::FutureExt as _;
 use super::interrupt::Interrupt;
 
 thread_local! {
-    /// The messages and locations of panics on this thread. `None` while capturing is off.
+    /// The messages and locations of the panics on this thread. It is `None` outside of
+    /// `capture_panics`.
     static PANICS: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
 }
 
@@ -19,7 +20,8 @@ static HOOK: Once = Once::new();
 
 /// Installs a hook that captures panics on scenario threads, so that reports can include them.
 ///
-/// Panics on other threads go to the previous hook. Repeated calls have no effect.
+/// Panics on other threads go to the hook that was installed before. Calling this function again
+/// has no effect.
 pub fn install_panic_hook() {
     HOOK.call_once(|| {
         let previous_hook = std::panic::take_hook();
@@ -51,12 +53,13 @@ pub(super) fn capture_panics<T>(run: impl FnOnce() -> T) -> (T, Vec<String>) {
     (result, PANICS.take().unwrap_or_default())
 }
 
-/// Takes the panics captured since the last call.
+/// Removes and returns the panics that have been captured on this thread so far.
 pub(super) fn panics() -> Vec<String> {
     PANICS.with_borrow_mut(|panics| panics.as_mut().map(std::mem::take).unwrap_or_default())
 }
 
-/// Returns the message and location of a panic that occurred in user code and was caught by a step.
+/// Returns the message and location of a panic in the user's own code. Call this from a step that
+/// has caught such a panic.
 ///
 /// The panic is removed from the captured list, so that it is not also reported as a bug in the
 /// harness.
@@ -75,7 +78,8 @@ fn payload(payload: &(dyn Any + Send)) -> String {
         .unwrap_or_else(|| "panic without a message".to_owned())
 }
 
-/// Describes a panic, including its location if it was captured.
+/// Returns the error message for a panic. The message includes the source location if the panic
+/// hook recorded it in `captured`.
 pub(super) fn describe_panic(panic: &(dyn Any + Send), captured: &[String], phase: &str) -> String {
     let text = captured.last().cloned().unwrap_or_else(|| payload(panic));
     format!("the harness panicked in {phase}: {text}")
@@ -107,10 +111,11 @@ pub(super) async fn guarded<T>(
     }
 }
 
-/// The time that a future gets to shut down on its own after an interrupt.
+/// How long a future may keep running after an interrupt, so that it can shut down cleanly.
 pub(super) const INTERRUPT_GRACE: Duration = Duration::from_secs(2);
 
-/// Waits for an interrupt and then for [`INTERRUPT_GRACE`]. A second interrupt ends the wait early.
+/// Waits until the run is interrupted and [`INTERRUPT_GRACE`] has then passed. A second interrupt
+/// ends the wait early.
 pub(super) async fn interrupt_grace_expired(interrupt: &Interrupt) {
     interrupt.raised().await;
     tokio::select! {

@@ -11,7 +11,7 @@ const WINDOW: Duration = Duration::from_millis(100);
 /// The unit of the times in `/proc/stat` (`USER_HZ` is 100).
 const TICK_MS: u64 = 10;
 
-/// The most recent sample of the machine's total idle time.
+/// Measures the machine's idle CPU time by sampling `/proc/stat`.
 pub(super) struct IdleSampler {
     cores: usize,
     sampled_at: Instant,
@@ -28,10 +28,11 @@ impl IdleSampler {
         }
     }
 
-    /// Returns whether at least a third of a core was idle since the last sample.
+    /// Returns whether the idle CPU time since the last sample is at least a third of the elapsed
+    /// time.
     ///
-    /// Returns `true` at most once per [`WINDOW`], so that the load of a new scenario is measured
-    /// before the next one starts.
+    /// Returns `true` at most once per [`WINDOW`]. This way, the CPU usage of a newly started
+    /// scenario is measured before another scenario starts.
     pub(super) fn has_spare_cpu(&mut self) -> bool {
         let elapsed = self.sampled_at.elapsed();
         if elapsed < WINDOW {

@@ -26,8 +26,8 @@ impl Interrupt {
         }
     }
 
-    /// Requests a stop. After the first call, running steps are canceled and scenarios clean up
-    /// normally. After the second call, the run no longer waits for cleanup.
+    /// Asks the run to stop. The first call cancels the current steps, and lets scenarios clean up
+    /// normally. A second call makes the run stop immediately, without waiting for cleanup.
     pub fn raise(&self) {
         self.level
             .send_modify(|level| *level = level.saturating_add(1));
@@ -38,7 +38,8 @@ impl Interrupt {
         *self.level.borrow() >= 1
     }
 
-    /// Returns whether an immediate stop was requested.
+    /// Returns whether [`Self::raise`] has been called at least twice, which requests an immediate
+    /// stop.
     pub fn is_urgent(&self) -> bool {
         *self.level.borrow() >= 2
     }
@@ -48,14 +49,14 @@ impl Interrupt {
         self.wait_for_level(1).await;
     }
 
-    /// Waits until an immediate stop is requested.
+    /// Waits until [`Self::raise`] has been called at least twice.
     pub async fn urgent(&self) {
         self.wait_for_level(2).await;
     }
 
     async fn wait_for_level(&self, min_level: u8) {
         let mut level = self.level.subscribe();
-        // The sender lives as long as `self`.
+        // This cannot fail, because `self` owns the sender and keeps the channel open.
         let _ = level.wait_for(|level| *level >= min_level).await;
     }
 

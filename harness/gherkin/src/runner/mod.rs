@@ -60,16 +60,17 @@ impl<F: FnMut(&RunEvent)> Listener for F {
 pub struct RunOptions {
     /// The number of scenarios to run in parallel.
     pub jobs: NonZeroUsize,
-    /// The number of additional scenarios that may run while a core is idle.
+    /// How many scenarios may run in addition to `jobs` while the machine has idle CPU time.
     pub spare: usize,
-    /// The number of unsuccessful scenarios after which no more are started.
+    /// If set, no more scenarios are started once this many have finished with a verdict other than
+    /// `passed`.
     pub fail_fast: Option<NonZeroUsize>,
     pub limits: Limits,
 }
 
 impl RunOptions {
-    /// Creates options without fail-fast. If `jobs` is `None`, uses [`Self::default_jobs`] and
-    /// allows up to four more scenarios while a core is idle.
+    /// Creates options with `fail_fast` unset. If `jobs` is `None`, the number of parallel
+    /// scenarios is [`Self::default_jobs`], plus up to four while the machine has idle CPU time.
     pub fn new(jobs: Option<NonZeroUsize>, limits: Limits) -> Self {
         Self {
             jobs: jobs.unwrap_or_else(Self::default_jobs),
@@ -87,7 +88,7 @@ impl RunOptions {
     }
 }
 
-/// Runs a plan and sends its events to `listener`.
+/// Runs the scenarios in `plan` and sends their events to `listener`.
 pub fn rehearse<P: Project>(
     project: &Arc<P>,
     plan: &Plan<P::World>,
@@ -96,8 +97,8 @@ pub fn rehearse<P: Project>(
     interrupt: &Interrupt,
     listener: &mut dyn Listener,
 ) -> RunResult {
-    // Ignore the error. If the directory is missing, writing the first report fails with a better
-    // error that includes the path.
+    // Ignore any error here. If the directory cannot be created, writing the first report fails
+    // too, and that error is more helpful because it includes the path.
     let _ = create_output_dir(&run.directory);
     let mut dispatcher = Dispatcher::new(options, interrupt, listener);
     dispatcher.outcomes = vec![None; plan.scenarios.len()];
@@ -115,7 +116,8 @@ pub fn rehearse<P: Project>(
     dispatcher.into_result(plan, run)
 }
 
-/// Starts the project's shared resources, calls `work` with them, and then shuts them down.
+/// Starts the resources that the project's scenarios share, such as servers, and passes them to
+/// `work`. Shuts the resources down afterward.
 ///
 /// Returns the result of `work` and the first error from setup or teardown. The result is `None` if
 /// setup failed or was interrupted.
@@ -201,7 +203,7 @@ impl<'a> Dispatcher<'a> {
         self.listener.event(&event);
     }
 
-    /// Returns the next message, or `None` after `timeout`.
+    /// Returns the next message, or `None` if no message arrives within `timeout`.
     fn next_message(&mut self, timeout: Duration) -> Option<Message> {
         if self.interrupt.is_raised() && !self.interrupt_reported {
             self.interrupt_reported = true;
@@ -263,8 +265,8 @@ impl<'a> Dispatcher<'a> {
 
     /// Runs a future on another thread while the current thread keeps dispatching events.
     ///
-    /// Returns `None` after a panic, a timeout or a second interrupt. Panics and timeouts are
-    /// recorded as harness errors.
+    /// Returns `None` if the future panics or times out, or if the run is interrupted twice. Panics
+    /// and timeouts are recorded as harness errors.
     fn run_in_background<T: Send + 'static>(
         &mut self,
         runtime: &tokio::runtime::Runtime,

@@ -20,8 +20,8 @@ pub struct Evidence {
     /// The ID of the violated rule, such as `message-lost`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rule: Option<String>,
-    /// An ID that says why the checker's verdict is `error` or `inconclusive`, such as
-    /// `fault-not-confirmed`.
+    /// If the verdict is `error` or `inconclusive`, an ID for the reason that the checker found,
+    /// such as `fault-not-confirmed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finding: Option<String>,
     /// Whether a timeout is the only evidence of the failure.
@@ -83,14 +83,14 @@ impl Evidence {
         texts.for_each(sanitize);
     }
 
-    /// Adds the ID of the checker's finding.
+    /// Sets the `finding` field.
     #[must_use]
     pub fn with_finding(mut self, finding: impl Into<String>) -> Self {
         self.finding = Some(finding.into());
         self
     }
 
-    /// Returns the ID of the rule or finding, if there is one.
+    /// Returns the ID in `rule`, or otherwise the ID in `finding`.
     pub(crate) fn id(&self) -> Option<&str> {
         self.rule.as_deref().or(self.finding.as_deref())
     }
@@ -127,7 +127,7 @@ impl From<StepError> for Evidence {
     }
 }
 
-/// A finding that does not affect the verdict.
+/// A problem that is reported but does not affect the verdict.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Warning {
     /// The ID of the rule, such as `two-owners`.
@@ -138,7 +138,7 @@ pub struct Warning {
     pub entries: Vec<u64>,
 }
 
-/// A total at the end of a scenario, such as `completed 4`.
+/// The value of a total (a named count, such as `completed`) at the end of a scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinalTotal {
     pub name: String,
@@ -171,9 +171,10 @@ pub struct StepRecord {
 /// The result of one scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScenarioOutcome {
-    /// The most severe verdict in the evidence.
+    /// The most severe verdict among the entries of `evidence`, or `Passed` if there are none.
     pub verdict: Exit,
-    /// Whether the scenario started. An interrupt or `--fail-fast` can prevent that.
+    /// Whether the scenario started. This is `false` if an interrupt or `--fail-fast` stopped the
+    /// run first.
     pub ran: bool,
     /// The reasons why the scenario did not pass, in the order they were found.
     pub evidence: Vec<Evidence>,
@@ -214,7 +215,8 @@ impl ScenarioOutcome {
         }
     }
 
-    /// Adds evidence and raises the verdict if necessary.
+    /// Adds evidence. If its verdict is more severe than the scenario's verdict, it becomes the
+    /// scenario's verdict.
     pub(crate) fn add(&mut self, evidence: Evidence) {
         self.verdict = self.verdict.max(evidence.verdict);
         self.evidence.push(evidence);
@@ -238,8 +240,8 @@ impl ScenarioOutcome {
         self.verdict = worst.unwrap_or(Exit::Passed);
     }
 
-    /// Turns all failed and inconclusive results into harness errors. Call this if the harness
-    /// missed some of the system's activity.
+    /// Records `reason` as a harness error, and changes all `Failed` and `Inconclusive` evidence to
+    /// `HarnessError`. Call this if the harness did not see all of the system's activity.
     pub(crate) fn invalidate(&mut self, reason: String) {
         self.evidence
             .insert(0, Evidence::new(Exit::HarnessError, reason));
@@ -263,7 +265,7 @@ impl ScenarioOutcome {
         texts.chain(&mut self.excerpt).for_each(sanitize);
     }
 
-    /// Returns the first problem that has the most severe verdict.
+    /// Returns the first entry of `evidence` whose verdict is the scenario's verdict.
     pub fn cause(&self) -> Option<&Evidence> {
         self.evidence
             .iter()
@@ -281,10 +283,10 @@ pub struct CloseResult {
     pub history: Option<PathBuf>,
     /// The history lines that explain the verdict.
     pub excerpt: Vec<String>,
-    /// Whether the harness could not interpret some of the observed traffic. If so, step failures
-    /// become harness errors.
+    /// Whether the harness could not interpret some of the system's calls. If so, a failed step is
+    /// reported as a harness error, because the system may not be at fault.
     pub ambiguous: bool,
-    /// If set, the reason why no result of this scenario can be trusted.
+    /// If set, the scenario's results cannot be trusted, and this text explains why.
     pub invalid_reason: Option<String>,
 }
 
@@ -312,7 +314,7 @@ impl CloseResult {
         self
     }
 
-    /// Sets whether observations were ambiguous.
+    /// Sets whether the harness could not interpret some of the system's calls.
     #[must_use]
     pub fn ambiguous(mut self, ambiguous: bool) -> Self {
         self.ambiguous = ambiguous;

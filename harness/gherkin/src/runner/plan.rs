@@ -1,6 +1,7 @@
-//! Matches the steps of the selected scenarios with their definitions.
+//! Builds a [`Plan`] by matching the steps of the selected scenarios with their definitions.
 //!
-//! A plan contains no undefined or ambiguous steps, and no unknown names.
+//! Building the plan fails if a step is undefined or ambiguous, or uses a name that the manifest
+//! does not define.
 
 use std::collections::HashSet;
 use std::num::NonZeroUsize;
@@ -52,8 +53,8 @@ impl<W> Plan<W> {
     /// Matches scenarios against a step library.
     ///
     /// # Errors
-    /// Returns every problem in the scenarios. A problem that several scenarios share through a
-    /// background or an outline is reported only once.
+    /// Returns every problem in the scenarios. A problem in a `Background` or a `Scenario Outline`
+    /// is reported only once, even though it affects several scenarios.
     pub fn new(
         scenarios: &[Arc<Scenario>],
         library: &CompiledLibrary<W>,
@@ -132,10 +133,10 @@ impl<W> Plan<W> {
         Err(Problems { problems })
     }
 
-    /// Repeats the whole plan `times` times.
+    /// Returns a plan that runs every scenario the given number of times.
     ///
-    /// All repetitions of a scenario use the same seed. If their results differ, the harness's
-    /// random choices are not the cause.
+    /// All repetitions of a scenario use the same seed. Different results therefore cannot be
+    /// caused by the harness's random choices.
     #[must_use]
     pub fn repeated(self, times: NonZeroUsize) -> Self {
         let times = times.get();
@@ -192,7 +193,8 @@ fn info(id: ScenarioId, scenario: &Scenario, seed: u64) -> ScenarioInfo {
     }
 }
 
-/// Derives a scenario's seed. Uses FNV-1a because it is stable across machines and Rust versions.
+/// Computes a scenario's seed by hashing the run's seed, the feature name and the scenario name.
+/// The hash function is FNV-1a, because its output is the same on all machines and Rust versions.
 fn scenario_seed(seed: u64, feature: &str, name: &str) -> u64 {
     let bytes = seed
         .to_le_bytes()

@@ -10,7 +10,8 @@ use super::interrupt::Interrupt;
 use super::world::{Notes, RunInfo, World};
 use crate::{StepError, StepLibrary};
 
-/// The command-line options of a profile, each with its values.
+/// The command-line options that a profile in the manifest sets. Each entry is an option's name and
+/// its values.
 pub type ProfileOptions = Vec<(String, Vec<String>)>;
 
 /// Everything that the runner needs to test one system: its world type, its steps, and the setup
@@ -49,7 +50,8 @@ pub trait Project: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Returns the options of each named profile. Flags have the value `true`.
+    /// Returns the name and options of each profile. An option that takes no value on the command
+    /// line is listed with the value `true`.
     fn profiles(&self) -> Vec<(String, ProfileOptions)> {
         Vec::new()
     }
@@ -62,8 +64,9 @@ pub trait Project: Send + Sync + 'static {
 
     /// Builds and starts the resources that all scenarios share.
     ///
-    /// This runs on a multi-threaded runtime that lives until the run ends, so spawned tasks keep
-    /// running. The future is dropped shortly after Ctrl-C.
+    /// The future runs on a multi-threaded runtime that lives until the run ends, so any tasks that
+    /// it spawns keep running after it completes. If the user presses Ctrl-C, the future is dropped
+    /// after a short delay.
     fn prepare(
         &self,
         run: &Arc<RunInfo>,
@@ -73,7 +76,8 @@ pub trait Project: Send + Sync + 'static {
 
     /// Stops the shared resources and cleans up after the scenarios.
     ///
-    /// The world of an abandoned scenario may still hold a reference to `shared`.
+    /// `shared` may still have other owners, because the runner abandons a scenario whose thread is
+    /// blocked, and that scenario's world is not dropped.
     fn finish(
         &self,
         shared: Arc<Shared<Self>>,
@@ -92,7 +96,8 @@ pub struct Limits {
     pub scenario: Duration,
     /// The limit for closing a world, and for the run's teardown.
     pub close: Duration,
-    /// The extra time after a limit before a thread is considered blocked and is abandoned.
+    /// How long the runner keeps waiting after one of the other limits has expired. After that, it
+    /// assumes that the thread is blocked and abandons the thread.
     pub grace: Duration,
 }
 

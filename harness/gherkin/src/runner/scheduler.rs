@@ -15,11 +15,11 @@ use tokio::sync::watch;
 use super::event::Message;
 use super::idle::IdleSampler;
 
-/// The maximum number of jobs per slot that may still be waiting after [`Slot::release`]. Such jobs
-/// need a limit because their processes are still running.
+/// The maximum number of released jobs per slot. A *released* job has called [`Slot::release`] but
+/// has not exited yet. Such jobs need a limit because their processes are still running.
 const MAX_RELEASED_PER_SLOT: usize = 3;
 
-/// The interval for checking interrupts and deadlines while no message arrives.
+/// How often interrupts and deadlines are checked if no message arrives.
 pub(super) const TICK: Duration = Duration::from_millis(100);
 
 /// Limits how many jobs run at once and collects their results.
@@ -41,7 +41,8 @@ struct Job<T> {
 }
 
 impl<T: Send + 'static> Scheduler<T> {
-    /// Runs `slots` jobs at a time, and up to `spare` more while a core is idle.
+    /// Creates a scheduler that runs `slots` jobs at a time, plus up to `spare` jobs while the
+    /// machine has idle CPU time.
     pub fn new(slots: NonZeroUsize, spare: usize) -> Self {
         let (sender, messages) = channel();
         Self {
@@ -55,8 +56,8 @@ impl<T: Send + 'static> Scheduler<T> {
         }
     }
 
-    /// Runs jobs and yields each result as it arrives, until all have finished or `cancel` returns
-    /// `true`.
+    /// Runs `jobs` and returns an iterator over their results, in the order in which they finish.
+    /// The iterator ends when all jobs have finished or `cancel` returns `true`.
     ///
     /// Job IDs must be unique. A job is taken from `jobs` only when it can start. If a job's thread
     /// cannot be started, its result is an error.
@@ -135,8 +136,8 @@ impl<T: Send + 'static> Scheduler<T> {
         Some(message)
     }
 
-    /// Returns the result of a job that has exited, or `None` if it was abandoned. If the job
-    /// panicked, the panic continues on this thread.
+    /// Returns the result of a job that has exited, or `None` if the job was abandoned. If the job
+    /// panicked, this function panics with the same payload.
     pub(super) fn join(&mut self, id: usize) -> Option<T> {
         let result = self.running.remove(&id)?.thread.join();
         Some(result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
@@ -151,8 +152,8 @@ impl<T: Send + 'static> Scheduler<T> {
 impl<T> Drop for Scheduler<T> {
     fn drop(&mut self) {
         self.cancelled.send_replace(true);
-        // Do not join during a panic. Scenarios ignore cancellation, so the wait could take
-        // forever.
+        // If this thread is panicking, do not wait for the job threads. A job that runs a scenario
+        // does not check `cancelled`, so the wait could take forever.
         if std::thread::panicking() {
             return;
         }
@@ -162,7 +163,7 @@ impl<T> Drop for Scheduler<T> {
     }
 }
 
-/// A running job's handle to its scheduler.
+/// The handle through which a job communicates with the scheduler.
 pub struct Slot {
     id: usize,
     sender: Sender<Message>,

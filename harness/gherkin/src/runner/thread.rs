@@ -140,8 +140,8 @@ impl<W: World> ScenarioRun<'_, W> {
                 step: position,
                 text: text.clone(),
             });
-            // Call the handler inside the future, so that a panic before the handler's first
-            // `await` is also caught.
+            // Call the handler inside the `async` block, so that `guarded` also catches a panic
+            // that occurs before the handler returns its future.
             let step_future =
                 async { (step.run)(world, Inputs::new(&step.arguments, &step.text)).await };
             let ended = guarded(step_future, limit, context.interrupt.raised()).await;
@@ -242,8 +242,8 @@ impl<W: World> ScenarioRun<'_, W> {
                 ambiguous,
                 invalid_reason,
             }) => {
-                // If observations were ambiguous, list that problem first, because it explains why
-                // the steps appeared to fail.
+                // If the harness could not interpret some calls, list that problem before the
+                // failed steps, because it may be the reason that they failed.
                 let mut earlier = Vec::new();
                 if ambiguous {
                     self.outcome.mark_ambiguous();
@@ -299,7 +299,8 @@ impl<W: World> ScenarioRun<'_, W> {
         }
     }
 
-    /// Records panics of tasks that were spawned on this thread and never awaited.
+    /// Records a harness error for each panic in a background task on this thread. Nothing awaits
+    /// these tasks, so their panics would otherwise go unnoticed.
     fn record_task_panics(&mut self, phase: &str, step: Option<usize>) {
         for panic in guard::panics() {
             let message = format!("the harness panicked in {phase}: {panic}");

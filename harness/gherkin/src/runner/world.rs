@@ -17,8 +17,9 @@ use crate::{Arguments, StepError, Table};
 
 /// The state that a scenario's steps act on.
 ///
-/// A world lives on one thread with its own runtime, so it does not need to be `Send`. It is opened
-/// before the first step and is always closed, even after a failure, a panic, a timeout or Ctrl-C.
+/// Each world stays on one thread, which has its own async runtime, so the type does not need to be
+/// `Send`. A world is opened before the first step. It is always closed, even after a failure, a
+/// panic, a timeout or Ctrl-C.
 pub trait World: Sized + 'static {
     /// The resources that all worlds of a run share, such as servers and the manifest.
     type Shared: Send + Sync + 'static;
@@ -32,12 +33,14 @@ pub trait World: Sized + 'static {
         scenario: &ScenarioInfo,
     ) -> impl Future<Output = Result<Self, StepError>>;
 
-    /// Inspects a step in advance. Called once for each step before the first step runs.
+    /// Lets the world prepare for a step that will run later. It is called once for each step of
+    /// the scenario, before any step runs.
     fn preview_step(&mut self, expression: &str, arguments: &Arguments, table: Option<&Table>) {
         let _ = (expression, arguments, table);
     }
 
-    /// Runs the final checks after the last step. The result can only make the verdict worse.
+    /// Runs the final checks after the last step, and returns the problems that they find. An empty
+    /// list does not undo an earlier failure.
     fn run_final_checks(
         &mut self,
         outcome: &ScenarioOutcome,
@@ -52,8 +55,8 @@ pub trait World: Sized + 'static {
         Duration::ZERO
     }
 
-    /// Shuts the world down. `outcome` is the scenario's result so far. The return value can only
-    /// make the verdict worse.
+    /// Shuts the world down. `outcome` is the scenario's result so far. The return value can add
+    /// problems to that result, but it cannot make a failed scenario pass.
     fn close(&mut self, outcome: &ScenarioOutcome) -> impl Future<Output = CloseResult>;
 }
 
@@ -67,11 +70,12 @@ pub struct RunInfo {
     pub seed: u64,
     /// The report directory, `reports/<run>`.
     pub directory: PathBuf,
-    /// Whether to wait for timeouts in real time instead of fast-forwarding them.
+    /// Whether to wait for the system's timeouts to expire in real time. By default, the harness
+    /// makes them expire early.
     pub real_time: bool,
     /// Whether all scenarios were selected.
     pub is_full_suite: bool,
-    /// The name of a driver that overrides the one in the manifest.
+    /// The name of the driver to use instead of the manifest's `driver`, if any.
     pub driver: Option<String>,
 }
 
@@ -80,13 +84,13 @@ pub struct Context<S> {
     pub run: Arc<RunInfo>,
     /// The resources that all worlds of the run share.
     pub shared: Arc<S>,
-    /// The scenario's own directory, which does not exist yet.
+    /// The directory for this scenario's files. It has not been created yet.
     pub directory: PathBuf,
     pub notes: Notes,
     pub interrupt: Interrupt,
 }
 
-/// The identity of a scenario in a run.
+/// The name, location and other details of one scenario in a run.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct ScenarioInfo {
     pub id: ScenarioId,
@@ -110,12 +114,13 @@ pub struct ScenarioInfo {
 }
 
 impl ScenarioInfo {
-    /// Returns the location in command-line form, such as `features/a.feature:12`.
+    /// Returns the location as `FILE:LINE`, such as `features/a.feature:12`.
     pub fn location(&self) -> String {
         format!("{}:{}", self.path, self.line)
     }
 
-    /// Returns a directory name that consists of letters, digits and hyphens.
+    /// Returns the name of the scenario's directory. The name consists only of letters, digits and
+    /// hyphens.
     pub fn slug(&self) -> String {
         let stem = self
             .path

@@ -1,4 +1,4 @@
-//! The error returned when a manifest cannot be loaded, and its rendering.
+//! Defines and formats the error that is returned when a manifest cannot be loaded.
 
 pub(crate) mod help;
 pub(crate) mod problem;

@@ -384,7 +384,7 @@ pub(crate) const TOO_LARGE: &str = "the file is too large";
 pub(crate) fn yaml_message(error: &serde_yaml::Error) -> String {
     use serde_yaml::MessageFormatter as _;
     let message = serde_yaml::UserMessageFormatter.format_message(error.without_snippet());
-    // The parser's message for this case exposes its internal data structures.
+    // The parser's own "too large" message mentions its internal data structures, so replace it.
     if message.starts_with("YAML ") && message.contains(" too large") {
         return TOO_LARGE.to_owned();
     }

@@ -21,9 +21,10 @@ enum Content {
     Json(Value),
 }
 
-/// Runs a pipeline and returns the resulting scalars as text.
+/// Runs a pipeline and returns the resulting strings, numbers and booleans as text.
 ///
-/// Arrays are flattened. The result is empty if any step fails.
+/// If the pipeline produces an array, each element is returned separately. The result is empty if
+/// any step fails.
 pub fn read(content: &[u8], pipeline: &Pipeline) -> Vec<String> {
     let mut contents = vec![Content::Bytes(content.to_vec())];
     for operation in &pipeline.0 {
@@ -112,7 +113,8 @@ fn texts(content: Content) -> Vec<String> {
     match content {
         Content::Json(Value::Array(elements)) => elements.iter().filter_map(scalar).collect(),
         Content::Json(value) => scalar(&value).into_iter().collect(),
-        // The path `$` leaves the body unparsed, so these bytes may contain JSON.
+        // `select` does not parse the body if the path is just `$`, so these bytes may still be
+        // JSON.
         Content::Bytes(bytes) => match serde_json::from_slice(&bytes) {
             Ok(value @ (Value::Array(_) | Value::Object(_) | Value::Null)) => {
                 texts(Content::Json(value))

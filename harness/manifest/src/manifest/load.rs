@@ -51,9 +51,9 @@ pub(super) fn read_mutants_file(
     })
 }
 
-/// Returns the warnings about old spellings in a mutants file.
+/// Returns a warning for each deprecated key name in a mutants file.
 ///
-/// Errors in the file are ignored here. They are reported when the mutants are needed.
+/// Errors in the file are ignored here. They are reported later, when a command loads the mutants.
 fn mutants_file_warnings(path: &Path) -> Option<Vec<String>> {
     let text = std::fs::read_to_string(path).ok()?;
     let source = Source::new(&text);
@@ -293,8 +293,8 @@ fn read_root<'n>(cx: &mut Context<'n>, file: &'n Node) -> Option<Table<'n>> {
     if let Some((node, written)) = version
         && written != VERSION
     {
-        // Stop here. Another version may have different keys, so further errors would be
-        // misleading.
+        // Stop here. A different format version may have different keys, so any further errors
+        // would be misleading.
         cx.report(node.span, ManifestErrorKind::Version(written.to_owned()));
         return None;
     }
@@ -337,7 +337,8 @@ fn find_version(file: &Node) -> Option<(&Node, &str)> {
         })
 }
 
-/// Parses `text` as YAML and passes the tree to `read`. Fails with all errors that `read` reported.
+/// Parses `text` as YAML and passes the tree to `read`. If `read` reports any errors, returns all
+/// of them.
 pub(super) fn read_file<T>(
     path: &Path,
     text: &str,

@@ -65,7 +65,8 @@ pub struct Manifest {
     pub totals: IndexMap<String, Total>,
     /// The terminal states of a job. If this is empty, only `explore` can detect a lost message.
     pub terminal: IndexMap<String, Terminal>,
-    /// The subscribers named in `terminal`, in order of first appearance.
+    /// The subscribers that the terminal states refer to, in the order in which they first appear
+    /// in the file.
     pub subscribers: Vec<Subscriber>,
     /// The stage that is reached when an operator replays a job.
     pub replay: Option<StageName>,
@@ -83,7 +84,7 @@ pub struct Manifest {
     /// How long the system must go without a side effect before it counts as idle.
     pub settle: Option<Duration>,
     pub consumption: Option<Consumption>,
-    /// The severity of behavior that is not always a bug, such as redelivery.
+    /// The severity of each kind of behavior that is not always a bug, such as redelivery.
     pub findings: Findings,
     pub explore: Explore,
     pub mutants: Mutants,
@@ -101,7 +102,8 @@ pub struct Manifest {
     pub lint_errors: Vec<String>,
     /// The names of the values that logs and reports must not contain.
     secrets: Secrets,
-    /// All SQL queries, kept so that a database can validate them.
+    /// All SQL queries in the manifest. They are kept so that they can be validated against a
+    /// database later.
     queries: Vec<Query>,
     /// The source text, with secrets masked.
     text: String,
@@ -132,7 +134,8 @@ impl Manifest {
         })
     }
 
-    /// Registers this manifest's passwords and `secrets` with the redactor.
+    /// Tells `redactor` to mask the passwords in this manifest and the values listed under
+    /// `secrets`.
     pub fn register_secrets(&self, redactor: &Redactor) {
         for (source, name) in &self.secrets.0 {
             redactor.add_name(*source, name);
@@ -156,8 +159,8 @@ impl Manifest {
             setting.map(|setting| setting.default.clone())
         };
         for command in commands.chain(&self.prepare) {
-            // Only settings can be substituted here. A value with any other placeholder is
-            // registered when its process starts.
+            // Only `${setting.…}` placeholders can be filled in at this point. A variable that uses
+            // any other placeholder is passed to the redactor later, when the process starts.
             for (name, template) in &command.environment {
                 if let Ok(value) = template.render(&default) {
                     redactor.observe_variable(name, &value);
@@ -166,8 +169,8 @@ impl Manifest {
         }
     }
 
-    /// Returns the value of `${root}`. Commands run in the manifest's directory, so a relative root
-    /// becomes `.`.
+    /// Returns the value of `${root}`, which is the manifest's directory. If that path is relative,
+    /// returns `.` instead, because commands already run in that directory.
     pub fn root_for_commands(&self) -> String {
         if self.root.is_absolute() {
             self.root.display().to_string()
@@ -183,9 +186,11 @@ impl Manifest {
             .any(|terminal| terminal.stage == *stage)
     }
 
-    /// Returns a warning for each terminal state that is only inferred from network traffic.
+    /// Returns a warning for each terminal state that the harness infers from calls alone, without
+    /// checking the stored data.
     ///
-    /// Traffic does not show whether a trigger blocked the write or a later statement undid it.
+    /// The calls do not show whether a database trigger blocked the write, or whether a later
+    /// statement undid the write.
     pub fn unverified_terminal_warnings(&self) -> Vec<String> {
         self.terminal
             .iter()
@@ -201,8 +206,8 @@ impl Manifest {
             .collect()
     }
 
-    /// Returns a warning for each terminal state that requires an external write without naming the
-    /// route. There is no warning if only one route accepts writes.
+    /// Returns a warning for each terminal state that requires an external write but does not say
+    /// which route must receive it. There is no warning if only one route accepts writes.
     pub fn ambiguous_write_warnings(&self) -> Vec<String> {
         let routes = self.dependencies.values().flat_map(Dependency::routes);
         let writes: Vec<String> = routes
@@ -226,14 +231,14 @@ impl Manifest {
         .collect()
     }
 
-    /// Returns whether a terminal stage is verified against the system's stored data. Either an
-    /// observation or a reported total can verify it.
+    /// Returns whether the manifest checks a terminal stage against the system's stored data. See
+    /// [`Self::has_observation`] and [`Self::is_reported`] for the two ways to do that.
     pub fn is_verified(&self, stage: &StageName) -> bool {
         self.has_observation(stage) || self.is_reported(stage)
     }
 
-    /// Returns whether `stage` is terminal, and every terminal state that uses the stage has an
-    /// observation.
+    /// Returns whether at least one terminal state uses `stage`, and all such states have an
+    /// `observation` key.
     pub fn has_observation(&self, stage: &StageName) -> bool {
         let mut terminals = self
             .terminal
@@ -245,8 +250,8 @@ impl Manifest {
             && terminals.all(|terminal| terminal.expectation.is_some())
     }
 
-    /// Returns whether a total counts `stage` and compares that count with a value that the system
-    /// reports.
+    /// Returns whether some total counts how often `stage` is reached, and also has a `reported`
+    /// query to compare that count with.
     pub fn is_reported(&self, stage: &StageName) -> bool {
         self.totals.values().any(|total| {
             let counts = |observed: &StageCount| observed.add.contains(stage);
@@ -254,15 +259,17 @@ impl Manifest {
         })
     }
 
-    /// Returns the definition of the total that counts started attempts, if one is configured.
+    /// Returns the stages that are counted to get the number of started attempts, if the manifest
+    /// sets `attempts.started`.
     pub fn attempts_count(&self) -> Option<&StageCount> {
         let total = self.attempts.as_ref()?.started.as_ref()?;
         self.totals.get(total)?.observed.as_ref()
     }
 
-    /// Returns whether `request` matches a stage that has `global: true` and that a total counts.
+    /// Returns whether `request` matches a stage that has `global: true` and is counted by a total.
     ///
-    /// Such a request does not belong to any message, so it is checked through the total instead.
+    /// Such a request does not belong to any message. It cannot be checked per message, so only the
+    /// total checks it.
     pub fn is_global_request(&self, dependency: &DependencyName, request: &str) -> bool {
         let Some((method, path)) = request.split_once(' ') else {
             return false;
@@ -294,14 +301,15 @@ impl Manifest {
         stages.any(|(name, stage)| stage.global && matches_request(stage) && counted(name))
     }
 
-    /// Returns the protocol of a dependency. Any other name refers to a process that listens on a
-    /// port, so the result is HTTP.
+    /// Returns the protocol of a dependency. If the manifest has no dependency with this name, the
+    /// name refers to a process that listens on a port, so the result is HTTP.
     pub fn protocol_of(&self, dependency: &DependencyName) -> &'static dyn Protocol {
         let known = self.dependencies.get(dependency);
         known.map_or(HTTP, |known| known.protocol)
     }
 
-    /// Returns the path of a request to a service, with its IDs replaced by placeholders.
+    /// Returns `path` with the IDs in it replaced by placeholders. `path` is the URL path of a
+    /// request to `dependency`.
     pub fn normalize_path(&self, dependency: &DependencyName, path: &str) -> String {
         let routes = self
             .dependencies
@@ -348,7 +356,8 @@ impl Manifest {
         }
     }
 
-    /// Returns a hint for when a process reached `stage` but the message could not be determined.
+    /// Returns a hint for the case where a process reached `stage` but the harness could not tell
+    /// which message it was processing.
     pub fn stage_correlation_hint(&self, stage: &StageName) -> String {
         match self.stages.get(stage).map(|stage| &stage.trigger) {
             Some(StageTrigger::Call { dependency, .. }) => self.correlation_hint(dependency),
@@ -363,7 +372,8 @@ impl Manifest {
         &self.queries
     }
 
-    /// Returns the location and key path of a query, for use in messages.
+    /// Describes where a query is defined, for use in error messages. The text includes the file,
+    /// the line and the manifest key.
     pub fn query_location(&self, dependency: &DependencyName, sql: &str) -> Option<String> {
         let mut queries = self.queries.iter();
         let query = queries.find(|query| query.dependency == *dependency && query.sql == sql)?;
@@ -372,9 +382,11 @@ impl Manifest {
         Some(format!("{path}:{line}, {}", query.title))
     }
 
-    /// Converts database errors into manifest errors with source locations.
+    /// Converts the errors that a database returned for the manifest's queries into a manifest
+    /// error that points to those queries.
     ///
-    /// Each error is paired with the index of its query in [`Manifest::queries`].
+    /// Each entry of `errors` holds an index into [`Manifest::queries`] and the error for that
+    /// query.
     pub fn query_errors(&self, errors: &[(usize, QueryError)]) -> ManifestError {
         let source = Source::new(&self.text);
         let problems = errors.iter().map(|(query, error)| {

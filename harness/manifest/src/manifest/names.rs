@@ -19,7 +19,8 @@ pub(super) fn declared_names(file: &Node) -> DeclaredNames<'_> {
         .collect();
     let processes = entries(child(file, RootKeys::ALL, RootKeys::PROCESSES))
         .map(|(name, node)| {
-            // A non-boolean value is reported elsewhere. Assume `true` to avoid follow-up errors.
+            // A non-boolean value is reported elsewhere. Treat it as `true` here, so that the same
+            // mistake does not cause further errors.
             let listens = child(node, ProcessKeys::ALL, ProcessKeys::LISTENS)
                 .is_some_and(|listens| !matches!(listens.value, Value::Flag(false, _)));
             (name, ProcessNames { listens })
@@ -146,8 +147,8 @@ fn child<'n>(node: &'n Node, keys: &Keys, wanted: &str) -> Option<&'n Node> {
     find(&|key| key == wanted).or_else(|| find(&|key| keys.suggest(key) == Some(wanted)))
 }
 
-/// Returns the entries of a mapping. Invalid nodes are skipped, because the section readers report
-/// them.
+/// Returns the entries of a mapping. Invalid nodes are skipped without an error, because they are
+/// reported later, when each section is read.
 fn entries(node: Option<&Node>) -> impl Iterator<Item = (&str, &Node)> {
     let entries = match node.map(|node| &node.value) {
         Some(Value::Table(entries)) => entries.as_slice(),

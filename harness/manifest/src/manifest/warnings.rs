@@ -75,11 +75,11 @@ pub(crate) fn warnings<'n>(
     (warnings, unused_settings)
 }
 
-/// Returns an error for each total that counts a terminal SQL write but is never compared with the
-/// database.
+/// Returns an error for each total that counts a terminal stage without verifying the count against
+/// the database. Only stages that are triggered by an SQL statement or transaction are checked.
 ///
-/// Network traffic does not prove that the row was stored, or show which job the row belongs to.
-/// Such a total would be unreliable.
+/// Such a total would be unreliable, because it relies only on network traffic. The traffic does
+/// not prove that a row was stored, and does not show which job the row belongs to.
 pub(crate) fn unverified_totals<'n>(
     cx: &Context<'n>,
     table: &Table<'n>,
@@ -110,8 +110,10 @@ pub(crate) fn unverified_totals<'n>(
     unverified.collect()
 }
 
-/// Returns a warning for each terminal state that seems to name the wrong subscriber. This is the
-/// case if the processes that reach the state consume only another subscriber's queue.
+/// Returns a warning for each terminal state whose `subscriber` key is probably wrong.
+///
+/// For example, the key names queue A, but the processes that reach the terminal state consume only
+/// queue B, which belongs to another subscriber.
 pub(crate) fn subscriber_mismatches<'n>(
     cx: &Context<'n>,
     table: &Table<'n>,

@@ -1,5 +1,6 @@
-//! Patterns that select calls in steps, such as `update parcels`, `DeleteMessage jobs` or `POST
-//! /parcels/{}`.
+//! Patterns that a scenario step uses to select calls.
+//!
+//! Examples are `update parcels`, `DeleteMessage jobs` and `POST /parcels/{}`.
 
 use std::fmt;
 
@@ -35,7 +36,8 @@ impl CallPattern {
     /// # Errors
     /// Fails if the text is not a valid pattern for any protocol.
     pub fn parse(written: &str) -> Result<Self, CallPatternError> {
-        // PostgreSQL is first in the list and accepts any text, so it must be tried last.
+        // Try the protocols in reverse order. PostgreSQL is listed first and accepts any text, so
+        // it would otherwise match every pattern.
         let protocols: Vec<_> = super::all().collect();
         let mut protocols = protocols.into_iter().rev();
         let parsed =
@@ -52,7 +54,7 @@ impl CallPattern {
         self.protocol
     }
 
-    /// Checks that the proxy can duplicate the matching calls.
+    /// Checks that the proxy can duplicate the calls that match this pattern.
     ///
     /// # Errors
     /// Returns the reason why they cannot be duplicated.
@@ -70,7 +72,8 @@ impl CallPattern {
         matches!(self.signature, SignaturePattern::Commit(_))
     }
 
-    /// Returns the action and its queue, if the pattern selects an action.
+    /// Returns the action name and the optional queue name of a pattern such as `DeleteMessage
+    /// jobs`. Returns `None` for other kinds of pattern, such as SQL statements.
     pub fn action(&self) -> Option<(&str, Option<&str>)> {
         match &self.signature {
             SignaturePattern::Action(action, queue) => Some((action, queue.as_deref())),
@@ -109,7 +112,8 @@ impl CallPattern {
         }
         let written = self.to_string();
         let texts: Vec<String> = calls.iter().map(ToString::to_string).collect();
-        // `state` is not a typo for `stage` if the system uses both words.
+        // A word that appears in any call is not a typo. For example, do not correct `state` to
+        // `stage` if the calls contain both words.
         let is_used = |word: &str| texts.iter().flat_map(|it| words(it)).any(|it| it == word);
         let unused: Vec<&str> = words(&written).filter(|word| !is_used(word)).collect();
         calls.iter().zip(&texts).find_map(|(call, call_text)| {

@@ -1,4 +1,5 @@
-//! The manifest syntax that a protocol allows, and the configuration that is read for a dependency.
+//! Defines which manifest syntax a protocol allows ([`ManifestSyntax`]), and how to access a
+//! dependency's protocol-specific settings ([`Config`]).
 
 use std::any::Any;
 use std::fmt::Debug;
@@ -15,16 +16,17 @@ pub struct ManifestSyntax {
     /// The default port for each URL scheme other than HTTP and HTTPS.
     pub default_ports: &'static [(&'static str, u16)],
     pub example_url: &'static str,
-    /// The default port in a container.
+    /// The port that the server listens on by default when it runs in a container.
     pub port: Option<u16>,
-    /// Whether the harness can build an image if the manifest does not name one.
+    /// Whether the harness can build a container image for the server if the manifest has no
+    /// `image` key.
     pub has_image: bool,
     /// The manifest keys that select calls of this protocol, such as `statement` or `action`.
     pub patterns: &'static [&'static str],
     /// The term for this protocol's actions in error messages, such as "AMQP method".
     pub action: Noun,
-    /// The kind of content in which selectors look for IDs. `None` means that IDs are in SQL bind
-    /// values.
+    /// The kind of data that selectors search for IDs, such as an HTTP request. `None` means that
+    /// the IDs are in the bind parameters of SQL statements.
     pub selector_target: Option<SelectorTarget>,
     /// The supported `${dependency.…}` placeholders, in addition to `url`, `host` and `port`.
     pub placeholders: &'static [&'static str],
@@ -55,8 +57,10 @@ impl ManifestSyntax {
 /// The values of `provide` for a server that the harness can start.
 pub(super) const SERVER_PROVIDE_VALUES: &[&str] = &["embedded", "container", "external"];
 
-/// The protocol-specific configuration of one dependency. Methods identify a queue by its name in
-/// the manifest, which may differ from its name on the server.
+/// The protocol-specific configuration of one dependency.
+///
+/// Unless stated otherwise, a `queue` argument is the queue's name in the manifest, which may
+/// differ from its name on the server.
 pub trait Config: Any + Debug + Send + Sync {
     fn queues(&self) -> Vec<&String> {
         Vec::new()
@@ -77,8 +81,9 @@ pub trait Config: Any + Debug + Send + Sync {
         false
     }
 
-    /// Returns whether the harness can make the queue redeliver a message while its consumer is
-    /// still running. `queue` may be the name in the manifest or the name on the server.
+    /// Returns whether the harness can make the queue redeliver a message while the consumer that
+    /// received the message is still running. `queue` may be the name in the manifest or the name
+    /// on the server.
     fn has_visibility(&self, _queue: &str) -> bool {
         false
     }
@@ -88,8 +93,8 @@ pub trait Config: Any + Debug + Send + Sync {
         false
     }
 
-    /// Returns a queue's name in the manifest, given its name on the server. Works only for
-    /// protocols in which the manifest specifies the name on the server.
+    /// Returns a queue's name in the manifest, given its name on the server. Only protocols whose
+    /// configuration includes the server-side names implement this method.
     fn find_queue(&self, _server_name: &str) -> Option<&String> {
         None
     }
@@ -100,11 +105,12 @@ pub trait Config: Any + Debug + Send + Sync {
 pub struct DeadLetter {
     /// The dead-letter queue's name in the manifest.
     pub queue: String,
-    /// The number of receives after which a message is dead-lettered (`maxReceiveCount` in SQS).
+    /// The number of times that a message can be received before it moves to the dead-letter queue
+    /// (`maxReceiveCount` in SQS).
     pub max_receives: Template,
     /// The number of failed attempts after which the system itself gives up on a message.
     pub attempts: Option<Template>,
-    /// The number of extra receives to expect on top of `attempts`.
+    /// How many more times a message is expected to be received, in addition to once per attempt.
     pub extra_receives: Option<Template>,
 }
 

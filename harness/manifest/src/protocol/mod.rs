@@ -1,7 +1,8 @@
 //! The protocols that a manifest can use, with their configuration, call names and supported
 //! faults.
 //!
-//! This module only describes protocols. Their proxies and servers are in the protocol crates.
+//! This module only describes protocols. Each protocol's proxy and server are implemented in a
+//! separate crate.
 
 pub mod amqp;
 mod call_pattern;

@@ -6,8 +6,8 @@ use super::{Protocol, QueueOperation, amqp, http, postgres, redis, sqs};
 
 /// The built-in protocols, in the order that error messages list them.
 ///
-/// PostgreSQL must be first. It accepts any call pattern, so it has to be tried last, and the
-/// parser goes through this list in reverse.
+/// PostgreSQL must be first. `CallPattern::parse` goes through this list in reverse, and must try
+/// PostgreSQL last because PostgreSQL accepts any text as a pattern.
 const BUILT_IN: &[&dyn Protocol] = &[
     postgres::POSTGRES,
     sqs::SQS,
@@ -24,7 +24,7 @@ struct Registered {
 
 static REGISTERED: OnceLock<Box<Registered>> = OnceLock::new();
 
-/// The error returned when a protocol key is registered twice.
+/// The error returned when two protocols are registered with the same `Protocol::key`.
 #[derive(Debug, thiserror::Error)]
 #[error("protocol `{0}` is already registered")]
 pub struct DuplicateProtocol(&'static str);
@@ -58,13 +58,13 @@ pub fn all() -> impl Iterator<Item = &'static dyn Protocol> {
     BUILT_IN.iter().copied().chain(registered)
 }
 
-/// Finds a protocol by its manifest key.
+/// Finds a protocol by the name that manifests use for it, such as `sqs`.
 pub fn find(key: &str) -> Option<&'static dyn Protocol> {
     all().find(|protocol| protocol.key() == key)
 }
 
-/// Returns the queue operation that `action` performs. Uses the first protocol that knows the
-/// action.
+/// Returns the queue operation that `action` performs. If several protocols have an action with
+/// this name, the first one is used.
 pub fn queue_operation(action: &str) -> Option<QueueOperation> {
     all().find_map(|protocol| protocol.queue_operation(action))
 }

@@ -1,4 +1,4 @@
-//! The [`Protocol`] trait, which describes a protocol to the manifest loader and the steps.
+//! The [`Protocol`] trait, which describes a protocol to the manifest loader and to scenario steps.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,7 +12,8 @@ use super::{CallPatternError, Config, ManifestSyntax, ProtocolTerms};
 ///
 /// The default methods describe a protocol that has no queues and no manifest keys of its own.
 pub trait Protocol: Sync {
-    /// Returns the unique value that selects this protocol in a manifest.
+    /// Returns the unique name that manifests use for this protocol, such as `sqs` in `protocol:
+    /// sqs`.
     fn key(&self) -> &'static str;
 
     fn terms(&self) -> ProtocolTerms;
@@ -25,8 +26,9 @@ pub trait Protocol: Sync {
         &[]
     }
 
-    /// Returns the configuration for every dependency that uses this protocol. Built-in protocols
-    /// do not use this method, because their configuration is read from the manifest.
+    /// Returns a fixed configuration that applies to all dependencies with this protocol. Only
+    /// custom protocols use this method. The configuration of a built-in protocol is read from the
+    /// manifest.
     fn fixed_config(&self) -> Arc<dyn Config> {
         Arc::new(())
     }
@@ -44,8 +46,8 @@ pub trait Protocol: Sync {
     /// Checks that `code` is an error that a scenario can inject.
     ///
     /// # Errors
-    /// Returns text that completes the sentence "`CODE` is …", such as `not a valid SQLSTATE; use
-    /// …`.
+    /// Returns the end of an error message that starts with "`CODE` is". An example is "not a valid
+    /// SQLSTATE".
     fn check_error(&self, code: &str) -> Result<(), &'static str>;
 
     /// Checks that the proxy can duplicate a call. `action` is the call's action, if known.
@@ -56,8 +58,8 @@ pub trait Protocol: Sync {
         Ok(())
     }
 
-    /// Returns the faults that this protocol supports in addition to holding, delaying, dropping
-    /// and rejecting calls.
+    /// Returns the optional faults that this protocol supports. Every protocol also supports
+    /// holding, delaying, dropping and rejecting calls.
     fn capabilities(&self) -> &'static [Capability] {
         &[Capability::ErrorCode, Capability::StopServer]
     }
@@ -72,20 +74,22 @@ pub trait Protocol: Sync {
         None
     }
 
-    /// Returns whether dependencies of this protocol are external services, whose writes cannot be
-    /// undone.
+    /// Returns whether a dependency with this protocol is an external service. A write to an
+    /// external service cannot be undone.
     fn is_service(&self) -> bool {
         false
     }
 
-    /// Returns whether dependencies of this protocol are databases, which support `prepare` and
-    /// queries.
+    /// Returns whether a dependency with this protocol is a database. The manifest's `prepare`
+    /// commands and SQL queries can only use databases.
     fn is_database(&self) -> bool {
         false
     }
 
-    /// Returns the mutations that `rehearse mutate` applies to a call. Return only mutations that
-    /// would break a correct system, because no scenario could catch a harmless mutation.
+    /// Returns the mutations that `rehearse mutate` applies to a call.
+    ///
+    /// Implementations should return only mutations that would break a correct system. A harmless
+    /// mutation fails no scenario, so it would always be reported as missed.
     fn mutations(&self, _request: &Signature) -> &'static [ProtocolMutation] {
         &[]
     }
@@ -124,17 +128,17 @@ impl fmt::Display for dyn Protocol {
 /// A fault that only some protocols support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Capability {
-    /// Errors can be given as an HTTP status.
+    /// A scenario can inject an error by giving an HTTP status.
     ErrorStatus,
-    /// Errors can be given as a protocol-specific code.
+    /// A scenario can inject an error by giving a protocol-specific error code.
     ErrorCode,
-    /// Error codes come from a fixed list, and scenarios are validated against it.
+    /// A scenario may only inject error codes from a fixed list.
     ListedErrorCode,
     /// The server can be suspended or killed.
     StopServer,
     /// The server can reject all writes.
     ReadOnly,
-    /// A single entry of a batch can be rejected.
+    /// The proxy can reject a single entry of a batch request.
     RejectEntry,
     /// A call can be replayed later on a new connection.
     Replay,
@@ -145,14 +149,14 @@ pub enum Capability {
 /// The way a consumer receives messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReceiveMode {
-    /// The consumer polls with a dedicated receive call. Any process that makes this call is known
-    /// to be a consumer.
+    /// The consumer polls with a call that exists only for receiving, such as `ReceiveMessage` in
+    /// SQS. Any process that makes this call must therefore be a consumer.
     Polled,
     /// The consumer subscribes once, and the broker pushes messages.
     Pushed,
     /// The consumer runs a command on the Redis key that holds the queue.
     Popped,
-    /// The consumer claims a table row with an SQL statement.
+    /// The consumer runs an SQL statement that locks a table row or marks the row as taken.
     Claimed,
 }
 
@@ -175,11 +179,13 @@ pub enum ProtocolMutation {
     FakeSuccess,
     /// One byte of the request is changed.
     Corrupt,
-    /// The message stays invisible for too long.
+    /// The visibility timeout is made much longer, so the queue does not redeliver the message in
+    /// time.
     LongVisibility,
     /// The caller gets its reply before the write is durable.
     EarlyReply,
-    /// The consumer keeps polling while it is paused and after SIGTERM.
+    /// The consumer keeps polling the queue when it should have stopped: during a pause, or after
+    /// SIGTERM.
     KeepPolling,
 }
 

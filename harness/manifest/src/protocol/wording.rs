@@ -1,18 +1,20 @@
-//! The protocol-specific terms used in messages and suggestions.
+//! The protocol-specific terms used in error messages and hints.
 
 /// The terms and example values for one protocol.
 #[derive(Clone, Copy, Debug)]
 pub struct ProtocolTerms {
     /// The display name, such as `PostgreSQL`.
     pub title: &'static str,
-    /// The term for one call, with its article, such as `a statement`.
+    /// The term for one call, including "a" or "an". For PostgreSQL, this is `a statement`.
     pub call: &'static str,
-    /// Common lowercase names for such a dependency, such as `database` and `db`.
+    /// Lowercase names that users often give to a dependency with this protocol, such as `database`
+    /// and `db`.
     pub aliases: &'static [&'static str],
     /// The transient error that `explore` injects to reject one call.
     pub transient_error: &'static str,
-    /// The error to use when a hint suggests an outage step.
+    /// The example error code to show when a hint suggests a scenario step that starts an outage.
     pub outage_error: &'static str,
-    /// The call that acknowledges a message, for use in suggested steps.
+    /// The name of the call that acknowledges a message, such as `DeleteMessage`. It appears in
+    /// hints that suggest a scenario step.
     pub acknowledgment: Option<&'static str>,
 }

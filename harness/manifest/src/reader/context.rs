@@ -18,29 +18,32 @@ use crate::yaml::source::{Source, Span};
 
 /// The state that is shared by the functions that read each section of a manifest.
 ///
-/// When such a function finds an error, it reports the error here and returns `None`. The caller
-/// continues with the other keys, so that all errors are found in one pass.
+/// When such a function finds an error, it adds the error to this context and returns `None`. Its
+/// caller continues with the other keys, so that all errors are found in one pass.
 pub(crate) struct Context<'n> {
     pub(crate) source: &'n Source<'n>,
     pub(crate) root: PathBuf,
     pub(crate) names: DeclaredNames<'n>,
     pub(crate) problems: Vec<ManifestProblem>,
-    /// The warnings about old spellings, each with its location.
+    /// The warnings about keys that still use an old name. Each warning includes the key's
+    /// location.
     pub(crate) rename_warnings: IndexSet<String>,
     /// The queries read so far.
     pub(crate) queries: Vec<Query>,
     /// The placeholders read so far.
     pub(crate) used_placeholders: BTreeSet<String>,
-    /// The table queues that have no `insert` statement.
+    /// The names of the PostgreSQL queues that have no `insert` key.
     pub(crate) queues_without_insert: BTreeSet<String>,
-    /// Whether the manifest has build commands, in which case programs may not exist yet.
+    /// Whether the manifest has build commands. If so, a missing program is not an error, because
+    /// the build may create it.
     pub(crate) has_build: bool,
 }
 
 /// The names that a manifest declares.
 ///
-/// The names are collected before validation. A section can then refer to a name that is declared
-/// later, or whose declaration has an error of its own.
+/// The names are collected before validation. This lets a section refer to a name that is declared
+/// later in the file. It also means that an invalid declaration does not cause an "unknown name"
+/// error wherever the name is used.
 #[derive(Default)]
 pub(crate) struct DeclaredNames<'n> {
     pub(crate) dependencies: IndexMap<&'n str, DependencyNames<'n>>,
@@ -54,17 +57,19 @@ pub(crate) struct DeclaredNames<'n> {
     pub(crate) totals: IndexMap<&'n str, bool>,
     /// The stages that are defined with `before`.
     pub(crate) before_stages: Vec<&'n str>,
-    /// Each terminal state, with its stage if that is valid.
+    /// Maps each terminal state to the name of its stage, or to `None` if the `stage` key is
+    /// missing or is not a string.
     pub(crate) terminals: IndexMap<&'n str, Option<&'n str>>,
 }
 
 /// The parts of a dependency that other sections can refer to.
 #[derive(Clone, Default)]
 pub(crate) struct DependencyNames<'n> {
-    /// The protocol, or `None` if it is missing or unknown. That error is reported elsewhere.
+    /// The protocol, or `None` if the `protocol` key is missing or invalid. Both cases are reported
+    /// when the dependency is read.
     pub(crate) protocol: Option<&'static dyn Protocol>,
     pub(crate) queues: Vec<&'n str>,
-    /// The `on` value of each route.
+    /// The method and path of each HTTP route, as written in the route's `on` key.
     pub(crate) routes: Vec<&'n str>,
     /// The routes that can receive an external write.
     pub(crate) writes: Vec<&'n str>,
@@ -185,7 +190,8 @@ impl<'n> Context<'n> {
         None
     }
 
-    /// Returns the names that a stage captures, and reports an error if the stage does not exist.
+    /// Returns the names of the values that a stage captures. Reports an error if the stage does
+    /// not exist.
     pub(crate) fn stage(&mut self, span: Span, name: &str) -> Option<Vec<&'n str>> {
         let found = self.names.stages.get(name).cloned();
         if found.is_none() {
@@ -210,7 +216,7 @@ impl<'n> Context<'n> {
         None
     }
 
-    /// Parses a template and checks that all of its placeholders are available.
+    /// Parses a template and checks that it uses only the given `placeholders`.
     pub(crate) fn template(
         &mut self,
         span: Span,

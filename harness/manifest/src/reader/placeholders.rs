@@ -21,8 +21,9 @@ pub(crate) const RESERVED: &[&str] = &[
 #[derive(Default)]
 pub(crate) struct Placeholders {
     known: Vec<String>,
-    /// The names of dependencies with an invalid protocol, each followed by a dot. Any placeholder
-    /// with such a prefix is accepted, to avoid follow-up errors.
+    /// A prefix such as `database.` for each dependency whose protocol is invalid. Any placeholder
+    /// with one of these prefixes is accepted, so that the invalid protocol does not cause further
+    /// errors.
     open_prefixes: Vec<String>,
     /// Placeholders that are unavailable because a process does not listen on a port. Each is
     /// paired with that process's name, for the error message.
@@ -67,7 +68,8 @@ impl Placeholders {
         Self::default().settings(names)
     }
 
-    /// Returns the placeholders for `submit`. The message has no job ID yet.
+    /// Returns the placeholders for `submit`. `message.job` is not among them, because a message
+    /// has no job ID until it is submitted.
     pub(crate) fn for_submit(names: &DeclaredNames<'_>) -> Self {
         Self::default()
             .with(&[
@@ -154,7 +156,7 @@ impl Placeholders {
         self
     }
 
-    /// Adds the addresses of the processes.
+    /// Adds the `address`, `host` and `port` placeholders of each process.
     fn processes(mut self, names: &DeclaredNames<'_>) -> Self {
         for (name, process) in &names.processes {
             let parts = ["address", "host", "port"].map(|part| format!("process.{name}.{part}"));

@@ -1,7 +1,8 @@
 //! Validates the SQL queries in a manifest.
 //!
-//! Basic syntax errors are found when the manifest is loaded. Other errors need a prepared database
-//! and are reported through [`crate::Manifest::query_errors`].
+//! Basic syntax errors are found when the manifest is loaded. Other errors can only be found by a
+//! database that already has the schema. They are reported through
+//! [`crate::Manifest::query_errors`].
 
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::sql::{Lexer, Token, split};
@@ -13,12 +14,13 @@ use crate::yaml::source::{Source, Span};
 /// An SQL query and its location in the manifest.
 #[derive(Clone, Debug)]
 pub struct Query {
-    /// The key path of the query, for messages.
+    /// The path of the manifest key that contains the query. It is shown in error messages.
     pub title: String,
     /// The database to query.
     pub dependency: DependencyName,
     pub sql: String,
-    /// The number of parameters: 1 (the job ID) if the query is about one message, otherwise 0.
+    /// The number of parameters. A query about one message has one parameter, the job ID. Other
+    /// queries have none.
     pub parameter_count: usize,
     /// The maximum number of result columns.
     pub max_columns: usize,
@@ -28,7 +30,8 @@ pub struct Query {
 /// An error that the database found in a query.
 #[derive(Clone, Debug)]
 pub struct QueryError {
-    /// Text that completes the sentence "the query in KEY ...".
+    /// The end of an error message that starts with "the query in KEY", where KEY is the query's
+    /// manifest key.
     pub message: String,
     /// A hint on how to fix the query.
     pub help: Option<String>,
@@ -71,9 +74,11 @@ impl Query {
         }
     }
 
-    /// Returns the source span of the word at byte offset `at` in the query. The query may be
-    /// folded over several lines in YAML, which changes the offsets. This method therefore searches
-    /// the source for the word.
+    /// Returns the location in the manifest file of the word that starts at byte offset `at` in the
+    /// query.
+    ///
+    /// YAML can fold a query over several lines, so offsets in the query do not match offsets in
+    /// the file. This method searches the file's text for the word instead.
     pub(crate) fn span_at(&self, source: &Source<'_>, at: usize) -> Span {
         let Some(rest) = self.sql.get(at..) else {
             return self.span;

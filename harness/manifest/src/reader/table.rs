@@ -15,7 +15,8 @@ use crate::yaml::source::Span;
 
 /// A YAML mapping whose keys are declared with `keys!`.
 pub(crate) struct Table<'n> {
-    /// The key path for messages, including backticks: `` `processes.worker` ``.
+    /// The path of this mapping as shown in error messages, including the backticks: ``
+    /// `processes.worker` ``.
     pub(crate) title: String,
     /// The span to highlight if a key is missing.
     pub(crate) anchor: Span,
@@ -49,7 +50,8 @@ impl<'n> Table<'n> {
             };
             cx.report(key, kind);
         }
-        // Read a misspelled key as the intended one, so that one typo causes only one error.
+        // Treat a misspelled key as the key that was probably meant. Otherwise, the same typo could
+        // also cause a "missing key" error.
         for (name, value) in misspelled {
             entries.entry(name).or_insert(value);
         }
@@ -91,7 +93,7 @@ impl<'n> Table<'n> {
         read(cx, node)
     }
 
-    /// Reads an optional key with `read`. An absent key gives `T::default()`.
+    /// Reads an optional key with `read`. Returns `T::default()` if the key is absent.
     pub(crate) fn optional<T: Default>(
         &self,
         cx: &mut Context<'n>,
@@ -118,12 +120,13 @@ impl<'n> Table<'n> {
         named.collect()
     }
 
-    /// Returns the path of one of this table's keys, for messages.
+    /// Returns the path of one of this mapping's keys, as shown in error messages.
     pub(crate) fn key_path(&self, key: &str) -> String {
         child_path(&self.title, key)
     }
 
-    /// Returns the one key from `keys` that is set. Reports an error if there are none or several.
+    /// Returns the name and value of whichever of `keys` is set. Reports an error unless exactly
+    /// one of them is set.
     pub(crate) fn exactly_one(
         &self,
         cx: &mut Context<'n>,
@@ -148,8 +151,8 @@ impl<'n> Table<'n> {
         Some(first)
     }
 
-    /// Reports an error for each of `keys` that is set. `applies_to` completes the hint "it only
-    /// applies to ...".
+    /// Reports an error for each of `keys` that is set. The error's hint is "it only applies to",
+    /// followed by `applies_to`.
     pub(crate) fn reject(
         &self,
         cx: &mut Context<'n>,
@@ -197,18 +200,18 @@ impl<'n> Table<'n> {
         }
     }
 
-    /// Returns the fixed strings that the declaration of a key allows.
+    /// Returns the keywords that are valid values of `key`, as declared in `keys!`.
     pub(crate) fn words(&self, key: &'static str) -> Vec<&'static str> {
         self.keys.key(key).shape.words()
     }
 
-    /// Reads a boolean. An absent key has its declared default.
+    /// Reads a boolean. If the key is absent, returns the default declared in `keys!`.
     pub(crate) fn flag(&self, cx: &mut Context<'n>, key: &'static str) -> Option<bool> {
         let default = self.keys.key(key).default_literal().parse();
         self.flag_or(cx, key, default.expect("the default is a boolean"))
     }
 
-    /// Reads a boolean. An absent key has the value `default`.
+    /// Reads a boolean. If the key is absent, returns `default`.
     pub(crate) fn flag_or(
         &self,
         cx: &mut Context<'n>,
@@ -224,7 +227,8 @@ impl<'n> Table<'n> {
         }
     }
 
-    /// Reads an integer in a range. An absent key has its declared default.
+    /// Reads an integer from `min` to `max`. If the key is absent, returns the default declared in
+    /// `keys!`.
     pub(crate) fn number(
         &self,
         cx: &mut Context<'n>,
@@ -239,7 +243,7 @@ impl<'n> Table<'n> {
         number(cx, node, self.key_path(key), (min, max))
     }
 
-    /// Reads a duration. An absent key has its declared default.
+    /// Reads a duration. If the key is absent, returns the default declared in `keys!`.
     pub(crate) fn duration(&self, cx: &mut Context<'n>, key: &'static str) -> Option<Duration> {
         let Some(node) = self.get(key) else {
             return Some(self.keys.key(key).default_duration());
@@ -250,8 +254,9 @@ impl<'n> Table<'n> {
         match parse_nonzero(written) {
             Ok(duration) => Some(duration),
             Err(error) => {
-                // YAML parses values such as `1_0` and `0x10` as numbers. Report a missing unit for
-                // any number.
+                // If YAML parsed the value as a number, the real problem is that it has no unit.
+                // Say so even for numbers such as `1_0` and `0x10`, for which `parse_nonzero` may
+                // return a different error.
                 let number = matches!(node.value, Value::Number(_));
                 let error = if number { DurationError::NoUnit } else { error };
                 cx.report(

@@ -13,7 +13,8 @@ const SCHEMES: [&str; 3] = ["https", "rediss", "amqps"];
 
 const OFF: &[&str] = &["", "disable", "disabled", "false", "off", "no", "0", "none"];
 
-/// The variables that libpq and compatible clients read. Each is `PG` followed by a parameter name.
+/// The TLS-related environment variables that libpq and compatible clients read. Each name is `PG`
+/// followed by the name of a connection parameter.
 const VARIABLES: &[&str] = &[
     "PGSSLMODE",
     "PGREQUIRESSL",
@@ -28,10 +29,10 @@ const VARIABLES: &[&str] = &[
 /// The effect of a TLS-related connection parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TlsRequest {
-    /// Uses TLS if the server supports it.
+    /// The client uses TLS if the server supports it.
     Optional,
     Tls,
-    /// Trusts the certificates in the given file.
+    /// The client trusts the certificates in the file that the parameter names.
     TrustFile,
     EndToEnd,
 }
@@ -114,8 +115,8 @@ pub(crate) fn check_variable(
     }
 }
 
-/// Finds a PostgreSQL dependency whose name satisfies `is_candidate`. Returns its name and whether
-/// it has TLS enabled. If several match, one with TLS is preferred.
+/// Finds a PostgreSQL dependency whose name satisfies `is_candidate`. Returns the dependency's name
+/// and whether it has TLS enabled. If several dependencies match, one with TLS is preferred.
 fn find_database<'n>(
     cx: &Context<'n>,
     is_candidate: impl Fn(&str) -> bool,
@@ -128,7 +129,7 @@ fn find_database<'n>(
     .min_by_key(|(_, tls)| !tls)
 }
 
-/// Returns the reason why a database's proxies cannot support a parameter, if there is one.
+/// Returns an error if the database's proxies cannot support the connection parameter `name=value`.
 fn check_support(
     (database_name, has_tls): (&str, bool),
     name: &str,

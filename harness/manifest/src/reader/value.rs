@@ -1,4 +1,4 @@
-//! Reads scalars, lists and mappings with user-defined keys.
+//! Reads YAML values: scalars, lists, and mappings whose keys the user chooses.
 
 use indexmap::IndexMap;
 
@@ -12,10 +12,10 @@ use crate::values::template::Template;
 use crate::yaml::node::{Node, Value};
 use crate::yaml::source::Span;
 
-/// Returns the path of `key` inside `parent`, for messages.
+/// Returns the path of `key` inside `parent`, as shown in error messages.
 ///
-/// Paths are enclosed in backticks. A `parent` without backticks, such as "the manifest", is the
-/// root of a file and is left out of the path.
+/// Paths are enclosed in backticks. If `parent` has no backticks, it is a description of the whole
+/// file, such as "the manifest". The result then contains only `key`.
 pub(crate) fn child_path(parent: &str, key: &str) -> String {
     match parent.strip_suffix('`') {
         Some(parent) => format!("{parent}.{key}`"),
@@ -23,7 +23,7 @@ pub(crate) fn child_path(parent: &str, key: &str) -> String {
     }
 }
 
-/// Returns the path of a list item, for messages. `index` starts at 0.
+/// Returns the path of a list item, as shown in error messages. `index` starts at 0.
 pub(crate) fn item_path(list: &str, index: usize) -> String {
     format!("{}[{index}]`", list.trim_end_matches('`'))
 }
@@ -108,7 +108,7 @@ fn stem(name: &str, noun: Noun) -> &str {
 
 fn is_valid_name(name: &str, noun: Noun) -> bool {
     let allows_spaces = noun.allows_spaces();
-    // Allow `/` in stage names, because a stage can be named after a request path.
+    // Allow `/` in stage names, because a stage's name can include the path of an HTTP request.
     let path = noun == Noun::Stage;
     let is_allowed = |c: char| {
         c.is_alphanumeric()
@@ -123,7 +123,8 @@ fn is_valid_name(name: &str, noun: Noun) -> bool {
         && if allows_spaces {
             first.is_some_and(char::is_alphanumeric) && last.is_some_and(char::is_alphanumeric)
         } else {
-            // These names become part of file names and server-side queue names.
+            // Names that cannot contain spaces are also used in file names and in queue names on a
+            // server, so they must be ASCII and start with a letter.
             name.is_ascii() && first.is_some_and(char::is_alphabetic)
         }
 }

@@ -1,4 +1,4 @@
-//! Generates the reference page and the JSON Schema from the key declarations.
+//! Generates the manifest reference page and the JSON Schema from the `keys!` declarations.
 
 mod page;
 mod schema;
@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 use crate::keys::{Keys, ValueType};
 use crate::manifest::RootKeys;
 
-/// Returns every kind of table that a manifest can contain, by name.
+/// Returns the `keys!` declaration of every YAML mapping that a manifest can contain, indexed by
+/// the declaration's name.
 fn tables() -> BTreeMap<&'static str, &'static Keys> {
     let mut tables = BTreeMap::new();
     let mut pending = vec![&ValueType::Table(RootKeys::ALL)];

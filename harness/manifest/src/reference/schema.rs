@@ -1,4 +1,4 @@
-//! The JSON Schema of a manifest, for editors.
+//! Generates the JSON Schema that text editors use to validate a manifest.
 
 use serde_json::{Map, Value, json};
 
@@ -78,7 +78,8 @@ fn value(shape: &ValueType) -> Value {
         ValueType::Words(words) => json!({ "enum": words }),
         ValueType::List(item) => json!({ "type": "array", "items": value(item) }),
         ValueType::Map(item) => json!({ "type": "object", "additionalProperties": value(item) }),
-        // Draft 7 ignores a `description` next to a `$ref`, so the reference is wrapped.
+        // JSON Schema draft 7 ignores a `description` in the same object as a `$ref`, so wrap the
+        // `$ref` in `allOf`.
         ValueType::Table(keys) => {
             json!({ "allOf": [{ "$ref": format!("#/definitions/{}", definition_name(keys)) }] })
         }

@@ -14,7 +14,7 @@ use crate::yaml::node::Node;
 /// The `attempts` section.
 #[derive(Clone, Debug)]
 pub struct Attempts {
-    /// The name of the observed total that counts started attempts.
+    /// The name of the total that counts started attempts. That total must have an `observed` key.
     pub started: Option<String>,
     pub exhausted: Option<Exhausted>,
 }
@@ -23,16 +23,19 @@ pub struct Attempts {
 #[derive(Clone, Debug)]
 pub struct Exhausted {
     pub terminal: String,
-    /// The name and value of a captured value that means "out of attempts". This is needed if jobs
-    /// reach the same terminal state for other reasons too.
+    /// Identifies the jobs that ran out of attempts, if other jobs can reach the same terminal
+    /// state. The pair holds the name of a value that the terminal stage captures, and the value to
+    /// expect, such as `("label", "attempt limit")`.
     pub label: Option<(String, String)>,
     /// The attempt limit.
     pub limit: Template,
-    /// The observation that returns the stored attempt count.
+    /// The name of the observation that returns the attempt count that the system stored for the
+    /// job.
     pub counted: Option<String>,
-    /// The observation that returns the stored message content.
+    /// The name of the observation that returns the message content that the system stored for the
+    /// job.
     pub content: Option<String>,
-    /// The observation that returns the stored last stage.
+    /// The name of the observation that returns the last stage that the system stored for the job.
     pub last_stage: Option<String>,
 }
 

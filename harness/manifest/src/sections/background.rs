@@ -22,10 +22,11 @@ use crate::yaml::node::{Node, Value};
 pub struct Background {
     /// The process that runs the task.
     pub role: RoleName,
-    /// How to count the task's pending items, called its backlog. The system is not idle until the
+    /// How to count the items that the task still has to process. The system is not idle until the
     /// count is 0.
     pub backlog: Option<Backlog>,
-    /// The call that shows that the task has run. If unset, only the backlog is checked.
+    /// The call that the task makes each time it runs. The harness watches for this call to tell
+    /// that the task has run. If unset, only the backlog is checked.
     pub call: Option<BackgroundCall>,
 }
 
@@ -43,7 +44,7 @@ pub enum Backlog {
     Query(SqlQuery),
     /// A command that prints one number.
     Command(Command),
-    /// A GET request to a listening process.
+    /// A GET request to a process that listens on a port.
     Request {
         role: RoleName,
         path: String,
@@ -112,7 +113,8 @@ keys! {
     SETTLE("settle") { shape: Duration, default: Described("none"), example: "3s" }
 }
 
-/// Reads a list of entries, or a single entry. Each entry is a task or a `settle` time.
+/// Reads a list of entries, or a single entry. Each entry either describes a task or sets the
+/// `settle` duration.
 pub(crate) fn read_background<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
@@ -164,8 +166,8 @@ fn read_task<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Background> 
         None => Some(None),
         Some(node) => read_backlog(cx, node, table.key_path(BackgroundKeys::BACKLOG)).map(Some),
     };
-    // A task without a `backlog` must name a call. Otherwise, there is no way to tell that the task
-    // has run.
+    // A task without a `backlog` must specify the call that it makes. Otherwise, the harness could
+    // not tell that the task has run.
     let call = if calls || matches!(backlog, Some(None)) {
         read_calls(cx, table).map(|calls| {
             Some(BackgroundCall {

@@ -100,7 +100,7 @@ pub(crate) fn read_commands<'n>(
     commands.into_iter().collect()
 }
 
-/// Reads the `command` and `environment` keys of a table.
+/// Reads the `command` and `environment` keys of a mapping.
 pub(crate) fn read_command<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,

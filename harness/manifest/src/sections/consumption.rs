@@ -22,20 +22,21 @@ pub struct Consumption {
     /// The query that counts unfinished attempts whose worker has exited. It must return 0 when the
     /// system is idle in normal mode.
     pub orphaned_attempts: Option<SqlQuery>,
-    /// The number of messages that one instance has in flight in normal mode.
+    /// The maximum number of messages that one instance processes at a time in normal mode.
     pub in_flight: Template,
-    /// The name of the normal mode.
+    /// The value that the `mode` query returns during normal operation.
     pub normal: String,
     /// The modes in which the consumer stays paused until an operator intervenes. Messages may stay
     /// in their queues in these modes.
     pub paused_modes: Vec<String>,
-    /// The stage that starts a pause.
+    /// The stage that the consumer reaches when it pauses.
     pub paused: Option<StageName>,
-    /// The stages that end a pause.
+    /// The stages that the consumer can reach when it resumes after a pause.
     pub resumed: Vec<StageName>,
-    /// The stage that stops consumption. Reaching it unexpectedly fails the rehearsal.
+    /// The stage that the consumer reaches when it stops consuming messages. The rehearsal fails if
+    /// this happens and the scenario does not expect it.
     pub stopped: Option<StageName>,
-    /// The number of receives that each consumer may start during a pause.
+    /// The number of receive calls that each consumer may start while it is paused.
     pub probes: u32,
 }
 

@@ -1,5 +1,5 @@
-//! Reads a process's `container` settings. Also parses memory sizes and plain environment
-//! variables.
+//! Reads a process's `container` settings. Also parses memory sizes, and environment variables
+//! whose values do not support placeholders.
 
 use std::collections::BTreeMap;
 

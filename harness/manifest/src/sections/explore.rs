@@ -1,4 +1,5 @@
-//! Reads `explore`: the differences from the baseline that `rehearse explore` should accept.
+//! Reads the `explore` section, which tells `rehearse explore` how a run with a fault may differ
+//! from the baseline (the runs without faults).
 
 use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
@@ -15,7 +16,8 @@ pub struct Explore {
     /// Terminal states that are acceptable after a fault, even if the message reaches a different
     /// state in the baseline.
     pub allowed: Vec<String>,
-    /// Tables, columns (`table.column`) and dependencies to exclude from the comparison.
+    /// The tables, columns (`table.column`), queues and services to ignore when a run is compared
+    /// with the baseline.
     pub ignore: Vec<String>,
 }
 

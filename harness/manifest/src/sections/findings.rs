@@ -1,5 +1,5 @@
-//! Reads `findings`, which sets the severity of behavior that is not always a bug, such as
-//! redelivery.
+//! Reads `findings`. A *finding* is a behavior that is not always a bug, such as a redelivery. This
+//! section sets the severity of each finding.
 
 use crate::keys::keys;
 use crate::reader::context::Context;
@@ -10,13 +10,15 @@ use crate::yaml::node::Node;
 /// The severity of each configurable check.
 #[derive(Clone, Copy, Debug)]
 pub struct Findings {
-    /// Two running processes worked on the same job at the same time.
+    /// The severity if two running processes work on the same job at the same time.
     pub two_owners: Level,
-    /// A message was redelivered while it was in flight, although no fault was injected.
+    /// The severity if a message is redelivered while it is in flight, although no fault was
+    /// injected.
     pub redelivery: Level,
-    /// A dead-letter queue contains a message for a finished job.
+    /// The severity if a dead-letter queue contains a message for a finished job.
     pub finished_dead_letter: Level,
-    /// A message was deleted before its terminal state was durable.
+    /// The severity if a queue message is deleted before its job's terminal state is stored
+    /// durably.
     pub early_delete: Level,
 }
 

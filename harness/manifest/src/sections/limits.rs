@@ -14,13 +14,13 @@ pub struct Limits {
     pub step: Duration,
     /// The timeout for one scenario.
     pub scenario: Duration,
-    /// The timeout for the system to become idle.
+    /// How long to wait for the system to become idle.
     pub idle: Duration,
-    /// The length of the observation period, which starts after the system is idle and the totals
-    /// are counted.
+    /// How long the harness keeps watching for late work, after the system has become idle and the
+    /// totals have been counted.
     pub observe: Duration,
-    /// How long a message may stay invisible after its worker exits. Only needed if this is longer
-    /// than the queue's visibility timeout.
+    /// How long a message may stay invisible after the worker that received it exits. If unset, the
+    /// limit is the queue's visibility timeout.
     pub visibility: Option<Duration>,
     /// The timeout for all build commands together.
     pub build: Duration,

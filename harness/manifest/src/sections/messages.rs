@@ -1,4 +1,5 @@
-//! Reads `messages`: how messages are submitted and correlated, and what they contain.
+//! Reads `messages`: how messages are submitted, what they contain, and how to tell which message a
+//! call belongs to.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -32,12 +33,13 @@ use crate::yaml::node::{Node, Value};
 pub enum Submit {
     /// An HTTP request to one of the system's processes.
     Request(SubmitRequest),
-    /// A direct send to a queue.
+    /// A message that the harness sends directly to a queue.
     Queue(SubmitToQueue),
 }
 
 impl Submit {
-    /// Returns the process that receives the request, if there is one.
+    /// Returns the process that receives the HTTP request, or `None` if messages are sent directly
+    /// to a queue.
     pub fn role(&self) -> Option<&RoleName> {
         match self {
             Self::Request(request) => Some(&request.role),
@@ -45,7 +47,7 @@ impl Submit {
         }
     }
 
-    /// Returns the stage at which the job becomes durable, if one is configured.
+    /// Returns the stage at which the job is stored durably, if the manifest names such a stage.
     pub fn durable(&self) -> Option<&StageName> {
         match self {
             Self::Request(request) => request.durable.as_ref(),
@@ -54,14 +56,14 @@ impl Submit {
     }
 }
 
-/// A submission that is sent directly to a queue. The job ID is `${message.key}` or
-/// `${message.uuid}`.
+/// A submission that is sent directly to a queue. The system does not return a job ID in this case,
+/// so the value of `${message.key}` or `${message.uuid}` serves as the job ID.
 #[derive(Clone, Debug)]
 pub struct SubmitToQueue {
     pub dependency: DependencyName,
-    /// The queue's manifest name.
+    /// The queue's name in the manifest.
     pub queue: String,
-    /// The JSON body. Its strings are templates.
+    /// The JSON body. Its string values may contain placeholders.
     pub body: serde_json::Value,
 }
 
@@ -73,12 +75,12 @@ pub struct SubmitRequest {
     pub method: String,
     pub path: Template,
     pub headers: BTreeMap<String, Template>,
-    /// The JSON body. Its strings are templates.
+    /// The JSON body. Its string values may contain placeholders.
     pub body: serde_json::Value,
     /// The selector for the job ID in a 2xx response.
     pub job: Selector,
-    /// The stage at which the job becomes durable. The API must not return the job ID before this
-    /// stage.
+    /// The stage at which the job is stored durably. The process must not return the job ID before
+    /// it reaches this stage.
     pub durable: Option<StageName>,
 }
 
@@ -87,12 +89,12 @@ pub struct SubmitRequest {
 pub enum CorrelationRule {
     /// Tries each of these selectors on a request or queue message.
     Selectors(Vec<Selector>),
-    /// Reads these PostgreSQL bind values.
+    /// Reads the ID from these bind parameters of SQL statements.
     Binds(Vec<BindSelector>),
-    /// Accepts any PostgreSQL bind value that equals a known ID. This needs globally unique IDs,
-    /// such as UUIDs.
+    /// Searches all bind parameters of SQL statements for a value that equals a known ID. This only
+    /// works if IDs are globally unique, as UUIDs are.
     AnyBind,
-    /// Accepts any key, field or value that contains a known ID.
+    /// Searches every key, field and value of a queue message or Redis command for a known ID.
     AnyValue,
 }
 
@@ -109,7 +111,8 @@ pub struct Messages {
 /// A kind of message content.
 #[derive(Clone, Debug)]
 pub struct MessageKind {
-    /// The content file, relative to the manifest. If unset, the content is the message's name.
+    /// The path of the file that holds the content, relative to the manifest's directory. If unset,
+    /// the content is the message's name.
     pub content: Option<PathBuf>,
     pub media_type: String,
     /// The process that is expected to crash when it handles this content.
@@ -328,7 +331,7 @@ fn read_headers<'n>(
     is_valid.then_some(headers)
 }
 
-/// Reads a JSON value whose strings are templates.
+/// Reads a JSON value, and checks the placeholders in its strings.
 fn read_json<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
@@ -437,7 +440,8 @@ fn read_selectors<'n>(
     .map(CorrelationRule::Selectors)
 }
 
-/// Checks that each `path` selector names a segment that appears in a route.
+/// Checks that each `path` selector refers to a segment that exists. For example, `path: job` needs
+/// a route whose path contains `{job}`.
 fn check_segments(
     cx: &mut Context<'_>,
     node: &Node,

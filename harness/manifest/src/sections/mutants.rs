@@ -14,7 +14,7 @@ use crate::reader::table::Table;
 use crate::reader::value::{child_path, list, mapping, scalar, text};
 use crate::yaml::node::{Node, Value};
 
-/// The placeholder for the mutant's name in an environment variable.
+/// The placeholder that stands for the mutant's name in the value of an environment variable.
 const NAME_PLACEHOLDER: &str = "${mutant}";
 
 /// The `mutants` section.
@@ -26,7 +26,7 @@ pub struct Mutants {
     /// The environment variables that enable a mutant in every process. `${mutant}` is replaced by
     /// the mutant's name.
     pub environment: BTreeMap<String, String>,
-    /// A file with more mutants, relative to the manifest.
+    /// The path of a file that defines more mutants, relative to the manifest's directory.
     pub file: Option<PathBuf>,
     pub named: IndexMap<String, CodeMutant>,
 }
@@ -36,16 +36,17 @@ pub struct Mutants {
 pub struct CodeMutant {
     /// A one-sentence description of the bug.
     pub description: Option<String>,
-    /// The numbers or names of the user's own design rules that this bug violates.
+    /// The design rules that this bug violates, by number or name. The user defines these rules;
+    /// they are not the harness's built-in rules.
     pub rules: Vec<String>,
     /// Variables that replace [`Mutants::environment`] for this mutant.
     pub environment: Option<BTreeMap<String, String>>,
     /// Command lines that build the system with only this mutant.
     pub build: Option<Vec<String>>,
-    /// Whether `prepare` also runs with the mutant enabled.
+    /// Whether the mutant must also be enabled while the `prepare` commands run.
     pub prepares: bool,
-    /// The scenarios that should catch this mutant. Each is a feature file, `FILE:LINE`, or
-    /// `FEATURE: PART OF A NAME`.
+    /// The scenarios that should catch this mutant. Each entry is the path of a feature file, a
+    /// location (`FILE:LINE`), or a feature name followed by a colon and part of a scenario name.
     pub scenarios: Vec<String>,
 }
 

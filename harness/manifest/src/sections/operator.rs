@@ -1,5 +1,5 @@
-//! Reads `operator` and `observations`: the commands and lookups that scenarios run against the
-//! system.
+//! Reads the `operator` and `observations` sections. Operator commands let a scenario act as a
+//! human operator. Observations let a scenario read a value from the system.
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::RoleName;
@@ -18,7 +18,7 @@ use crate::values::route::{RouteError, split_request};
 use crate::values::template::Template;
 use crate::yaml::node::Node;
 
-/// The role name for operator commands. A stage can use this name as its `process`.
+/// The role name that operator commands run under. A stage's `process` key can be set to this name.
 pub const OPERATOR: &str = ObservationKeys::OPERATOR;
 
 /// A command that an operator can run.
@@ -46,7 +46,7 @@ pub enum Observation {
         /// Whether the value must be decoded from base64.
         base64: bool,
     },
-    /// A value in a process's JSON response to a GET request.
+    /// A value in the JSON response that a process returns for a GET request.
     Request {
         role: RoleName,
         /// The request path.

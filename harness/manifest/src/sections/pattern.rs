@@ -18,8 +18,9 @@ use crate::yaml::node::Node;
 /// A pattern that selects calls to one dependency.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Pattern {
-    /// PostgreSQL: a request that runs a statement containing this text. Identifiers are compared
-    /// by PostgreSQL's rules for case and quoting. String literals are not searched.
+    /// PostgreSQL: a call that runs a statement containing this text. Identifiers are compared by
+    /// PostgreSQL's rules for case and quoting. Text inside the statement's string literals does
+    /// not match.
     Statement(Sql),
     /// PostgreSQL: a transaction with a statement containing this text.
     ///
@@ -39,14 +40,15 @@ pub enum Pattern {
         method: String,
         path: String,
     },
-    /// Redis: a command, optionally limited to matching keys. It also matches inside a transaction.
+    /// Redis: a command, optionally only on keys that match `key`. A command inside a transaction
+    /// also matches.
     Command {
         /// The command name in uppercase.
         command: String,
         key: Option<KeyPattern>,
     },
-    /// PostgreSQL: a change to a row of a table queue, whether made by a statement, a function or a
-    /// trigger.
+    /// PostgreSQL: a change to a row in a table that serves as a queue. The change may be made by a
+    /// statement, a function or a trigger.
     Row {
         change: RowChange,
         /// The queue's name in the manifest.
@@ -56,16 +58,16 @@ pub enum Pattern {
     },
 }
 
-/// A state change of a row in a table queue.
+/// A change in the state of a row, in a table that serves as a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RowChange {
-    /// The row joined the queue.
+    /// The row was added to the queue.
     Added,
-    /// A worker claimed the row.
+    /// A worker took the row to process it.
     Claimed,
-    /// The row is waiting again.
+    /// The row was returned to the queue, and is waiting for a worker again.
     Released,
-    /// The row left the queue.
+    /// The row is no longer waiting or being processed, for example because it was deleted.
     Finished,
 }
 
@@ -144,8 +146,8 @@ keys! {
     KEY("key") { shape: Text, default: Described("any key"), example: "result:{job}" }
 }
 
-/// Reads `dependency`, exactly one pattern key such as `action`, and any keys that refine the
-/// pattern.
+/// Reads a call pattern. It consists of `dependency`, exactly one key that sets the kind of pattern
+/// (such as `action`), and optional keys that narrow the pattern (such as `queue`).
 pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<DependencyCalls> {
     let dependency = table
         .require_text(cx, CallKeys::DEPENDENCY)
@@ -226,7 +228,8 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
     })
 }
 
-/// Reports `queue`, `becomes` or `key` if it cannot be combined with the pattern key.
+/// Reports an error for each of `queue`, `becomes` and `key` that is set but does not apply to this
+/// kind of pattern. The `key` argument is the kind of pattern, such as `action`.
 fn reject_unrelated_keys<'n>(cx: &mut Context<'n>, table: &Table<'n>, key: &str) {
     if !matches!(key, CallKeys::ACTION | CallKeys::ROW) {
         table.reject(cx, &[CallKeys::QUEUE], "an `action` or a `row`");
@@ -303,7 +306,7 @@ pub(crate) fn read_request_pattern(
 }
 
 impl Pattern {
-    /// Returns whether the matching calls receive messages from a queue.
+    /// Returns whether this pattern selects calls that receive messages from a queue.
     pub fn is_receive(&self) -> bool {
         match self {
             Self::Action { action, .. } => {
@@ -314,7 +317,8 @@ impl Pattern {
         }
     }
 
-    /// Formats the pattern in step syntax, such as `insert into jobs` or `SendMessage jobs`.
+    /// Formats the pattern as it would be written in a scenario step, such as `insert into jobs` or
+    /// `SendMessage jobs`.
     pub fn to_step_syntax(&self) -> String {
         let join = |first: &str, rest: Option<String>| match rest {
             Some(rest) => format!("{first} {rest}"),

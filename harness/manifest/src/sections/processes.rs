@@ -21,23 +21,23 @@ use crate::yaml::node::{Node, Value};
 /// One process of the system.
 #[derive(Clone, Debug)]
 pub struct Process {
-    /// The start command. Its placeholders are substituted on every start, because each incarnation
-    /// has its own proxy addresses.
+    /// The command that starts the process. Its placeholders are substituted again on every
+    /// restart, because the restarted process gets new proxy addresses.
     pub command: Command,
     /// The default number of instances.
     pub instances: u32,
-    /// Whether the process listens on `${port}`, behind a proxy.
+    /// Whether the process listens on `${port}`. Clients connect to it through a proxy.
     pub listens: bool,
     pub ready: Ready,
     pub restart: Restart,
-    /// The queues that the process consumes, each with its dependency.
+    /// The queues that the process consumes, as pairs of dependency name and queue name.
     pub consumes: Vec<(DependencyName, String)>,
-    /// The timeout for becoming ready.
+    /// How long the process may take to become ready.
     pub ready_within: Duration,
     /// The grace period between SIGTERM and SIGKILL.
     pub stop_within: Duration,
-    /// The memory limit in bytes. A container that exceeds the limit is killed. In a host process,
-    /// allocations fail instead.
+    /// The memory limit in bytes. A container that exceeds the limit is killed. A process that runs
+    /// directly on the host is not killed, but its allocations fail.
     pub memory: Option<u64>,
     pub container: Container,
 }
@@ -47,12 +47,12 @@ pub struct Process {
 pub enum Ready {
     /// A GET request for this path returns 2xx.
     Http(String),
-    /// The process has made a matching call.
+    /// The process has made a call to `dependency` that matches `pattern`.
     Call {
         dependency: DependencyName,
         pattern: Pattern,
     },
-    /// A line of its output contains this text.
+    /// A line of the process's output contains this text.
     Output(String),
     /// The process accepts connections on its port.
     Listening,
@@ -61,7 +61,8 @@ pub enum Ready {
 }
 
 impl Ready {
-    /// Returns whether the condition is the first `ReceiveMessage` call to this dependency.
+    /// Returns whether this condition waits for the process's first `ReceiveMessage` call to
+    /// `expected_dependency`.
     pub fn is_first_receive(&self, expected_dependency: &DependencyName) -> bool {
         let Self::Call {
             dependency,
@@ -247,7 +248,8 @@ fn read_restart<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: String) -> O
     }
 }
 
-/// Returns the default ready condition for a consumer: it is ready once it first polls a queue.
+/// Returns the default `Ready` condition for a consumer. A consumer is ready when it first polls a
+/// queue.
 fn first_receive(consumes: &[(DependencyName, String)]) -> Ready {
     let Some((dependency, queue)) = consumes.first() else {
         return Ready::Started;
@@ -261,7 +263,7 @@ fn first_receive(consumes: &[(DependencyName, String)]) -> Ready {
     }
 }
 
-/// Reads one queue reference or a list of them.
+/// Reads a queue name of the form `dependency/queue`, or a list of such names.
 pub(crate) fn read_consumed<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,

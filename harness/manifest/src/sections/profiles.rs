@@ -1,4 +1,4 @@
-//! Reads `profiles`: named sets of run options.
+//! Reads `profiles`. A profile is a named set of options for `rehearse run`.
 
 use rehearsal_core::driver::DRIVERS;
 
@@ -10,11 +10,12 @@ use crate::reader::value::{child_path, choice, list, named_entries, number, scal
 use crate::values::noun::Noun;
 use crate::yaml::node::{Node, Value};
 
-/// A named set of run options.
+/// A named set of options for `rehearse run`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Profile {
     pub name: String,
-    /// Each option with its values. Flags have the value `true` or `false`.
+    /// The name of each option, paired with its values. A boolean option has the single value
+    /// `true` or `false`.
     pub options: Vec<(String, Vec<String>)>,
 }
 
@@ -25,7 +26,7 @@ const COUNTS: [&str; 3] = [
     ProfileKeys::REPEAT,
 ];
 
-/// The upper limit for counts. A larger value is probably a typo.
+/// The maximum value of the options in [`COUNTS`]. A larger value is probably a typo.
 const MAX_COUNT: u64 = 100_000;
 
 keys! {

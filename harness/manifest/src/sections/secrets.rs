@@ -8,7 +8,8 @@ use crate::reader::context::Context;
 use crate::reader::table::Table;
 use crate::yaml::node::Node;
 
-/// The names of the variables, columns, headers and JSON members that hold sensitive values.
+/// The names of the environment variables, columns, headers and JSON fields that hold sensitive
+/// values.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Secrets(pub(crate) Vec<(Source, String)>);
 

@@ -1,4 +1,4 @@
-//! Reads selectors, which locate an ID or a captured value in a call.
+//! Reads selectors. A selector says where to find a value, such as a job ID, in a call.
 
 use rehearsal_core::sql::Sql;
 
@@ -14,12 +14,13 @@ use crate::values::selector::{Selector, SelectorTarget};
 use crate::yaml::node::{Node, Value};
 use crate::yaml::source::Span;
 
-/// The source of a captured value.
+/// The part of a call from which a stage captures a value.
 #[derive(Clone, Debug)]
 pub enum CaptureSource {
-    /// A bind value of the first matching statement.
+    /// A bind parameter of the first statement that matches the selector.
     Bind(BindSelector),
-    /// A column of a row that a statement returned, or of a changed row in a table queue.
+    /// The column with this name. The row is either one that a statement returned, or one that
+    /// changed in a table that serves as a queue.
     Column(String),
     /// A part of an HTTP request or a queue message.
     Selector(Selector),
@@ -34,7 +35,7 @@ pub struct BindSelector {
     pub position: usize,
 }
 
-/// The keys that choose the kind of selector.
+/// The manifest keys that determine the kind of selector. A selector has exactly one of them.
 const SELECTOR_KEYS: &[&str] = &[
     SelectorKeys::BODY,
     SelectorKeys::HEADER,
@@ -158,7 +159,8 @@ fn read_body(cx: &mut Context<'_>, span: Span, written: &str) -> Option<Pipeline
     }
 }
 
-/// Parses a name with optional decoders, such as `job | base64 | json | $.id`.
+/// Parses a header or attribute name that may be followed by decoders, such as `job | base64 | json
+/// | $.id`.
 fn read_named<'t>(
     cx: &mut Context<'_>,
     span: Span,
@@ -256,7 +258,8 @@ keys! {
     KEY(SelectorKeys::KEY) { shape: Text, default: Unset, example: "job:{job}" }
 }
 
-/// Reads a capture: a column or bind value for PostgreSQL, or a selector for other protocols.
+/// Reads one entry of a stage's `capture` key. For PostgreSQL, the entry names a column or a bind
+/// parameter. For other protocols, the entry is a selector.
 pub(crate) fn read_capture<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
@@ -362,7 +365,8 @@ pub(crate) fn read_list<'n, T>(
     items.into_iter().collect()
 }
 
-/// Returns whether the selector `key` can be used with this kind of content.
+/// Returns whether the kind of selector that `key` names, such as `header`, can be used with
+/// `target`.
 fn supports_selector(target: SelectorTarget, key: &str) -> bool {
     match target {
         SelectorTarget::Request => !matches!(key, SelectorKeys::ATTRIBUTE | SelectorKeys::KEY),

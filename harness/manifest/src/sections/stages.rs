@@ -26,7 +26,8 @@ const MAX_SUGGESTIONS: usize = 3;
 /// Returns a hint for a stage that was never reached. The hint lists the observed calls that are
 /// most similar to the stage's pattern.
 ///
-/// Returns `None` if the stage is a checkpoint or its dependency was never called.
+/// Returns `None` if the stage is a checkpoint, or if `calls` has no call to the stage's
+/// dependency.
 pub fn similar_calls_hint<'s>(
     stage: &Stage,
     calls: impl Iterator<Item = &'s NormalizedCall>,
@@ -60,14 +61,16 @@ pub struct Stage {
     /// The processes that can reach the stage.
     pub roles: Vec<RoleName>,
     pub trigger: StageTrigger,
-    /// Whether the stage belongs to no message. Its calls are not searched for IDs.
+    /// Whether the stage is marked `global: true`, which means that it is not tied to a particular
+    /// message. The calls that trigger such a stage are not searched for IDs.
     pub global: bool,
-    /// The values to capture from the call, by name.
+    /// The values to capture from the call that triggers the stage, by name.
     pub capture: BTreeMap<String, CaptureSource>,
-    /// The values that must be captured for the stage to count as reached.
+    /// Maps capture names to required values. The stage counts as reached only if each of these
+    /// captures has the required value.
     pub when: BTreeMap<String, String>,
-    /// The name of the captured value that holds the ID of a child job. The system creates that job
-    /// at this stage.
+    /// If the system creates a child job at this stage, this is the name of the captured value that
+    /// holds the child's ID.
     pub creates: Option<String>,
     /// The description that `rehearse steps` shows.
     pub doc: Option<String>,
@@ -242,7 +245,7 @@ fn read_when<'n>(
 }
 
 impl Stage {
-    /// Returns the capture name and column name of each captured column.
+    /// Returns a `(capture name, column name)` pair for each value that is captured from a column.
     pub fn columns(&self) -> impl Iterator<Item = (&String, &String)> {
         self.capture
             .iter()
@@ -252,18 +255,19 @@ impl Stage {
             })
     }
 
-    /// Returns whether the stage does not belong to a message. This includes stages before a
-    /// receive, because the message is not known yet.
+    /// Returns whether the stage is not tied to a particular message. A stage just before a receive
+    /// call is always global, because no message has been received yet.
     pub fn is_global(&self) -> bool {
         self.global || self.is_at_receive(Side::Before)
     }
 
-    /// Returns whether the stage's calls receive messages from a queue.
+    /// Returns whether the stage is triggered by a call that receives messages from a queue.
     pub fn is_bound_to_receive(&self) -> bool {
         matches!(&self.trigger, StageTrigger::Call { pattern, .. } if pattern.is_receive())
     }
 
-    /// Returns whether the stage is before or after a receive call, as specified by `expected`.
+    /// Returns whether the stage is triggered by a receive call and is on the `expected` side of
+    /// that call (before or after).
     pub fn is_at_receive(&self, expected: Side) -> bool {
         matches!(&self.trigger, StageTrigger::Call { side, pattern, .. }
             if *side == expected && pattern.is_receive())
@@ -289,8 +293,9 @@ fn read_roles<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Optio
     roles.into_iter().collect()
 }
 
-/// Reads `before`, `after` or `checkpoint`. Also returns the kind of content that the matching
-/// calls carry, or `None` for SQL calls and checkpoints.
+/// Reads `before`, `after` or `checkpoint`. Returns the trigger and the kind of data that the
+/// stage's selectors search, such as an HTTP request. The second value is `None` for SQL calls and
+/// checkpoints.
 fn read_trigger<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,

@@ -1,9 +1,10 @@
-//! Subscribers in a fan-out. Each subscriber receives its own queue message for a job and finishes
-//! the job independently.
+//! Defines the subscribers of a fan-out, in which one job is sent to several queues. Each
+//! subscriber receives its own copy of the job and finishes that copy independently.
 //!
-//! Subscribers must be declared with `terminal.*.subscriber`, because they cannot be inferred from
-//! traffic. A job that appears in two queues could be a routing bug instead of a fan-out. A
-//! subscriber that never receives a job would also go unnoticed, because it makes no calls.
+//! The manifest must declare subscribers with `terminal.*.subscriber`. The harness cannot infer
+//! them from traffic, for two reasons. First, a job that appears in two queues could be a routing
+//! bug instead of a fan-out. Second, the harness would not notice a subscriber that wrongly
+//! receives no jobs, because that subscriber causes no traffic for them.
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::DependencyName;
@@ -16,7 +17,7 @@ use crate::yaml::source::Span;
 /// One of several recipients of a job, each with its own queue.
 #[derive(Clone, Debug)]
 pub struct Subscriber {
-    /// The subscriber's first queue, as `dependency/queue`.
+    /// The subscriber's name, which is the name of its first queue in the form `dependency/queue`.
     pub name: String,
     /// The queues that belong to this subscriber.
     pub queues: Vec<(DependencyName, String)>,
@@ -24,7 +25,8 @@ pub struct Subscriber {
     pub every_job: bool,
 }
 
-/// Adds a subscriber or extends an existing one, and returns its index.
+/// Adds a subscriber to `all` and returns its index. If a subscriber with the same first queue
+/// already exists, adds `queues` to that subscriber instead.
 pub(crate) fn subscribe(
     cx: &mut Context<'_>,
     span: Span,
@@ -53,7 +55,8 @@ pub(crate) fn subscribe(
     Some(index)
 }
 
-/// Rejects a terminal state whose stage is already terminal for another subscriber.
+/// Reports an error if `terminal` uses the same stage as an earlier terminal state that belongs to
+/// a different subscriber.
 pub(crate) fn check_stage_not_shared(
     cx: &mut Context<'_>,
     span: Span,

@@ -17,13 +17,15 @@ use crate::yaml::source::Span;
 
 /// The names of totals that every system has.
 pub mod built_in_totals {
-    /// The messages in source queues, whether visible, in flight or delayed.
+    /// The number of messages that are visible, in flight or delayed, in queues other than
+    /// dead-letter queues.
     pub const LEFT_IN_QUEUE: &str = "left in queue";
-    /// The messages in dead-letter queues.
+    /// The number of messages in dead-letter queues.
     pub const DEAD_LETTERS: &str = "dead letters";
-    /// The writes that stubs performed.
+    /// The number of external writes that stubs performed.
     pub const EXTERNAL_REQUESTS: &str = "external requests";
-    /// The writes that stubs skipped because of a repeated idempotency key.
+    /// The number of external writes that stubs skipped because the idempotency key had been used
+    /// before.
     pub const EXTERNAL_REPETITIONS: &str = "external repeats";
 
     pub const ALL: &[&str] = &[
@@ -37,26 +39,28 @@ pub mod built_in_totals {
 /// The definition of a total.
 #[derive(Clone, Debug)]
 pub struct Total {
-    /// The stages that the harness counts to get the observed value.
+    /// How the harness computes the total from the stages that it sees processes reach.
     pub observed: Option<StageCount>,
     /// The query that returns the system's own count.
     pub reported: Option<SqlQuery>,
-    /// The labels of a total that has one count per label. Empty if the total is a single number.
+    /// The allowed labels, if the total is split into one count per label. Empty if the total is a
+    /// single number.
     pub labels: Vec<String>,
     /// The value that the total must have whenever the system is idle.
     pub always: Option<i64>,
 }
 
-/// A count of how often stages are reached in the history.
+/// Defines a total by counting how often certain stages are reached during a rehearsal.
 #[derive(Clone, Debug)]
 pub struct StageCount {
-    /// The stages that add one each time they are reached.
+    /// The stages that add one to the count each time they are reached.
     pub add: Vec<StageName>,
-    /// The stages that subtract one each time they are reached.
+    /// The stages that subtract one from the count each time they are reached.
     pub subtract: Vec<StageName>,
     /// Whether to count each message at most once.
     pub distinct: bool,
-    /// The name of a captured value. If set, there is a separate count for each distinct value.
+    /// The name of a value that the stages capture, such as `label`. If set, each distinct captured
+    /// value gets its own count.
     pub by: Option<String>,
 }
 
@@ -79,14 +83,14 @@ pub struct SqlQuery {
 /// A terminal state of a job.
 #[derive(Clone, Debug)]
 pub struct Terminal {
-    /// The stage at which the state becomes durable.
+    /// The stage at which the system has stored this state durably.
     pub stage: StageName,
-    /// The index of the subscriber that this state belongs to.
+    /// The subscriber that this state belongs to, as an index into `Manifest::subscribers`.
     ///
-    /// If unset, the state belongs to the subscriber whose queue message the process received. If
-    /// there is no such subscriber, it belongs to the whole job.
+    /// If unset, the subscriber is inferred from the queue that delivered the job to the process.
+    /// If that queue belongs to no subscriber, the state applies to the whole job.
     pub subscriber: Option<usize>,
-    /// Whether the job must have performed its external write exactly once.
+    /// Whether a job in this state must have made exactly one external write.
     pub requires_write: bool,
     /// The routes that the job must have written to, such as `POST /parcels`.
     pub writes: Vec<String>,
@@ -122,7 +126,7 @@ pub struct Order {
     pub after: StageName,
 }
 
-/// The upper limit for `always`, far above any realistic total.
+/// The maximum value of the `always` key. It is far above any realistic total.
 const MAX_TOTAL: u64 = 1_000_000_000;
 
 pub(crate) fn read_totals<'n>(
@@ -210,8 +214,8 @@ fn read_total<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<To
     })
 }
 
-/// Reads `labels`. Labels must be declared, because a misspelled label in a step would otherwise
-/// have a count of 0 and go unnoticed.
+/// Reads `labels`. Labels must be declared so that a misspelled label in a scenario step can be
+/// rejected. Otherwise, the step would silently get a count of 0.
 fn read_labels<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
@@ -299,7 +303,7 @@ fn read_stage_count<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> 
     })
 }
 
-/// A declared stage and the names of its captures.
+/// A declared stage and the names of the values that it captures.
 struct NamedStage<'n> {
     name: StageName,
     captured: Vec<&'n str>,
@@ -393,8 +397,8 @@ keys! {
     QUERY("query") { shape: Text, default: Required, example: "select count(*) from parcels" }
 }
 
-/// Reads `dependency` and `query`. `limits` is the number of query parameters and the maximum
-/// number of result columns.
+/// Reads `dependency` and `query`. `limits` is a pair: the number of query parameters, and the
+/// maximum number of result columns.
 pub(crate) fn read_query<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
@@ -451,7 +455,8 @@ fn read_expectation<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Optio
     }))
 }
 
-/// Reads a list of write routes, each as `METHOD /path`.
+/// Reads `writes`, which lists HTTP routes in the form `METHOD /path`. Each route must be one that
+/// counts as an external write.
 fn read_writes<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Option<Vec<String>> {
     let dependencies = cx.names.dependencies.values();
     let known: Vec<&str> = dependencies.flat_map(|it| it.writes.clone()).collect();

@@ -13,8 +13,8 @@ pub enum CommandLineError {
 
 const SHELL_WORDS: &[&str] = &["&&", "||", "|", ";", "&", ">", ">>", "<", "2>", "2>&1"];
 
-/// Splits a command line at whitespace, respecting quotes. Placeholders are never split, even if
-/// their name contains a space.
+/// Splits a command line at whitespace that is outside quotes. A placeholder such as
+/// `${setting.attempt limit}` is never split, even if its name contains a space.
 pub fn split_command_line(line: &str) -> Result<Vec<String>, CommandLineError> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;

@@ -37,7 +37,8 @@ impl KeyPattern {
                 let (segment, after) = rest.split_at(close + 1);
                 match segment {
                     "{job}" | "{message}" => pieces.push(KeyPiece::Id),
-                    // Other braces are Redis Cluster hash tags, which are part of the key.
+                    // Any other text in braces is a Redis Cluster hash tag, and is matched
+                    // literally.
                     _ if !segment.contains(['*']) => {
                         pieces.push(KeyPiece::Literal(segment.to_owned()));
                     }

@@ -1,4 +1,5 @@
-//! Value types and their parsers. They do not depend on YAML or on any section.
+//! The types of manifest values, and their parsers. This module does not depend on YAML or on any
+//! manifest section.
 
 pub(crate) mod command_line;
 pub(crate) mod json_path;

@@ -1,4 +1,5 @@
-//! The kinds of named items in a manifest, for error messages.
+//! The nouns that error messages use for the named items in a manifest, such as "process" or
+//! "queue".
 
 use std::fmt;
 

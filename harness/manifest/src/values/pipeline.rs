@@ -1,4 +1,5 @@
-//! Parses decoding pipelines such as `$.Message | json | $.job`, which extract an ID from content.
+//! Parses decoding pipelines such as `$.Message | json | $.job`. A pipeline extracts an ID from a
+//! body, header or attribute.
 
 use std::fmt;
 
@@ -12,7 +13,7 @@ pub struct Pipeline(pub Vec<PipelineStep>);
 /// One step of a [`Pipeline`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PipelineStep {
-    /// Applies a JSON path. `$` selects the whole content.
+    /// Applies a JSON path. `$` selects the step's whole input.
     Select(Vec<PathStep>),
     /// Decodes standard or URL-safe base64, with or without padding.
     Base64,

@@ -36,7 +36,7 @@ impl fmt::Display for Selector {
     }
 }
 
-/// The kind of content that a selector is applied to.
+/// The kind of data that a selector searches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SelectorTarget {
     /// An HTTP request, which has a body, headers and a path.
@@ -45,7 +45,7 @@ pub enum SelectorTarget {
     Response,
     /// A queue message, which has a body and attributes.
     QueueMessage,
-    /// A Redis command, which has keys, elements and fields.
+    /// A Redis command, which has keys, and may have list elements or named fields.
     Command,
 }
 

@@ -19,7 +19,7 @@ pub struct Template {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TemplatePart {
     Text(String),
-    /// The dotted name between the braces.
+    /// The name between the braces, such as `database.url`.
     Placeholder(String),
 }
 
@@ -33,7 +33,7 @@ pub enum TemplateError {
     Unclosed,
     #[error("empty placeholder `${{}}`")]
     Empty,
-    /// A `$` that does not start `$$` or `${`.
+    /// A `$` that is not followed by `$` or `{`.
     #[error("unescaped `$`")]
     LoneDollar,
 }
@@ -136,7 +136,8 @@ impl fmt::Display for Template {
     }
 }
 
-/// Renders each value of a map, such as environment variables or headers.
+/// Substitutes the placeholders in each value of a map, such as a map of environment variables or
+/// headers.
 pub fn render_table(
     table: &BTreeMap<String, Template>,
     lookup: &Lookup<'_>,
@@ -147,7 +148,7 @@ pub fn render_table(
         .collect()
 }
 
-/// Renders every string value in a JSON tree. Object keys are not changed.
+/// Substitutes the placeholders in every string value of a JSON tree. Object keys are not changed.
 pub fn render_json(value: &Value, lookup: &Lookup<'_>) -> Result<Value, BodyError> {
     Ok(match value {
         Value::String(text) => {

@@ -1,5 +1,6 @@
-//! A YAML tree in which each value has a source span. Duplicate keys are kept, so that they can be
-//! reported together with other errors.
+//! A YAML tree in which each value knows its location in the file. Duplicate keys do not stop the
+//! parser. They stay in the tree, so that they can be reported together with the manifest's other
+//! errors.
 
 use std::fmt;
 
@@ -9,8 +10,9 @@ use serde_yaml::Spanned;
 
 use super::source::{Source, Span};
 
-/// The maximum nesting depth. It is low because each level uses tens of kilobytes of stack in a
-/// debug build. A manifest needs at most seven levels, not counting `messages.submit.body`.
+/// The maximum nesting depth. The limit is low because parsing each level uses tens of kilobytes of
+/// stack in a debug build. A manifest needs at most seven levels, not counting the user's JSON in
+/// `messages.submit.body`.
 const MAX_DEPTH: usize = 16;
 
 /// The maximum number of nodes after aliases are expanded.
@@ -20,9 +22,10 @@ const MAX_NODES: usize = 50_000;
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) value: Value,
-    /// The span of the value. For an alias, this is the span of the alias instead of the anchor.
+    /// The span of the value. For a YAML alias (`*name`), this is where the alias is used, not
+    /// where the value is defined.
     pub(crate) span: Span,
-    /// The span of the value's key, if it is in a mapping.
+    /// The span of the value's key, if the value is in a mapping.
     pub(crate) key: Option<Span>,
 }
 
@@ -62,7 +65,9 @@ pub(crate) enum Value {
 }
 
 impl Node {
-    /// Returns the span to highlight if something is missing from this value.
+    /// Returns the span to highlight in an error about this value as a whole, such as a missing
+    /// entry. This is the span of the value's key if there is one, and otherwise the span of the
+    /// value.
     pub(crate) fn anchor(&self) -> Span {
         self.key.unwrap_or(self.span)
     }
@@ -142,8 +147,8 @@ impl Node {
     }
 }
 
-/// Returns the source text of a plain scalar, so that `1.10` stays `1.10`. Calls `parsed` instead
-/// if the scalar has quotes or a tag.
+/// Returns the text of a number or boolean as it was written, so that `1.10` does not become `1.1`.
+/// If the text has quotes or a YAML tag, returns the result of `parsed` instead.
 fn source_text(written: &str, parsed: impl FnOnce() -> String) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '+' | '-' | '_');
     if !written.is_empty() && written.chars().all(plain) {

@@ -88,8 +88,8 @@ impl<'t> Source<'t> {
         }
     }
 
-    /// Finds the values of the variables listed in the `secrets` section. This searches the raw
-    /// text, so that it also works if the YAML cannot be parsed.
+    /// Finds the values of the environment variables that are listed in the `secrets` section. This
+    /// method searches the raw text, so that it works even if the YAML cannot be parsed.
     fn secret_variables(&self, section_keys: &[&str]) -> Vec<Span> {
         let mut lines = self.text.lines();
         let heading = lines.find_map(|line| line.strip_prefix("secrets:"));
@@ -99,7 +99,8 @@ impl<'t> Source<'t> {
             .filter(|word| !word.is_empty() && !section_keys.contains(word))
             .collect();
         let mut spans = Vec::new();
-        // Inside a multi-line secret value (`|` or `>`), this is the indentation of its key.
+        // While the loop is inside a multi-line secret value (`|` or `>`), `block` holds the
+        // indentation of that value's key.
         let mut block = None;
         for (line, start) in self.text.split('\n').zip(&self.line_starts) {
             let indent = line.len() - line.trim_start().len();
@@ -121,7 +122,7 @@ impl<'t> Source<'t> {
                 if rest.starts_with(['|', '>']) {
                     block = Some(indent);
                 } else {
-                    // An unquoted value in a flow mapping ends at `,` or `}`. For any other value,
+                    // An unquoted value inside `{ … }` ends at `,` or `}`. For any other value,
                     // mask the rest of the line to be safe.
                     let is_plain = line[..colon].contains('{') && !rest.starts_with(['"', '\'']);
                     let end = rest.find([',', '}']).filter(|_| is_plain);
@@ -132,11 +133,11 @@ impl<'t> Source<'t> {
         spans
     }
 
-    /// Returns the text with URL passwords and secret variables replaced by `*`. The length is
-    /// unchanged, so spans stay valid.
+    /// Returns the text with the passwords in URLs and the values of secret variables replaced by
+    /// asterisks. The length is unchanged, so spans stay valid.
     ///
-    /// `secrets_keys` lists the section's own keys, such as `environment`, so that they are not
-    /// mistaken for variable names.
+    /// `secrets_keys` lists the keys of the `secrets` section, such as `environment`, so that they
+    /// are not mistaken for variable names.
     pub(crate) fn masked(&self, secrets_keys: &[&str]) -> String {
         let mut secret_spans = self.secret_variables(secrets_keys);
         for (at, needle) in self.text.match_indices("://") {
@@ -189,7 +190,8 @@ impl<'t> Source<'t> {
     }
 }
 
-/// Returns the text before the first whitespace or character in `ends`.
+/// Returns the start of `text`, up to the first character that is whitespace or is in
+/// `terminators`.
 fn until<'t>(text: &'t str, terminators: &str) -> &'t str {
     text.split(|c: char| c.is_whitespace() || terminators.contains(c))
         .next()

@@ -5,7 +5,8 @@ use rehearsal_process::Account;
 
 use super::error::DatabaseError;
 
-/// Accounts that exist on most systems. `initdb` needs an account with a name.
+/// Unprivileged accounts that exist on most systems. An arbitrary user ID would not work, because
+/// `initdb` needs a user name.
 const CANDIDATES: [&str; 2] = ["postgres", "nobody"];
 
 /// Returns the unprivileged account to run the server as, or `None` if we are not root.

@@ -1,5 +1,5 @@
-//! Reads client connections from the server's log. The server logs each connection before the
-//! client can run any statement.
+//! Parses the server's log to find out which clients have connected. The server logs each
+//! connection before the client can run any statement.
 
 use std::collections::BTreeMap;
 

@@ -36,8 +36,8 @@ pub(super) fn copy_tree(
             set_owner(&target, owner)?;
         }
     }
-    // Change the owner last. Otherwise the server's account could create symlinks in the directory
-    // during the copy.
+    // Change the directory's owner last. Otherwise, a process that runs under the server's account
+    // could create symlinks in the directory and redirect our writes.
     set_owner(to, owner)
 }
 

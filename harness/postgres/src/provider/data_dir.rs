@@ -22,7 +22,8 @@ const REQUIRED_SPACE: u64 = 1 << 30;
 const SHM_DIR: &str = "/dev/shm";
 
 /// Returns the default parent directory for temporary data. Prefers `/dev/shm` if it has enough
-/// free space. In a container, `/dev/shm` has only 64 MiB by default.
+/// free space. That is often not the case in a container, where `/dev/shm` has only 64 MiB by
+/// default.
 pub(super) fn default_base() -> PathBuf {
     if free_space(Path::new(SHM_DIR)).is_some_and(|bytes| bytes >= REQUIRED_SPACE) {
         PathBuf::from(SHM_DIR)
@@ -39,7 +40,8 @@ pub fn default_bases() -> [PathBuf; 2] {
 /// Returns the free space in a directory's file system, in bytes.
 fn free_space(directory: &Path) -> Option<u64> {
     let stats = statvfs(directory).ok()?;
-    // The integer widths differ between platforms.
+    // Convert to `u128`, because these two values have different integer types on different
+    // platforms.
     let bytes = u128::from(stats.blocks_available()) * u128::from(stats.fragment_size());
     u64::try_from(bytes).ok()
 }
@@ -51,13 +53,15 @@ pub(super) struct DataDir {
     pub(super) path: PathBuf,
     /// The directory to remove when the server stops, if the data is temporary.
     pub(super) temporary: Option<PathBuf>,
-    /// Keeps other servers out of the directory. PostgreSQL's own lock file identifies a server by
-    /// its PID. That does not work with PID namespaces, where every server has PID 1.
+    /// A file lock that stops other servers from using the directory. PostgreSQL's own lock file is
+    /// not enough, because it identifies a server by its PID. Servers that run in separate PID
+    /// namespaces all have PID 1.
     _lock: Option<Arc<File>>,
 }
 
 impl DataDir {
-    /// Creates a copy of the template that is removed after the run.
+    /// Creates a temporary data directory by copying the `template` directory. The copy is removed
+    /// after the run.
     pub(super) async fn temporary(
         base: &Path,
         template: PathBuf,
@@ -75,8 +79,8 @@ impl DataDir {
         })
     }
 
-    /// Opens a directory that outlives the server. An empty or missing directory is filled from the
-    /// template.
+    /// Opens a data directory that is kept after the server stops. If the directory is empty or
+    /// missing, `template` is copied into it first.
     pub(super) async fn persistent(
         data: PathBuf,
         template: PathBuf,
@@ -91,7 +95,8 @@ impl DataDir {
             Ok(true) => {
                 let target = data.clone();
                 blocking(move || {
-                    // The copy creates the directory itself, with the right owner and mode.
+                    // Remove the empty directory, so that `copy_tree` can create it with the right
+                    // owner and mode.
                     match fs::remove_dir(&target) {
                         Err(error) if error.kind() != io::ErrorKind::NotFound => {
                             return Err(DatabaseError::file("replace", &target)(error));

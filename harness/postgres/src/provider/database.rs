@@ -29,7 +29,8 @@ use super::template_database::{TemplateDatabase, application_name, quote_identif
 use crate::proxy::table::TableWatcher;
 use crate::proxy::{DatabaseState, PreparedTransactions, open_for_database};
 
-/// The time allowed for a container engine to copy the server's output to the log file.
+/// How long to wait for the container engine, such as Docker, to copy the server's output to the
+/// log file.
 const LOG_RELAY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Selects the quoted names of all user tables.
@@ -45,7 +46,8 @@ const SEQUENCES_SQL: &str = "select format('%I.%I', schemaname, sequencename)::r
 pub(super) struct Database {
     template: TemplateDatabase,
     name: String,
-    /// Whether the server outlives the rehearsal.
+    /// Whether the server is shared with other rehearsals, and so keeps running after this one
+    /// ends.
     on_shared_server: bool,
     /// The pool for the manifest's queries. It is limited to one connection, so that all queries
     /// share a session. With a larger pool, a query could open a second connection while the first
@@ -53,14 +55,14 @@ pub(super) struct Database {
     pool: PgPool,
     /// The pool for [`Self::watcher`], which runs concurrently with the manifest's queries.
     watcher_pool: PgPool,
-    /// The prepared transactions of all sessions.
+    /// The transactions that any session has prepared for two-phase commit (`PREPARE TRANSACTION`).
     prepared: PreparedTransactions,
-    /// Tracks the rows of queue tables.
+    /// Tracks the rows of the tables that serve as queues.
     watcher: Arc<TableWatcher>,
 }
 
 impl Database {
-    /// Creates a fresh copy of the template.
+    /// Creates the rehearsal's database by copying the template database.
     pub(super) async fn from_template(
         template: TemplateDatabase,
         request: &LeaseRequest<'_>,
@@ -120,8 +122,8 @@ impl Database {
         tokio::join!(self.pool.close(), self.watcher_pool.close());
     }
 
-    /// Rolls back any prepared transactions that the system left behind, because they prevent
-    /// dropping the database.
+    /// Rolls back any prepared (two-phase) transactions that the system left unfinished. PostgreSQL
+    /// refuses to drop a database that has such transactions.
     async fn roll_back_prepared(&self) -> Result<(), sqlx::Error> {
         if self.prepared.is_empty() {
             return Ok(());
@@ -136,8 +138,8 @@ impl Database {
         Ok(())
     }
 
-    /// Waits until a container's log file is up to date. To check this, the harness makes a new
-    /// connection and waits for it to appear in the log.
+    /// Waits until the log file of a server in a container is up to date. This method opens a new
+    /// connection with a unique application name, and waits for that name to appear in the log.
     async fn wait_for_log(&self, logs: &Logs) -> Result<(), String> {
         let marker = format!("rehearsal-{}", uuid::Uuid::new_v4().simple());
         let options = self.template.options("postgres").application_name(&marker);

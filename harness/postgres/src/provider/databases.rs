@@ -22,9 +22,10 @@ use super::server::{PostgresServer, ServerOptions};
 use super::template::USER;
 use super::template_database::TemplateDatabase;
 
-/// Settings for a disposable server in a container, which override the image's configuration. They
-/// turn off unnecessary work and turn on connection logging. Committed data still survives a server
-/// crash.
+/// Settings for a disposable server in a container. They override the image's configuration, turn
+/// off features that tests do not need, and turn on connection logging. Even with `fsync=off`,
+/// committed data survives if the server process is killed, because the operating system keeps
+/// running.
 const CONTAINER_SETTINGS: [&str; 14] = [
     "fsync=off",
     "synchronous_commit=on",

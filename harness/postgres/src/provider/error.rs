@@ -58,7 +58,7 @@ pub enum DatabaseError {
     /// The data directory is in use, or was not created for this server.
     #[error("cannot use {} as the data directory: {reason}", path.display())]
     DataDirectory { path: PathBuf, reason: String },
-    /// A cache directory is not private.
+    /// A cache directory could be modified by other users, or could not be opened.
     #[error(transparent)]
     NotPrivate(#[from] PrivateDirError),
     #[error("cannot set the password of the database server: {0}")]
@@ -83,7 +83,7 @@ pub enum DatabaseError {
     /// A file system operation failed.
     #[error("cannot {action} {}: {source}", path.display())]
     File {
-        /// The operation, as a verb.
+        /// The verb that describes the operation in the error message, such as "remove".
         action: &'static str,
         path: PathBuf,
         source: io::Error,
@@ -115,7 +115,8 @@ fn indent_lines(lines: &[String]) -> String {
         .join("\n")
 }
 
-/// Describes a database error for the user. Omits the line number in the server's own source code.
+/// Describes a database error for the user. Unlike the text from `sqlx`, the result does not
+/// mention a line number in PostgreSQL's source code.
 pub(super) fn describe_error(error: &sqlx::Error) -> String {
     match error {
         sqlx::Error::Database(error) => {

@@ -74,8 +74,8 @@ impl Installation {
         origin: Origin,
         account: Option<Account>,
     ) -> Result<Self, String> {
-        // Distributions put a symlink to `postgres` in `PATH`. Resolve it, because the other
-        // programs are next to the real file.
+        // Some distributions put only a symlink to `postgres` in `PATH`. Resolve the symlink,
+        // because `initdb` is in the same directory as the real executable.
         let postgres = directory
             .join("postgres")
             .canonicalize()

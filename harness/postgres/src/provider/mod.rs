@@ -1,10 +1,10 @@
-//! Starts a real PostgreSQL server from any installation that can be found.
+//! Finds a PostgreSQL installation and uses it to start a real server.
 //!
 //! ```text
 //! Search ─▶ Installation ─▶ template data directory (created once per version)
 //!                                    │ copied
 //!                                    ▼
-//!                  PostgresServer: loopback, password, own PID namespace if allowed
+//!                  PostgresServer (on 127.0.0.1, password-protected)
 //!                                    │ CREATE DATABASE … TEMPLATE
 //!                                    ▼
 //!                              one database per rehearsal

@@ -115,8 +115,10 @@ fn describe_columns(types: &[String]) -> String {
     }
 }
 
-/// Wraps a query so that it returns its rows as JSON. Returns the added prefix and the full SQL.
-/// The SQL that follows the query starts on a new line, in case the query ends with a comment.
+/// Wraps a query so that it returns its rows as JSON. Returns the text that was added before the
+/// query, and the complete wrapped SQL.
+///
+/// The closing parenthesis is on a new line, in case the query ends with a `--` comment.
 pub(super) fn wrap_as_json(query: &str) -> (&'static str, String) {
     let prefix = "select row_to_json(row)::text from (";
     let query = query.trim_end().trim_end_matches(';');

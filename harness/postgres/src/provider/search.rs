@@ -12,8 +12,9 @@ use super::error::DatabaseError;
 use super::fetch;
 use super::installation::{Installation, Origin};
 
-/// Directories in which distributions keep one folder per version. Each entry holds the directory
-/// and the prefix of the folder names.
+/// The locations of system packages, which install each PostgreSQL version in its own subdirectory.
+/// Each entry is a parent directory and a name prefix. For example, `("/usr", "pgsql-")` matches
+/// `/usr/pgsql-16`.
 const PACKAGE_DIRS: [(&str, &str); 5] = [
     ("/usr/lib/postgresql", ""),
     ("/usr", "pgsql-"),
@@ -105,8 +106,8 @@ impl Search {
         if let Some(installation) = found {
             return Ok(installation);
         }
-        // The harness executes programs from the cache, so other users must not be able to write to
-        // it.
+        // The harness executes programs from the cache directory, so other users must not be able
+        // to write to that directory.
         let cache = if self.fetch.is_none() {
             PrivateDir::open(&self.cache)?
         } else if account.is_some() {
@@ -180,8 +181,8 @@ impl Search {
     }
 }
 
-/// Returns the cache directory. Root uses `/var/cache`, because the server's account cannot enter
-/// root's home directory.
+/// Returns the cache directory. If the harness runs as root, the directory is under `/var/cache`.
+/// The server then runs as an unprivileged user, who cannot enter root's home directory.
 fn cache(xdg: Option<PathBuf>, home: Option<PathBuf>) -> PathBuf {
     let root = nix::unistd::Uid::effective()
         .is_root()

@@ -28,7 +28,7 @@ use super::template::{self, PASSWORD_FILE, USER};
 
 /// The server's name in logs and errors.
 const NAME: &str = "postgres";
-/// The time allowed for a start, including crash recovery.
+/// The time that the server may take to start, including crash recovery.
 const START_TIMEOUT: Duration = Duration::from_mins(1);
 /// The interval between connection attempts while the server starts.
 const POLL_INTERVAL: Duration = Duration::from_millis(3);
@@ -45,7 +45,7 @@ pub struct ServerOptions {
     /// The parent directory for temporary data. The default is an in-memory file system, if one is
     /// available.
     pub base: PathBuf,
-    /// The log file. Each start appends to it.
+    /// The log file. The server appends to this file, so a restart keeps the earlier output.
     pub log: PathBuf,
 }
 
@@ -69,7 +69,7 @@ pub struct PostgresServer {
     child: Mutex<Child>,
 }
 
-/// The state that stays the same across restarts.
+/// The settings and resources for starting the server. A restart reuses them.
 #[derive(Clone)]
 struct Launcher {
     installation: Installation,
@@ -84,8 +84,8 @@ impl PostgresServer {
     /// Finds an installation, starts a server and waits until it answers a query.
     ///
     /// # Errors
-    /// Fails if no installation is found, the port is in use, or the server does not start. No
-    /// process is left running.
+    /// Fails if no installation is found, the port is in use, or the server does not start. After a
+    /// failure, no server process is left running.
     pub async fn start(
         options: ServerOptions,
         registry: &Registry,
@@ -166,7 +166,7 @@ impl PostgresServer {
         &self.launcher.log
     }
 
-    /// Returns the password. Mask it in all output.
+    /// Returns the password. The caller must mask the password in all output.
     pub fn password(&self) -> &str {
         &self.launcher.password
     }
@@ -176,7 +176,7 @@ impl PostgresServer {
         self.child().pid()
     }
 
-    /// Returns the server process and its session processes.
+    /// Returns the PIDs of the main server process and all of its child processes.
     pub fn processes(&self) -> Vec<Pid> {
         procfs::tree(self.pid())
     }
@@ -262,8 +262,8 @@ impl Launcher {
             let is_port_in_use = output_contains("Address already in use");
             match port {
                 Some(port) if is_port_in_use => return Err(DatabaseError::PortInUse { port }),
-                // Another process took the port first, or processes from the previous start are
-                // still attached to the shared memory.
+                // Retry, because the cause is temporary. Either another process took the port that
+                // we picked, or processes of the previous server are still using its shared memory.
                 _ if (is_port_in_use || output_contains("pre-existing shared memory block"))
                     && started_at.elapsed() < START_TIMEOUT =>
                 {
@@ -340,8 +340,8 @@ impl Launcher {
             .ssl_mode(PgSslMode::Disable)
     }
 
-    /// Replaces the password that this server inherited from the template with a new random
-    /// password.
+    /// Gives this server a new random password. Until then, it has the same password as the
+    /// template data directory that it was copied from.
     async fn replace_password(&mut self, port: u16) -> Result<(), DatabaseError> {
         let password = uuid::Uuid::new_v4().simple().to_string();
         redactor().add_password(&password);
@@ -354,8 +354,9 @@ impl Launcher {
         };
         altered.await.map_err(DatabaseError::Password)?;
         let path = self.data_dir.path.join(PASSWORD_FILE);
-        // The server's account owns the directory and could have swapped this file for a symlink.
-        // Create a new file, so that no symlink is followed.
+        // The user that runs the server owns this directory, and could have replaced the password
+        // file with a symlink. Remove the file and create a new one, so that no symlink is
+        // followed.
         fs::remove_file(&path)
             .and_then(|()| fs::File::create_new(&path)?.write_all(password.as_bytes()))
             .map_err(DatabaseError::file("write", &path))?;
@@ -364,8 +365,9 @@ impl Launcher {
         Ok(())
     }
 
-    /// Kills the server's session processes. They leave the server's process group, so killing that
-    /// group does not stop them. Only a PID namespace ends them automatically.
+    /// Kills the child processes that serve client sessions. Each of them has its own process
+    /// group, so killing the server's process group does not stop them. They die with the server
+    /// only if the server runs in a PID namespace.
     async fn kill_sessions(&self) {
         let (program, data) = (self.installation.postgres(), self.data_dir.path.clone());
         blocking(move || kill_server(&program, &data)).await;

@@ -4,24 +4,26 @@ use super::installation::Version;
 
 /// The settings in `postgresql.conf`.
 ///
-/// Committed data must survive a SIGKILL of the server, but not a crash of the machine. So `fsync`
-/// is off and `synchronous_commit` is on. `full_page_writes` is on because SIGKILL can interrupt a
-/// write that spans two memory pages.
+/// Committed data must survive a SIGKILL of the server, but it does not need to survive a crash of
+/// the machine. Therefore `fsync` is off and `synchronous_commit` is on. `full_page_writes` is on
+/// because SIGKILL can interrupt a write that spans two memory pages.
 const SETTINGS: &[(&str, &str)] = &[
     ("listen_addresses", "'127.0.0.1'"),
     ("unix_socket_directories", "''"),
     ("password_encryption", "'scram-sha-256'"),
     ("max_connections", "600"),
-    // These settings size two shared lock tables, which every query of `pg_locks` scans. Each table
-    // holds 10,400 locks, compared with 6,400 under the default settings.
+    // The next two settings determine the sizes of two lock tables in shared memory. Keep the
+    // tables small, because every query on `pg_locks` scans them. Each table still has room for
+    // 10,400 locks, compared with 6,400 on a server with default settings.
     ("max_locks_per_transaction", "16"),
     ("max_pred_locks_per_transaction", "16"),
-    // By default, this limit is derived from the previous setting. Keep it at its usual value.
+    // By default, this limit is derived from `max_pred_locks_per_transaction`, which is lowered
+    // above. Set the limit to the value that it has on a server with default settings.
     ("max_pred_locks_per_relation", "31"),
     ("max_prepared_transactions", "50"),
     ("shared_buffers", "'64MB'"),
-    // Shared memory in /dev/shm would outlive a killed server. With `mmap`, it is stored in the
-    // data directory and removed with that directory.
+    // Shared memory in `/dev/shm` would be left behind when the server is killed. With `mmap`, the
+    // shared memory is stored in the data directory and is removed with that directory.
     ("dynamic_shared_memory_type", "mmap"),
     ("fsync", "off"),
     ("synchronous_commit", "on"),
@@ -33,7 +35,7 @@ const SETTINGS: &[(&str, &str)] = &[
     // Detect killed clients quickly. Otherwise a statement that is waiting for a lock would still
     // run after its client has died.
     ("client_connection_check_interval", "'100ms'"),
-    // Ends the sessions of a permanently suspended client.
+    // If a client process is suspended and never resumed, this timeout ends its open transactions.
     ("idle_in_transaction_session_timeout", "'60s'"),
     // Autovacuum would take locks at times that the scenario does not control.
     ("autovacuum", "off"),

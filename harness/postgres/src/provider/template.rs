@@ -1,5 +1,7 @@
-//! The template data directory that each server copies. It is created once per version, because
-//! `initdb` takes longer than the rest of startup combined.
+//! Manages the template data directory. Each server starts with a copy of this directory.
+//!
+//! The template is created only once per PostgreSQL version, because `initdb` takes longer than all
+//! other startup steps combined.
 
 use std::fs::{self, File, OpenOptions};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -27,11 +29,11 @@ const UNFINISHED_EXTENSION: &str = "unfinished";
 
 /// The superuser's name.
 pub(super) const USER: &str = "rehearsal";
-/// The file that holds the superuser's password. It is stored in the data directory, so only the
-/// server's account can read it.
+/// The name of the file that holds the superuser's password. The file is in the data directory, so
+/// only the user that runs the server can read it.
 pub(super) const PASSWORD_FILE: &str = "rehearsal.password";
 
-/// A template that is locked against removal.
+/// A template data directory, with a file lock that prevents other processes from removing it.
 pub(super) struct Template {
     pub(super) path: PathBuf,
     /// Released on drop or when this process exits.
@@ -48,8 +50,9 @@ pub(super) async fn open_or_create(
     loop {
         let root = PrivateDir::create(&root_path(base))?;
         let path = root.path().join(name(installation, account));
-        // Copying a template takes a shared lock. Creating or removing one takes an exclusive lock.
-        // Another process may act before we get the lock, so check again after locking.
+        // Copying a template requires a shared lock. Creating or removing a template requires an
+        // exclusive lock. Another process may create or remove the template while we wait for the
+        // lock, so check whether the template exists only after locking.
         if let Some(lock) = acquire_lock(&path, File::lock_shared).await?
             && path.exists()
         {
@@ -65,8 +68,8 @@ pub(super) async fn open_or_create(
         if unfinished.exists() {
             fs::remove_dir_all(&unfinished).map_err(DatabaseError::file("remove", &unfinished))?;
         }
-        // `initdb` runs as the server's account, which cannot enter the templates directory. Run it
-        // in a staging directory and copy the result.
+        // `initdb` runs as the same user as the server, and that user may be unable to enter the
+        // templates directory. Run `initdb` in a staging directory and copy the result.
         let staging = create_server_directory(base, account, registry)?;
         let (data, target) = (staging.join("data"), unfinished.clone());
         let mut created = initialize(installation, &data, account, registry).await;
@@ -82,7 +85,8 @@ pub(super) async fn open_or_create(
     }
 }
 
-/// Locks a template. Returns `None` if the lock file was removed in the meantime.
+/// Locks a template. Returns `None` if another process removed the lock file before the lock was
+/// acquired.
 async fn acquire_lock(
     template: &Path,
     lock_fn: fn(&File) -> io::Result<()>,
@@ -105,7 +109,7 @@ async fn acquire_lock(
     Ok(is_same_file(&file, &path).then_some(file))
 }
 
-/// Returns whether `path` still refers to this open file.
+/// Returns whether `path` still refers to the open `file`.
 fn is_same_file(file: &File, path: &Path) -> bool {
     let inode = |metadata: io::Result<fs::Metadata>| metadata.map(|it| it.ino()).ok();
     let open_inode = inode(file.metadata());
@@ -139,8 +143,9 @@ pub fn remove_templates(base: &Path) -> Result<Vec<PathBuf>, DatabaseError> {
         if file.try_lock().is_err() || !is_same_file(&file, lock) {
             continue;
         }
-        // Remove every path with the lock file's stem, which includes any incomplete template left
-        // by a killed process. Remove the lock file last.
+        // Remove every path that has the same name as the lock file, ignoring the extension. This
+        // includes any incomplete template that a killed process left behind. Remove the lock file
+        // last.
         let template_paths = paths
             .iter()
             .filter(|path| path.file_stem() == lock.file_stem());
@@ -175,7 +180,8 @@ fn name(installation: &Installation, account: Option<Account>) -> String {
     )
         .hash(&mut hasher);
     settings::render(&installation.version).hash(&mut hasher);
-    // Avoid dots, because `with_extension` would replace the text after them.
+    // The name must not contain dots, because `with_extension` would treat the last dot as the
+    // start of an extension.
     format!(
         "postgres-{}-{:016x}",
         installation.version.text.replace('.', "-"),
@@ -202,7 +208,8 @@ async fn initialize(
     write(&password_file, &uuid::Uuid::new_v4().simple().to_string())?;
     let log = data.with_extension("log");
 
-    // Non-ASCII names need a UTF-8 ctype, but not every system has `C.UTF-8`.
+    // Try the `C.UTF-8` locale first, because non-ASCII names need it. Not every system has that
+    // locale, so fall back to `C`.
     let mut initialized = initdb(
         installation,
         data,

@@ -1,5 +1,5 @@
-//! The template database. The manifest's `prepare` commands fill it, and each rehearsal gets a
-//! copy.
+//! Manages the template database. The manifest's `prepare` commands set up this database, and each
+//! rehearsal gets its own copy.
 
 use std::net::SocketAddr;
 use std::sync::OnceLock;
@@ -29,8 +29,9 @@ const STARTING_UP: &str = "57P03";
 pub struct TemplateDatabase {
     pub(crate) dependency: DependencyName,
     pub(crate) address: SocketAddr,
-    /// The server's real address, for error messages. With TLS, `address` is a local proxy that
-    /// encrypts the harness's connections.
+    /// The server's real address, which is shown in error messages. It differs from `address` if
+    /// the server uses TLS. `address` then points to a local proxy that encrypts the harness's
+    /// connections.
     server_address: SocketAddr,
     user: String,
     password: String,
@@ -70,7 +71,8 @@ impl TemplateDatabase {
             .ssl_mode(PgSslMode::Disable)
     }
 
-    /// Returns the placeholder values for a client that connects to `database` at `address`.
+    /// Returns the values of manifest placeholders such as `${database.url}`, for a client that
+    /// connects to `database` at `address`.
     pub(super) fn placeholders_for(
         &self,
         database: &str,
@@ -111,8 +113,8 @@ impl TemplateDatabase {
         }
     }
 
-    /// Waits until a containerized server accepts logins. An open port does not mean that it is
-    /// ready.
+    /// Waits until a server in a container accepts logins. The container's port can be open before
+    /// the server is ready.
     async fn wait_until_ready(&self) -> Result<(), ProvideError> {
         let options = self.options(&self.admin_database);
         let attempts = async {
@@ -192,8 +194,8 @@ pub(super) fn quote_identifier(identifier: &str) -> String {
     format!("\"{}\"", identifier.replace('"', "\"\""))
 }
 
-/// Returns the `application_name` of the harness's own sessions. It is random, so that a client
-/// that bypasses the proxies cannot be mistaken for the harness.
+/// Returns the `application_name` that the harness uses for its own database sessions. The name is
+/// random, so that a client that bypasses the proxies cannot be mistaken for the harness.
 pub(super) fn application_name() -> &'static str {
     static NAME: OnceLock<String> = OnceLock::new();
     NAME.get_or_init(|| format!("rehearse-{}", Uuid::new_v4()))

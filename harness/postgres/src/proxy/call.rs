@@ -1,4 +1,4 @@
-//! The recorded form of a PostgreSQL round trip and its reply.
+//! The request and reply types that describe a PostgreSQL call to the rest of the harness.
 
 use std::sync::{Arc, LazyLock};
 
@@ -16,18 +16,18 @@ use super::Statements;
 /// The number of leading words that summarize a statement, as in `insert into orders`.
 const ACTION_WORDS: usize = 3;
 
-/// One PostgreSQL round trip that executes something.
+/// The request of a PostgreSQL round trip that executes SQL or commits a transaction.
 #[derive(Clone, Debug)]
 pub struct PgRequest {
     /// The statements of this round trip, in order.
     pub statements: Vec<Statement>,
-    /// The statements that the open transaction executed earlier.
+    /// The statements that earlier round trips executed in the same transaction.
     pub transaction: Statements,
     /// Whether this round trip commits on success. A round trip commits if it contains a `COMMIT`
     /// or runs outside a transaction block.
     pub commits: bool,
-    /// The session's database, if it differs from the one in the manifest. Calls to other databases
-    /// never reach a stage.
+    /// The name of the database that the client connected to, if it is not the database in the
+    /// manifest. Calls to such a database never match a stage.
     pub other_database: Option<String>,
 }
 
@@ -37,7 +37,7 @@ pub(super) type ReturnedRow = Vec<(String, String)>;
 /// One executed statement.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Statement {
-    /// The SQL, with each run of whitespace collapsed to one space.
+    /// The SQL, with consecutive whitespace collapsed to one space.
     pub sql: Sql,
     /// The bind values in positional order.
     pub binds: Vec<Bind>,
@@ -46,13 +46,14 @@ pub struct Statement {
     pub row_count: Option<u64>,
     /// The rows of a completed `COPY FROM STDIN`.
     pub copied_rows: Option<Arc<CopiedRows>>,
-    /// The rows that the completed statement returned. They are only kept if a stage captures a
-    /// column.
+    /// The rows that the statement returned. The proxy keeps them only if a stage in the manifest
+    /// captures the value of a result column.
     pub returned: Option<Arc<[ReturnedRow]>>,
 }
 
 impl Statement {
-    /// Appends the rows from a later execution of the same portal.
+    /// Appends the rows that `part` returned. This is needed when a client fetches the result of
+    /// one statement in several batches.
     pub(super) fn add_returned(&mut self, part: &Self) {
         if let Some(more) = &part.returned {
             let earlier = self.returned.as_deref().unwrap_or_default();
@@ -285,7 +286,8 @@ fn needs_write_access(sql: &Sql) -> bool {
     WRITING.iter().any(|word| sql.find(word).is_some())
 }
 
-/// Returns whether any part of the statement modifies rows. `for update` only locks them.
+/// Returns whether any part of the statement modifies rows. A `FOR UPDATE` clause does not count,
+/// because it only locks rows.
 fn changes_rows(sql: &Sql) -> bool {
     let mut previous = None;
     for (token, _) in Lexer::new(sql.original()) {
@@ -302,7 +304,8 @@ fn changes_rows(sql: &Sql) -> bool {
     false
 }
 
-/// Returns whether the top-level statement modifies rows. Nested statements are ignored.
+/// Returns whether the statement starts with `INSERT`, `UPDATE`, `DELETE` or `MERGE`. A write
+/// inside a `WITH` clause does not count.
 fn is_top_level_write(sql: &Sql) -> bool {
     let first = Lexer::new(sql.original()).next();
     first.is_some_and(|(token, _)| {
@@ -328,8 +331,9 @@ impl ProtocolResponse for PgReply {
     }
 
     fn wrote(&self, _request: &Request) -> bool {
-        // If the client fetched only part of the result, the server sent no row count. However, at
-        // least one row was returned, so a top-level write must have changed something.
+        // The server sends no row count if the client fetched only part of the result. In that
+        // case, the statement returned at least one row. If it is an `INSERT`, `UPDATE`, `DELETE`
+        // or `MERGE`, it must therefore have changed at least one row.
         let mut durable = self.durable.iter();
         durable.any(|statement| {
             let uncounted = || is_top_level_write(&statement.sql);
@@ -358,8 +362,8 @@ impl ProtocolResponse for PgReply {
         &self.effects
     }
 
-    /// Returns whether a committed statement may have modified rows without reporting a count, for
-    /// example in a `WITH` clause.
+    /// Returns whether a committed statement may have modified rows although the server reported no
+    /// row count. For example, the server does not count rows that are modified in a `WITH` clause.
     fn may_have_written(&self) -> bool {
         let uncounted = self
             .durable
@@ -406,7 +410,8 @@ mod tests {
             });
             reply(sql, rows).wrote(&empty_request)
         };
-        // A client that fetches only one row of `RETURNING` gets no command tag.
+        // If a client fetches only the first row of a `RETURNING` result, the server sends no row
+        // count.
         assert!(wrote("INSERT INTO jobs VALUES (1) RETURNING 1", None));
         assert!(!wrote("INSERT INTO jobs VALUES (1) RETURNING 1", Some(0)));
         let nested = "with x as (update jobs set a = 1 returning a) select * from x";

@@ -38,8 +38,8 @@ impl Columns {
         (0..count).map(column).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Applies the result formats from a `Bind`. An empty list means text, and a single format
-    /// applies to all columns.
+    /// Returns these columns with the result formats that a `Bind` message requested. If `formats`
+    /// is empty, all columns use the text format. If it has one entry, all columns use that format.
     pub(super) fn with_formats(&self, formats: &[Format]) -> Self {
         let format_at = |index: usize| match formats {
             [] => Format::Text,

@@ -1,15 +1,16 @@
 //! Serves one proxied PostgreSQL connection, one round trip at a time.
 //!
-//! All writes to the server go through a *gate*. The harness closes the gate just before it kills
-//! the client, so that nothing more from that client reaches the server.
+//! A *gate* is a switch that can block all writes to the server. The harness closes the gate just
+//! before it kills the client, so that nothing more from that client reaches the server.
 //!
 //! # Authentication
 //!
-//! Over TLS, a server offers SCRAM authentication with channel binding. If the proxy forwarded that
-//! offer, the client would bind to the proxy's certificate and the login would fail. If the proxy
-//! removed the offer, the server would detect a downgrade. The proxy therefore asks the client for
-//! its password and runs the SCRAM exchange itself (RFC 5802, without binding). The server still
-//! decides whether the password is correct.
+//! Over TLS, the server offers SCRAM authentication with channel binding, which ties the login to
+//! the server's certificate. If the proxy forwarded that offer, the client would use the proxy's
+//! certificate instead, and the login would fail. If the proxy removed the offer, the server would
+//! reject the login as a downgrade attack. The proxy therefore asks the client for the password and
+//! runs the SCRAM exchange (RFC 5802) itself, without channel binding. The server still decides
+//! whether the password is correct.
 //!
 //! # Injected errors
 //!
@@ -22,16 +23,20 @@
 //! To simulate a buggy system, the proxy can roll back a round trip without telling the client. It
 //! can also acknowledge a commit before performing it, or corrupt a value.
 //!
-//! ```text
-//! roll back          BEGIN or SAVEPOINT ─▶ round trip ─▶ ROLLBACK (TO) ─▶ original reply
-//! roll back a COMMIT ROLLBACK, BEGIN ─▶ COMMIT of the empty transaction ─▶ its reply
-//! acknowledge early  fake reply ─▶ wait ─▶ COMMIT
-//! ```
+//! The proxy performs the following steps to roll back or to acknowledge early:
+//!
+//! - To roll back an ordinary round trip, it sends `BEGIN` or `SAVEPOINT`, forwards the round trip,
+//!   and then sends `ROLLBACK` or `ROLLBACK TO SAVEPOINT`. The client gets the original reply.
+//! - To roll back a `COMMIT`, it sends `ROLLBACK` and `BEGIN` first. The client's `COMMIT` then
+//!   commits an empty transaction.
+//! - To acknowledge a `COMMIT` early, it sends the client a fake reply, waits, and then forwards
+//!   the `COMMIT`.
 //!
 //! # Closing
 //!
-//! The server releases a client's locks only after it sees the connection close. The proxy
-//! therefore waits for the server to close the connection before it reports the disconnect.
+//! The server releases a client's locks only after it notices that the connection has closed. When
+//! a client disconnects, the proxy therefore waits until the server has closed its side too. Only
+//! then does the proxy report the disconnect.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,18 +60,20 @@ use super::startup::{CancelKeyGuard, CancelKeys};
 use super::{PgError, PgReply, TransactionStatus};
 use crate::proxy::table::TableWatcher;
 
-/// The maximum number of reply bytes to buffer. A larger reply is streamed to the client. Its last
-/// command tag and `ReadyForQuery` still wait for the interceptor's decision.
+/// The maximum number of reply bytes to buffer. The rows of a larger reply are streamed to the
+/// client. The proxy still withholds the last command tag and `ReadyForQuery` until the interceptor
+/// has decided whether to inject a fault.
 const MAX_BUFFERED_REPLY: usize = 8 << 20;
 
 /// The maximum number of bytes to read ahead from a client. At this limit the proxy stops reading,
 /// so it cannot detect a disconnect until it reads again.
 const MAX_READ_AHEAD: usize = 16 << 20;
 
-/// A forwarded round trip whose reply is incomplete or has not been reported yet.
+/// A round trip that was forwarded to the server and whose reply has not been fully processed yet.
 #[derive(Debug)]
 pub(super) struct Outstanding {
-    /// `None` if the round trip is not reported as a call.
+    /// The call that was reported to the interceptor. `None` if the round trip is not a call, for
+    /// example because it only prepares a statement.
     pub(super) call: Option<Arc<Call>>,
     pub(super) round_trip: RoundTrip,
 }
@@ -79,8 +86,8 @@ pub(super) struct PgConnection {
     pub(super) session: PgSession,
     pub(super) outstanding: Option<Outstanding>,
     pub(super) watcher: Arc<TableWatcher>,
-    /// The length of the *scanned* part of the upstream buffer: the frames that were parsed but not
-    /// yet delivered to the client.
+    /// The number of bytes at the start of `upstream.buffer` that have been parsed but not yet
+    /// delivered to the client.
     scanned: usize,
     segmenter: Segmenter,
     copy: CopyIn,
@@ -165,7 +172,8 @@ impl PgConnection {
         }
     }
 
-    /// Reports a `NOTIFY` message. Its body holds the sender's PID, the channel and the payload.
+    /// Reports a `NOTIFY` message to the interceptor. `body` holds the sender's PID, the channel
+    /// and the payload.
     fn report_notify(&self, body: &[u8]) {
         let texts = body.get(4..).unwrap_or_default();
         let mut texts = texts.split(|&byte| byte == 0).map(frame::lossy);
@@ -213,7 +221,7 @@ impl PgConnection {
                     self.session.names.undo_from(0);
                     return self.respond(round_trip, reply).await;
                 }
-                // The injected reply belongs to another protocol, so it cannot be sent to this
+                // The injected reply is not a PostgreSQL reply, so it cannot be sent to this
                 // client.
                 RequestAction::Respond(_) => return Err(CloseReason::Discarded(CloseMode::Close)),
             }
@@ -286,7 +294,7 @@ impl PgConnection {
         Err(end)
     }
 
-    /// Forwards a round trip and marks it as outstanding.
+    /// Forwards a round trip and stores it in `self.outstanding`.
     async fn send(
         &mut self,
         bytes: Bytes,
@@ -314,7 +322,8 @@ impl PgConnection {
         end.map_or(Ok(()), Err)
     }
 
-    /// Writes to the server through the gate.
+    /// Writes `bytes` to the server, unless the gate is closed. Returns how much was written, and
+    /// the reason if the write was interrupted.
     pub(super) async fn forward(&mut self, bytes: &[u8]) -> (Extent, Option<CloseReason>) {
         let (context, upstream) = (&self.context, &mut self.upstream);
         let forwarding =
@@ -323,8 +332,8 @@ impl PgConnection {
         (extent, interrupted.map(CloseReason::from))
     }
 
-    /// Reads until the outstanding reply is complete. The reply stays in the upstream buffer, as
-    /// its first `scanned` bytes.
+    /// Reads from the server until the reply to the outstanding round trip is complete. The reply
+    /// is not delivered yet. It remains in the first `scanned` bytes of `upstream.buffer`.
     async fn receive(&mut self) -> Result<(), CloseReason> {
         loop {
             match self.scan().await {
@@ -349,7 +358,8 @@ impl PgConnection {
         }
     }
 
-    /// Processes the buffered frames. Returns `true` once the outstanding reply is complete.
+    /// Parses the frames that have arrived from the server. Returns `true` once the reply to the
+    /// outstanding round trip is complete.
     async fn scan(&mut self) -> Result<bool, CloseReason> {
         loop {
             if self
@@ -372,7 +382,8 @@ impl PgConnection {
             match progress {
                 Progress::Complete => return Ok(true),
                 Progress::CopyIn => {
-                    // The client waits for this message before it sends rows.
+                    // Deliver the server's `CopyInResponse` now, because the client waits for it
+                    // before sending rows.
                     self.copy.begin();
                     self.deliver().await?;
                 }
@@ -406,8 +417,8 @@ impl PgConnection {
             if let (true, Some(outstanding)) = (piece.synced, &mut self.outstanding) {
                 outstanding.round_trip.extend_to_sync();
             }
-            // Keep looping afterwards, because forwarding can read more client data into the
-            // buffer.
+            // `forward` can read more client data into the buffer, so the loop must check the
+            // buffer again afterwards.
             if let (_, Some(connection_end)) = self.forward(&piece.bytes).await {
                 return Err(connection_end);
             }
@@ -514,8 +525,8 @@ impl PgConnection {
         }
     }
 
-    /// Runs the SCRAM exchange on the client's behalf. `offer_len` is the body length of the
-    /// server's SASL offer, which must be the last parsed frame.
+    /// Runs the SCRAM exchange on the client's behalf. The last parsed frame must be the server's
+    /// `AuthenticationSASL` message, and `offer_len` is the length of that message's body.
     async fn run_scram(&mut self, offer_len: usize) -> Result<(), CloseReason> {
         let mut request = self.take_scanned();
         request.truncate(request.len() - offer_len - HEADER_LEN);
@@ -549,8 +560,8 @@ impl PgConnection {
         }
     }
 
-    /// Sends one SASL message and returns the server's response. Errors are delivered to the
-    /// client.
+    /// Sends one SASL message and returns the server's response. If the server sends an error
+    /// instead, the error is delivered to the client.
     async fn sasl_step(&mut self, message: &[u8], expected: u32) -> Result<String, CloseReason> {
         let mut framed = BytesMut::new();
         frame::put(&mut framed, b'p', |body| body.put_slice(message));
@@ -582,7 +593,7 @@ impl PgConnection {
         }
     }
 
-    /// Replies to a round trip without forwarding it.
+    /// Sends `reply` to the client without forwarding the round trip to the server.
     pub(super) async fn respond(
         &mut self,
         round_trip: RoundTrip,
@@ -607,7 +618,8 @@ impl PgConnection {
         self.deliver_error(&round_trip, reply).await
     }
 
-    /// Replaces the server's reply to a round trip that has already taken effect.
+    /// Sends `reply` to the client instead of the server's real reply. The server has already
+    /// executed the round trip.
     pub(super) async fn replace(
         &mut self,
         round_trip: &RoundTrip,
@@ -628,8 +640,9 @@ impl PgConnection {
 
     /// Sends an error to the client, followed by the resulting transaction status.
     ///
-    /// If the round trip ended with `Flush`, the protocol has no status message. The server then
-    /// skips all messages up to the next `Sync`, as it would after a real error.
+    /// If the round trip ended with `Flush`, no status is sent, because the client does not expect
+    /// one. In that case, the server skips all messages up to the next `Sync`, as it would after a
+    /// real error.
     async fn deliver_error(
         &mut self,
         round_trip: &RoundTrip,
@@ -713,7 +726,7 @@ impl PgConnection {
         let failed = round_trip.error().is_some();
         let status = match strategy {
             RollbackStrategy::Commit => TransactionStatus::Idle,
-            // A real error still fails the client's transaction.
+            // The statement really failed, so the client's transaction stays in the failed state.
             RollbackStrategy::Savepoint if failed => TransactionStatus::Failed,
             RollbackStrategy::Savepoint => {
                 let rollback = format!("ROLLBACK TO SAVEPOINT {ROLLBACK_NAME}");
@@ -752,8 +765,8 @@ impl PgConnection {
         self.deliver_instead(&response).await
     }
 
-    /// Acknowledges a `COMMIT` immediately and performs it after `delay`. Further client messages
-    /// wait until the commit is done.
+    /// Acknowledges a `COMMIT` immediately, but forwards it to the server only after `delay`. Later
+    /// messages from the client are not processed until the commit is done.
     async fn acknowledge_early(
         &mut self,
         segment: &Segment,
@@ -798,7 +811,8 @@ impl PgConnection {
         self.deliver_instead(&[]).await
     }
 
-    /// Changes one letter in the longest value of a round trip, and forwards the result.
+    /// Changes one letter in the longest bind value of a round trip, and forwards the modified
+    /// round trip.
     async fn corrupt(
         &mut self,
         segment: &Segment,
@@ -856,8 +870,8 @@ impl PgConnection {
         }
     }
 
-    /// Runs one of the proxy's own SQL commands. It uses a named statement, so that the client's
-    /// unnamed statement stays intact.
+    /// Runs an SQL command that comes from the proxy instead of the client. The command is prepared
+    /// under a name, so that it does not replace the client's unnamed prepared statement.
     async fn run_command(&mut self, text: &str) -> Result<(), CloseReason> {
         let mut bytes = BytesMut::new();
         frame::put(&mut bytes, b'P', |body| {
@@ -876,7 +890,8 @@ impl PgConnection {
             frame::put_text(body, ROLLBACK_NAME);
             body.put_u32(0);
         });
-        // Close the portal, or its name would stay in use until the transaction ends.
+        // Close the portal and the prepared statement, so that the next command can reuse their
+        // name.
         for target in [b'P', b'S'] {
             frame::put(&mut bytes, b'C', |body| {
                 body.put_u8(target);
@@ -900,7 +915,8 @@ impl PgConnection {
         self.deliver_instead(&[]).await
     }
 
-    /// Closes the client and server connections. Returns the reason that they ended.
+    /// Closes the connections to the client and to the server. Returns a description of why they
+    /// were closed.
     pub(super) async fn close(mut self, end: CloseReason) -> String {
         let end = match end {
             CloseReason::Upstream(_) | CloseReason::Discarded(_)
@@ -915,7 +931,8 @@ impl PgConnection {
             CloseReason::Upstream(_) | CloseReason::Discarded(CloseMode::Close) => {
                 self.client.shutdown().await;
             }
-            // A client that is about to be killed must not see its connection close first.
+            // The client is about to be killed. Keep its connection open, so that it cannot react
+            // to a disconnect before it dies.
             CloseReason::GateClosed => tokio::select! {
                 () = self.client.drain() => {}
                 () = self.context.closing.cancelled() => {}
@@ -1022,8 +1039,8 @@ impl PgConnection {
     }
 }
 
-/// Returns the changes that a completed call made to queue tables. Any changes made by other calls
-/// are reported directly to the interceptor.
+/// Returns the changes that `call` made to queue tables. `watcher` may also find changes that other
+/// calls made. Those changes are reported directly to the interceptor instead of being returned.
 pub(super) async fn table_effects(
     watcher: &TableWatcher,
     context: &ConnectionContext,
@@ -1083,24 +1100,27 @@ fn not_scram() -> CloseReason {
     CloseReason::Upstream("did not complete the SCRAM exchange".to_owned())
 }
 
-/// The name of the invalid statement that the proxy sends to make a transaction fail. Using a name
-/// leaves the client's unnamed statement intact.
+/// The name under which the proxy prepares an invalid statement to make a transaction fail. Without
+/// a name, the invalid statement would replace the client's unnamed prepared statement.
 const INJECTED_ERROR_NAME: &str = "rehearsal_injected_error";
 
 const INJECTED_ERROR_TEXT: &str = "rehearsal fails this transaction on purpose";
 
-/// The name of the proxy's own savepoint, statement and portal. No application should use it.
+/// The name of the savepoint, prepared statement and portal that the proxy creates to roll back a
+/// round trip. Applications are unlikely to use the same name.
 const ROLLBACK_NAME: &str = "rehearsal_rollback";
 
-/// The way to roll back a round trip.
+/// A method of rolling back a round trip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RollbackStrategy {
-    /// For a `COMMIT`: roll back the transaction first, so that the `COMMIT` has nothing to commit.
+    /// The round trip is a `COMMIT`. Roll back the transaction first, so that the `COMMIT` has
+    /// nothing to commit.
     Commit,
-    /// Inside the client's transaction: roll back to a savepoint.
+    /// The round trip is inside a transaction. Create a savepoint first, and roll back to it
+    /// afterwards.
     Savepoint,
-    /// Outside a transaction: run the round trip in a new transaction, and roll that transaction
-    /// back.
+    /// The round trip is outside a transaction. Run it in a new transaction, and roll that
+    /// transaction back.
     OwnTransaction,
 }
 
@@ -1190,8 +1210,8 @@ fn parse_late_reply(
     }
 }
 
-/// Discards the client's data until it disconnects. Closing a socket with unread data would send a
-/// reset.
+/// Discards the client's data until the client disconnects. Closing a socket that has unread data
+/// would send a TCP reset.
 async fn drain_client(client: &mut Option<BufferedSocket>) {
     match client {
         Some(client) => client.drain().await,

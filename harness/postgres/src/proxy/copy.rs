@@ -17,15 +17,16 @@ enum Expected {
     Nothing,
     Rows,
     /// All rows were sent. In the extended protocol, the server now waits for a `Sync` before it
-    /// replies. It has ignored any `Sync` that came before the rows.
+    /// replies. An earlier `Sync` does not count, because the server ignores `Sync` during a
+    /// `COPY`.
     Sync,
 }
 
-/// The client-side state of `COPY FROM STDIN` on one connection.
+/// Tracks how much of a `COPY FROM STDIN` the client has sent on one connection.
 #[derive(Debug, Default)]
 pub(super) struct CopyIn {
     expected: Expected,
-    /// The number of bytes still missing from the current frame.
+    /// The number of bytes of the current `CopyData` frame that have not been forwarded yet.
     frame_remaining: usize,
 }
 
@@ -35,15 +36,16 @@ pub(super) struct Piece {
     pub(super) bytes: Bytes,
     /// Whether the client sent `Terminate` in the middle of the rows.
     pub(super) terminated: bool,
-    /// Whether the data includes a `Sync` that ends the round trip. Only set if the client sent the
-    /// `COPY` statement with a `Flush`.
+    /// Whether `bytes` includes the `Sync` that ends the round trip. This is only set if the client
+    /// followed the `COPY` statement with a `Flush` instead of a `Sync`.
     pub(super) synced: bool,
 }
 
-/// The state of the round trip that the rows belong to.
+/// The state of the round trip that contains the `COPY` statement.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CopyContext {
-    /// The client message that came at the end of the `COPY` statement, before any rows.
+    /// The message with which the client submitted the `COPY` statement, such as `Query`, `Sync` or
+    /// `Flush`.
     pub(super) end: SegmentEnd,
     /// Whether the server has rejected the rows.
     pub(super) failed: bool,
@@ -61,16 +63,18 @@ impl CopyIn {
         self.expected = Expected::Nothing;
     }
 
-    /// Returns whether more client data belongs to this round trip.
+    /// Returns whether the client still has to send data for the current `COPY`.
     pub(super) fn is_open(&self) -> bool {
         self.expected != Expected::Nothing || self.frame_remaining > 0
     }
 
-    /// Removes the next piece of `COPY` data from `buffer`, and passes its row bytes to `on_data`.
-    /// Returns `None` if more bytes are needed or the next message is not part of a `COPY`.
+    /// Removes the next piece of `COPY` data from `buffer`, and passes the row data in that piece
+    /// to `on_data`. Returns `None` if more bytes are needed or the next message is not part of a
+    /// `COPY`.
     ///
-    /// Rows that the client sends early stay buffered until the server asks for them. Rows that
-    /// arrive between round trips are left over from the previous `COPY`.
+    /// During a round trip, rows stay in `buffer` until the server asks for them. Between round
+    /// trips, `context` is `None`. Rows that arrive then are left over from the previous `COPY`,
+    /// and are returned immediately.
     pub(super) fn take(
         &mut self,
         buffer: &mut BytesMut,
@@ -128,7 +132,8 @@ impl CopyIn {
         }))
     }
 
-    /// Returns the expected message after a frame other than `CopyData`.
+    /// Returns the message to expect after the client sends a frame with `tag`. The frame must not
+    /// be `CopyData`.
     fn expected_after(&self, tag: u8, context: Option<CopyContext>) -> Expected {
         let Some(CopyContext { end, failed }) = context else {
             return Expected::Nothing;

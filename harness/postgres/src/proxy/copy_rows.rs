@@ -10,7 +10,7 @@ use super::{Bind, CopiedRows};
 /// The maximum number of rows to keep.
 const MAX_ROWS: usize = 10_000;
 
-/// The maximum number of bytes to keep.
+/// The maximum total size of the rows to keep, in bytes.
 const MAX_BYTES: usize = 4 << 20;
 
 /// The signature at the start of a binary `COPY`.
@@ -22,7 +22,8 @@ pub(super) struct RowReader {
     format: CopyFormat,
     /// The bytes of an incomplete row.
     pending: Vec<u8>,
-    /// The number of bytes in `pending` that are known to contain no row terminator.
+    /// The number of bytes at the start of `pending` that were already searched for the end of the
+    /// row.
     scanned: usize,
     quoted: bool,
     is_past_header: bool,
@@ -35,7 +36,7 @@ pub(super) struct RowReader {
 enum Next {
     /// A row and its length in bytes.
     Row(Vec<Bind>, usize),
-    /// A header of this many bytes.
+    /// A header to skip, and its length in bytes.
     Skip(usize),
     /// More bytes are needed.
     Partial,
@@ -91,7 +92,7 @@ impl RowReader {
 
     /// Returns all parsed rows.
     pub(super) fn finish(mut self) -> CopiedRows {
-        // The last line may have no terminator.
+        // The last line may not end with a newline.
         if !self.pending.is_empty() && self.format != CopyFormat::Binary {
             self.push(b"\n");
         }
@@ -222,8 +223,8 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// Decodes a binary field of unknown type. Printable text is kept as is. Otherwise the type is
-/// guessed from the length.
+/// Decodes a binary field of unknown type. If the field is printable UTF-8, it is treated as text.
+/// Otherwise its type is guessed from its length.
 fn decode_untyped(field: &[u8]) -> Bind {
     let is_text = |text: &str| text.chars().all(|ch| !ch.is_control());
     if let Some(text) = std::str::from_utf8(field).ok().filter(|text| is_text(text)) {

@@ -1,4 +1,5 @@
-//! Frames of the v3 protocol: a one-byte tag, a four-byte length and a body.
+//! Reads and writes the frames of version 3 of the PostgreSQL protocol. A frame consists of a
+//! one-byte tag, a four-byte length and a body.
 
 use bytes::{BufMut, BytesMut};
 
@@ -77,7 +78,8 @@ pub(super) fn is_server_tag(tag: u8) -> bool {
     b"123ACDEGHIKNRSTVWZcdnstv".contains(&tag)
 }
 
-/// Returns whether a server may send this tag at any time, outside a reply.
+/// Returns whether the server may send a frame with this tag at any time, even if the client has
+/// not sent a request.
 pub(super) fn is_asynchronous(tag: u8) -> bool {
     matches!(tag, b'A' | b'N' | b'S')
 }

@@ -1,4 +1,5 @@
-//! Detects idempotent statements, whose result does not depend on the previous values of a row.
+//! Detects idempotent updates. An update is idempotent if the values that it writes do not depend
+//! on the row's previous values.
 
 use std::fmt::Write as _;
 
@@ -7,8 +8,8 @@ use rehearsal_core::timestamps::mask_timestamps;
 
 use super::call::{Bind, Statement};
 
-/// Returns the values that the statement assigns, in a canonical form. Returns `None` if a value
-/// depends on anything outside the statement, as in `set n = n + 1`.
+/// Returns the table, columns and values that the statement assigns, as one string with timestamps
+/// masked. Returns `None` if the statement is not an idempotent update, as in `set n = n + 1`.
 pub(super) fn resulting_state(statement: &Statement) -> Option<String> {
     let assigned = statement.sql.assignments()?;
     let mut state = assigned.table.clone();

@@ -12,8 +12,8 @@ use super::call::ReturnedRow;
 use super::input_rows::InputRow;
 use crate::proxy::table;
 
-/// Selects the IDs in the rows of one statement. It searches the SQL once and reuses the result for
-/// every row.
+/// Selects the IDs in the rows of one statement. Create one selector per statement, so that the SQL
+/// is not searched again for every row.
 pub(super) struct IdSelector<'m> {
     values: Values,
     /// The queue tables that the statement mentions.
@@ -24,7 +24,7 @@ enum Values {
     All,
     /// The bind values at these positions.
     Positions(Vec<usize>),
-    /// The default: only values that are unlikely to equal an ID by chance.
+    /// Only the values that are unlikely to equal an ID by chance. This is the default.
     Distinctive,
 }
 
@@ -56,8 +56,9 @@ impl<'m> IdSelector<'m> {
         Self { values, queues }
     }
 
-    /// Returns the IDs in a row. If the statement mentions a queue table, every value is also
-    /// returned as a possible queue message ID.
+    /// Returns the values in `row` that may be IDs. If the statement mentions a queue table, any
+    /// value may be the ID of a row in that table. The result then also contains each value
+    /// formatted as a queue message ID (`queue/value`).
     pub(super) fn in_row(&self, row: &InputRow) -> Vec<String> {
         let mut ids: Vec<String> = match &self.values {
             Values::All => row.values().cloned().collect(),
@@ -81,8 +82,10 @@ impl<'m> IdSelector<'m> {
         rows.iter().flat_map(|row| self.in_row(row)).collect()
     }
 
-    /// Returns the IDs in a result row. Small numbers are ignored, because they often equal an ID
-    /// by chance. The exceptions are a queue's ID column and the values in `requested`.
+    /// Returns the values in a result row that may be IDs. Small numbers are ignored, because they
+    /// often equal an ID by chance. A small number is still used if it is in a queue table's ID
+    /// column, or if it is in `requested`, which holds the IDs that the client sent with the
+    /// statement.
     pub(super) fn in_returned(
         &self,
         row: &ReturnedRow,

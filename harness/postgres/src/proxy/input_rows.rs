@@ -1,5 +1,6 @@
-//! Extracts the input rows of a statement: `VALUES` tuples, `COPY` rows, and the elements of
-//! unnested arrays or JSON. Each row may belong to a different message.
+//! Extracts the *input rows* of a statement, which are the rows of values that the client sent. An
+//! input row is a `VALUES` tuple, a `COPY` row, or one element of an array that the statement
+//! expands with a function such as `unnest`. Each input row may belong to a different message.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +13,8 @@ use super::{Bind, Statement};
 /// The values of one input row.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct InputRow {
-    /// The values, keyed by bind position. For a `COPY`, the key is the column number. A bind that
-    /// holds a list has several values.
+    /// The values, keyed by bind position (1 for `$1`). For a `COPY`, the key is the column number.
+    /// A position has several values if its bind value is an array or a JSON object.
     pub(super) by_position: BTreeMap<usize, Vec<String>>,
 }
 
@@ -49,9 +50,9 @@ pub(super) fn rows(statement: &Statement) -> Vec<InputRow> {
     elements(statement)
 }
 
-/// Returns the rows of an insert that exactly duplicate an earlier row of the same insert. Two rows
-/// of the same job are not duplicates if any value differs. If the server did not write every row,
-/// the result is empty.
+/// Returns the rows of an insert that exactly duplicate an earlier row of the same insert. All
+/// values must be equal, not only the job ID. Returns no rows unless the server reported that it
+/// wrote every row of the insert.
 pub(super) fn duplicate_rows(statement: &Statement) -> Vec<InputRow> {
     let inserts = statement.sql.split(' ').next();
     let inserts = inserts.is_some_and(|verb| verb.eq_ignore_ascii_case("insert"));
@@ -71,8 +72,8 @@ pub(super) fn duplicate_rows(statement: &Statement) -> Vec<InputRow> {
         .collect()
 }
 
-/// Returns all values of each row. The entry is `None` if the row contains an SQL expression, whose
-/// value is unknown.
+/// Returns all values of each input row. A row is `None` if it contains an SQL expression, because
+/// the proxy does not know the value of an expression.
 fn complete_rows(statement: &Statement) -> Vec<Option<Vec<Bind>>> {
     if let Some(copied) = &statement.copied_rows {
         return copied.rows.iter().cloned().map(Some).collect();
@@ -105,8 +106,9 @@ fn complete_rows(statement: &Statement) -> Vec<Option<Vec<Bind>>> {
     (0..lists.first().map_or(0, Vec::len)).map(row).collect()
 }
 
-/// Returns one row for each `VALUES` tuple. Every row uses the bind positions of the first tuple.
-/// For example, in `values ($1, $2), ($3, $4)`, the second row stores `$3` at position 1.
+/// Returns one row for each `VALUES` tuple. In every row, a column is stored under the bind
+/// position that it has in the first tuple. For example, in `values ($1, $2), ($3, $4)`, the second
+/// row stores `$3` at position 1.
 fn tuples(statement: &Statement, values: &[Vec<Cell>]) -> Vec<InputRow> {
     let cell = |cell: &Cell| match cell {
         Cell::Parameter(number) => bind(statement, *number).map(texts).unwrap_or_default(),
@@ -133,8 +135,9 @@ fn tuples(statement: &Statement, values: &[Vec<Cell>]) -> Vec<InputRow> {
                 let texts = tuple.get(column).map(cell).unwrap_or_default();
                 by_position.insert(position, texts);
             }
-            // Binds outside the `VALUES` list apply to every row. Also store this tuple's binds
-            // under their real positions, unless the first tuple already uses those positions.
+            // Bind values outside the `VALUES` list belong to every row. In addition, store this
+            // tuple's bind values under their real positions, such as `$3` at position 3. Skip any
+            // position that the first tuple uses, because it was filled above.
             by_position.extend(outside.iter().cloned());
             let others = parameters(tuple).filter(|position| !columns.contains(position));
             by_position.extend(others.filter_map(bind_values));
@@ -151,8 +154,9 @@ fn parameters(tuple: &[Cell]) -> impl Iterator<Item = usize> {
     })
 }
 
-/// Returns one row per list element if the statement unnests lists of equal length. Otherwise
-/// returns a single row.
+/// Splits the bind values into rows if the statement expands arrays with a function such as
+/// `unnest`. Row N holds element N of each array. Returns a single row if the statement expands no
+/// arrays, or if the arrays differ in length.
 fn elements(statement: &Statement) -> Vec<InputRow> {
     let single_row = || vec![InputRow::new(statement.binds.iter().map(texts))];
     if !statement.sql.expands_arrays() {
@@ -192,7 +196,8 @@ fn texts(bind: &Bind) -> Vec<String> {
     }
 }
 
-/// Returns `text` itself. If `text` is a list or a JSON object, also returns the scalars in it.
+/// Returns a list that starts with `text`. If `text` is an array or a JSON object, the list also
+/// contains the scalar values inside it.
 fn parts(text: &str) -> Vec<String> {
     let mut parts = vec![text.to_owned()];
     if let Some(json) = json(text) {
@@ -203,7 +208,7 @@ fn parts(text: &str) -> Vec<String> {
     parts
 }
 
-/// Returns the scalars in each element of a list.
+/// Parses a JSON or PostgreSQL array, and returns the scalar values in each of its elements.
 fn list(text: &str) -> Option<Vec<Vec<String>>> {
     match json(text) {
         Some(Value::Array(elements)) => Some(
@@ -245,7 +250,7 @@ fn scalars(value: &Value, into: &mut Vec<String>) {
 fn array(text: &str) -> Option<Vec<Option<String>>> {
     let text = text.trim();
     let text = match text.strip_prefix('[') {
-        // Skip the explicit bounds.
+        // Skip a prefix that gives the array's bounds, such as `[0:1]=`.
         Some(bounds) => bounds.split_once("]=")?.1,
         None => text,
     };

@@ -2,7 +2,7 @@
 
 use super::frame::{Body, MalformedPg};
 
-/// A client message that borrows from the buffer.
+/// A parsed client message. Its fields borrow from the frame's body.
 #[derive(Debug, PartialEq)]
 pub(super) enum Message<'a> {
     Parse {
@@ -109,8 +109,8 @@ impl<'a> Message<'a> {
 }
 
 fn target(body: &mut Body<'_>) -> Result<Target, MalformedPg> {
-    // The server rejects any letter other than `S` and `P`, so it is safe to treat other letters as
-    // `P`.
+    // `S` means a statement and `P` means a portal. The server rejects any other letter, so it does
+    // not matter how the proxy treats other letters.
     Ok(if body.byte("the target")? == b'S' {
         Target::Statement
     } else {
@@ -136,7 +136,8 @@ fn values<'a>(body: &mut Body<'a>) -> Result<Vec<Value<'a>>, MalformedPg> {
     let count = usize::from(body.u16("the value count")?);
     (0..count)
         .map(|position| {
-            // An empty list means text, and a single format applies to all values.
+            // If `formats` is empty, all values are text. If it has one entry, all values use that
+            // format.
             let format = match formats.as_slice() {
                 [] => Format::Text,
                 [all] => *all,

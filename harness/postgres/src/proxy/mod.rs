@@ -9,8 +9,9 @@
 //! client ◀─ after? ◀─ complete reply, up to ReadyForQuery ◀── dependency
 //! ```
 //!
-//! `before?` and `after?` are the points at which the interceptor can hold a call or inject a
-//! fault. The *gate* blocks all traffic from a process that is being killed.
+//! `before?` and `after?` are the points at which the proxy consults the *interceptor*, the part of
+//! the harness that can delay a call or inject a fault. The *gate* blocks all traffic from a
+//! process that is being killed.
 //!
 //! # Calls
 //!
@@ -18,20 +19,25 @@
 //! is a call if it executes a statement. Other segments, which only prepare, describe or close
 //! statements, are forwarded without being reported.
 //!
-//! After a `Flush`, the implicit transaction stays open until the next `Sync`. That `Sync` counts
-//! as a call that commits but has no statements.
+//! Outside a transaction block, the statements in a segment that ends with `Flush` are not
+//! committed until the next `Sync`. That `Sync` therefore counts as a call, even if its own segment
+//! has no statements.
 //!
-//! Segments are processed one at a time. A pipelined segment waits until the previous reply has
-//! been delivered. If the client disconnects in the meantime, the segment is dropped.
+//! Segments are processed one at a time. If a client sends a segment without waiting for the
+//! previous reply, the proxy holds the segment until that reply has been delivered. If the client
+//! disconnects in the meantime, the segment is dropped.
 //!
 //! # Replies
 //!
-//! A reply is everything up to `ReadyForQuery`, or all output of a `Flush`. It is buffered
-//! completely, with two exceptions:
+//! A reply consists of all server messages up to `ReadyForQuery`. After a `Flush`, there is no
+//! `ReadyForQuery`, so the reply ends when every message in the segment has been answered. The
+//! proxy buffers the whole reply before delivering it, with two exceptions:
 //!
-//! - Rows beyond 8 MiB are streamed. The last command tag is still held back for the interceptor.
-//! - The server's request for `COPY` data is forwarded immediately, and so is the data. A `COPY`
-//!   counts as fully forwarded once its statement has been sent, even if data is still to come.
+//! - If a reply exceeds 8 MiB, its rows are streamed to the client. The last command tag is still
+//!   withheld until the interceptor has decided whether to inject a fault.
+//! - During `COPY FROM STDIN`, the server's request for data and the client's data are forwarded
+//!   immediately. A `COPY` counts as fully forwarded once its statement has been sent, even if the
+//!   client has more data to send.
 //!
 //! Between round trips, `NOTIFY` messages, notices and parameter changes are delivered immediately.
 //!
@@ -41,19 +47,25 @@
 //! error. The proxy detects this when `COMMIT` completes, or when `ReadyForQuery` reports that no
 //! transaction is open.
 //!
-//! - `COMMIT AND CHAIN` makes the earlier statements durable, although a transaction stays open.
-//! - A `COMMIT` whose command tag is `ROLLBACK` makes nothing durable.
-//! - Statements that are rolled back to a savepoint are dropped.
+//! - `COMMIT AND CHAIN` makes the earlier statements durable, although it immediately opens a new
+//!   transaction.
+//! - If the transaction has failed, the server answers `COMMIT` with the command tag `ROLLBACK`,
+//!   and nothing becomes durable.
+//! - Statements that `ROLLBACK TO SAVEPOINT` undoes never become durable.
 //! - Prepared transactions become durable at `COMMIT PREPARED`, which any session can run.
-//! - If a procedure commits, the proxy only learns of it when the `CALL` ends.
-//! - Transaction control statements appear in a call, but never count as durable.
-//! - Rows that the same transaction deletes again do not count as written.
-//! - Writes to a temporary table, or to a database that is not in the manifest, do not count.
+//! - If a stored procedure commits internally, the proxy treats its writes as durable only when the
+//!   `CALL` statement ends.
+//! - Statements such as `BEGIN` and `COMMIT` are listed in the request, but never among the durable
+//!   statements.
+//! - Rows that a transaction inserts and then deletes do not count as written.
+//! - Rows in a temporary table, or in a database that is not in the manifest, do not count as
+//!   written.
 //!
 //! # Result rows
 //!
-//! Result rows are parsed only if the database has queue tables or a stage captures a column. The
-//! proxy remembers each statement's columns, because clients often ask for them only once.
+//! Result rows are parsed only if the database has queue tables, or if a stage captures the value
+//! of a result column. The proxy remembers the result columns of each prepared statement, because
+//! clients often ask the server to describe a statement only once.
 //!
 //! # Faults
 //!
@@ -97,8 +109,8 @@ pub use self::statements::Statements;
 pub use rehearsal_manifest::protocol::postgres::{POSTGRES, PgConfig};
 use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 
-/// Opens a proxy in front of a whole server. Calls to any of its databases count as calls to the
-/// dependency.
+/// Opens a proxy in front of a whole server. Calls to every database on that server are treated as
+/// calls to the database that the manifest declares.
 ///
 /// # Errors
 /// Fails if no port is available.

@@ -1,8 +1,10 @@
-//! Tracks the prepared statements and portals of a session by name.
+//! Tracks the prepared statements and portals of a session by name. A *portal* is a prepared
+//! statement together with its bind values.
 //!
-//! A *segment* is the batch of client messages in one round trip. Changes are applied as soon as
-//! the client requests them, so that later messages in the segment can use the new names. A change
-//! is undone if the server rejects it.
+//! A *segment* is the batch of client messages in one round trip. When a message creates or closes
+//! a statement or portal, this module records the change without waiting for the server. This lets
+//! later messages in the same segment refer to the new name. If the server then rejects the
+//! message, the change is undone.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, OnceLock};
@@ -85,7 +87,8 @@ impl Execution {
         Self::new(Statement::new(label, binds), StatementKind::Plain)
     }
 
-    /// Returns the execution of `prepared` with the `arguments` of an SQL `EXECUTE` statement.
+    /// Resolves an SQL statement such as `EXECUTE name(1, 2)`. Returns an execution of `prepared`
+    /// that has `arguments` as its bind values.
     fn resolve_execute(&self, prepared: &Prepared, arguments: &[Cell]) -> Self {
         let binds = arguments
             .iter()
@@ -115,8 +118,8 @@ impl Execution {
 pub(super) struct SessionNames {
     statements: HashMap<Vec<u8>, Arc<Prepared>>,
     portals: HashMap<Vec<u8>, Arc<Portal>>,
-    /// The undo log of the current segment. Each entry holds the index of the message that made the
-    /// change.
+    /// The changes that the current segment made, so that they can be undone. Each entry includes
+    /// the index of the client message that made the change.
     undo: Vec<(usize, Undo)>,
 }
 
@@ -132,7 +135,8 @@ impl SessionNames {
         self.undo.clear();
     }
 
-    /// Undoes the changes that this segment made from `step` onward.
+    /// Undoes the changes made by the client message at index `step` and by all later messages in
+    /// the current segment.
     pub(super) fn undo_from(&mut self, step: usize) {
         while let Some((_, undo)) = self.undo.pop_if(|(changed_by, _)| *changed_by >= step) {
             match undo {
@@ -162,8 +166,8 @@ impl SessionNames {
     ) {
         let prepared = self.statements.get(statement).map_or_else(
             || {
-                // The proxy does not know this name. The server will reject it, unless the
-                // statement was prepared on the server, for example in a function.
+                // The proxy has not seen a statement with this name. The server will reject the
+                // `Bind`, unless server-side code such as a function prepared the statement.
                 let sql = format!("(statement `{}`)", lossy(statement)).into();
                 Arc::new(Prepared {
                     sql,
@@ -195,7 +199,8 @@ impl SessionNames {
     /// Records the result columns of a statement.
     pub(super) fn set_columns(&self, name: &[u8], columns: Columns) {
         if let Some(prepared) = self.statements.get(name) {
-            // The columns never change during a statement's lifetime.
+            // Ignore the error if the columns are already set, because a prepared statement's
+            // columns never change.
             let _ = prepared.columns.set(columns);
         }
     }
@@ -207,7 +212,8 @@ impl SessionNames {
         }
     }
 
-    /// Returns the statement and values that executing `portal` will run.
+    /// Returns the statement and bind values that the server runs when the client executes
+    /// `portal`.
     pub(super) fn resolve_portal(&self, portal: &[u8]) -> Execution {
         let Some(Portal {
             prepared,
@@ -215,8 +221,8 @@ impl SessionNames {
             formats,
         }) = self.portals.get(portal).map(Arc::as_ref)
         else {
-            // The portal is unknown. It is either a cursor that was opened in SQL, or a name that
-            // the server will reject.
+            // The proxy has not seen this portal. Either it is a cursor that was opened with SQL,
+            // or it does not exist and the server will report an error.
             return Execution::unknown(format!("(portal `{}`)", lossy(portal)), Vec::new());
         };
         let execution = Execution {
@@ -272,7 +278,8 @@ impl SessionNames {
         }
     }
 
-    /// Drops the unnamed statement and portal, as a simple query does.
+    /// Forgets the unnamed statement and the unnamed portal. The server drops both when it runs a
+    /// simple query.
     pub(super) fn drop_unnamed(&mut self) {
         self.statements.remove(&b""[..]);
         self.portals.remove(&b""[..]);
@@ -283,7 +290,8 @@ impl SessionNames {
         self.portals.clear();
     }
 
-    /// Applies a completed statement that changes names, such as `PREPARE` or `DEALLOCATE`.
+    /// Updates the stored statements and portals after an SQL statement such as `PREPARE` or
+    /// `DEALLOCATE` has completed.
     pub(super) fn on_completed(&mut self, execution: &Execution) {
         match &execution.kind {
             StatementKind::Prepare { name } => {

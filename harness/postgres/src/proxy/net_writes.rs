@@ -1,5 +1,4 @@
-//! Corrects row counts when a transaction inserts rows and then removes them again before it
-//! commits.
+//! Corrects the row counts of inserts whose rows are removed later in the same transaction.
 
 use std::collections::BTreeSet;
 
@@ -45,13 +44,14 @@ pub(super) fn discount_removed_rows(executed: &mut [Execution]) {
 #[derive(Default)]
 struct Inserts<'s> {
     fresh: Vec<&'s mut Statement>,
-    /// Inserts that were already followed by a delete. Later deletes do not change their row
-    /// counts.
+    /// Inserts whose row counts were already adjusted for a `DELETE` on this table. Further
+    /// `DELETE` statements do not adjust them again.
     uncertain: Vec<&'s mut Statement>,
 }
 
-/// Applies a delete to an earlier insert. If the delete refers to the inserted values, the rows
-/// count as removed. Otherwise the row count becomes unknown.
+/// Adjusts the row count of an insert after a `DELETE` on the same table. The count becomes zero if
+/// the `DELETE` selected rows by the inserted values and removed at least as many rows as were
+/// inserted. Otherwise the count becomes `None`, which means unknown.
 fn apply_delete(inserted: &mut Statement, delete_values: &[&str], deleted: Option<u64>) {
     let row_count = inserted.row_count;
     if row_count.is_none_or(|rows| rows == 0) {

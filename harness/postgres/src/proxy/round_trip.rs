@@ -37,7 +37,7 @@ pub(super) struct PgSession {
     has_backslash_escapes: bool,
 }
 
-/// The amount of processing that result rows need.
+/// Determines whether the proxy parses and keeps result rows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum RowHandling {
     #[default]
@@ -92,7 +92,7 @@ impl Step {
     }
 }
 
-/// The state of a reply after a frame.
+/// Indicates whether a reply is complete after its latest frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
     More,
@@ -105,12 +105,14 @@ pub(super) enum Progress {
 #[derive(Debug)]
 pub(super) struct RoundTrip {
     pub(super) end: SegmentEnd,
-    /// The steps that have no response yet. `answered` counts the steps before them.
+    /// The steps that the server has not responded to yet. `answered` is the number of steps that
+    /// it has responded to.
     steps: VecDeque<Step>,
     answered: usize,
     /// The statements that the transaction executed before this round trip.
     earlier: Statements,
-    /// The tag of the frame that completes each step. Used to build a fake success reply.
+    /// For each step, the tag of the server frame that completes the step. These tags are used to
+    /// build a fake success reply.
     response_tags: Vec<u8>,
     tags: Vec<String>,
     error: Option<PgError>,
@@ -252,21 +254,21 @@ impl RoundTrip {
         })
     }
 
-    /// Adds a `Sync` to this round trip. Without this, the `Sync` would start a round trip of its
-    /// own.
+    /// Extends this round trip with a `Sync` that the client sent after its `COPY` data. Otherwise,
+    /// that `Sync` would start a separate round trip.
     pub(super) fn extend_to_sync(&mut self) {
         self.end = SegmentEnd::Sync;
         self.steps.push_back(Step::Sync);
     }
 
-    /// Records data of the current `COPY`.
+    /// Parses row data that the client sent for the current `COPY`.
     pub(super) fn on_copy_data(&mut self, rows: &[u8]) {
         if let Some(reader) = &mut self.rows {
             reader.push(rows);
         }
     }
 
-    /// Returns the pending executions, in order.
+    /// Returns the statements of this round trip that the server has not completed yet, in order.
     pub(super) fn executions(&self) -> impl Iterator<Item = &Execution> {
         self.steps.iter().flat_map(|step| match step {
             Step::Execute(execution) | Step::Function(execution) => {
@@ -280,7 +282,9 @@ impl RoundTrip {
         })
     }
 
-    /// Updates the session just before forwarding. A simple query replaces the unnamed statement.
+    /// Updates `session` just before the round trip is forwarded. If the round trip is a simple
+    /// query, the server will drop the unnamed prepared statement, so the session must forget it
+    /// too.
     pub(super) fn on_forward(&self, session: &mut PgSession) {
         if self.steps.iter().any(|step| matches!(step, Step::Query(_))) {
             session.names.drop_unnamed();
@@ -291,8 +295,8 @@ impl RoundTrip {
         self.is_complete
     }
 
-    /// Returns a summary of the reply for tracking queue tables. The returned values are moved into
-    /// the summary.
+    /// Returns the parts of the reply that are needed to track queue tables. The values of the
+    /// result rows are moved into the summary, so call this only once.
     pub(super) fn take_summary(&mut self) -> ReplySummary {
         let status = self.status.unwrap_or(TransactionStatus::Open);
         ReplySummary {

@@ -1,4 +1,5 @@
-//! Finds the IDs in the queue rows that a call changed, and the stages that those changes reach.
+//! Finds the IDs in the queue table rows that a call changed, and matches those row changes against
+//! stages.
 
 use rehearsal_manifest::{Pattern, RowChange, Stage};
 use rehearsal_proxy::call::{IdCandidate, Item, QueueEffect, Reply, Subject};
@@ -32,8 +33,8 @@ fn item_ids(item: &Item) -> Vec<IdCandidate> {
     ids
 }
 
-/// Returns the IDs and captured values of each row change that matches `pattern`. Returns `None` if
-/// no change matches.
+/// Returns a `Subject` for each row change that matches `pattern`. It holds the row's IDs and the
+/// values that `stage` captures. Returns `None` if no change matches.
 pub(super) fn matching_rows(
     stage: &Stage,
     pattern: &Pattern,

@@ -7,7 +7,8 @@ use bytes::{Bytes, BytesMut};
 use super::frame::{self, HEADER_LEN, MalformedPg};
 use super::message::Message;
 
-/// A sequence of client messages that ends with a message that asks the server to respond.
+/// The client messages of one round trip. The last message, such as `Sync` or `Query`, asks the
+/// server to respond or to close the connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Segment {
     pub(super) bytes: Bytes,
@@ -80,7 +81,8 @@ impl Segment {
     }
 }
 
-/// Splits segments off a growing buffer without scanning any byte twice.
+/// Extracts complete segments from a buffer as data arrives. It remembers its position, so that no
+/// byte is scanned twice.
 #[derive(Debug, Default)]
 pub(super) struct Segmenter {
     frames: Vec<Frame>,
@@ -128,7 +130,7 @@ mod tests {
     const EXECUTION: &[u8] = b"B\0\0\0\x1c\0sqlx_s_1\0\0\x01\0\x01\0\x01\0\0\0\x02\0\x07\0\0\
         E\0\0\0\x09\0\0\0\0\0S\0\0\0\x04";
 
-    /// One segment of each kind.
+    /// A client byte stream that has a segment for each kind of `SegmentEnd`.
     const STREAM: &[u8] = b"P\0\0\0\x16s\0select $1\0\0\x01\0\0\0\x17D\0\0\0\x07Ss\0H\0\0\0\x04\
         S\0\0\0\x04Q\0\0\0\x0dselect 1\0C\0\0\0\x06P\0S\0\0\0\x04\
         F\0\0\0\x0e\0\0\0\x01\0\0\0\0\0\0d\0\0\0\x05xX\0\0\0\x04";

@@ -27,7 +27,8 @@ pub(super) fn values(statement: &Statement, column: &str) -> Vec<String> {
             found.extend(inserted(rest, column));
         } else if let Some(source) = operand(&tokens[at..], column) {
             let is_bound = source.iter().any(|it| matches!(it, Token::Parameter(_)));
-            // In `set pin = v.pin from (values ...) v`, the value is elsewhere in the statement.
+            // In a statement such as `update t set pin = v.pin from (values ...) v`, the value does
+            // not follow the `=`. It could be anywhere in the statement.
             let is_indirect = updates_from_rows && !source.is_empty() && !is_bound;
             found.extend(if is_indirect { &tokens[..] } else { source });
         }
@@ -38,7 +39,8 @@ pub(super) fn values(statement: &Statement, column: &str) -> Vec<String> {
             match statement.binds.get(index)? {
                 Bind::Null => None,
                 Bind::Text(text) => Some(text.clone()),
-                // Use the same escapes as the history.
+                // Escape the bytes as the history file does, so that the value is found and masked
+                // there.
                 Bind::Opaque { bytes, .. } => {
                     let quoted = format!("{bytes:?}");
                     Some(quoted[2..quoted.len() - 1].to_owned())
@@ -50,8 +52,8 @@ pub(super) fn values(statement: &Statement, column: &str) -> Vec<String> {
     found.into_iter().filter_map(value).collect()
 }
 
-/// Returns the other operand if `tokens` starts with `column = ...`, `value = column` or
-/// `(a, column) = ...`.
+/// Returns the expression that is assigned to `column` or compared with it. Returns `None` unless
+/// `tokens` starts with a form such as `column = ...`, `$1 = column` or `(a, column) = ...`.
 fn operand<'t, 'a>(tokens: &'t [Token<'a>], column: &str) -> Option<&'t [Token<'a>]> {
     match tokens {
         [name, rest @ ..] if is_name(*name, column) => Some(expression(rest)),
@@ -78,7 +80,8 @@ fn is_name(token: Token<'_>, name: &str) -> bool {
     token.name().is_some_and(|it| it.eq_ignore_ascii_case(name))
 }
 
-/// Returns the tokens up to the next comma, closing parenthesis or clause at the same depth.
+/// Returns the tokens up to the next comma, closing parenthesis or keyword from `CLAUSES`. Tokens
+/// inside nested parentheses do not end the expression.
 fn expression<'t, 'a>(tokens: &'t [Token<'a>]) -> &'t [Token<'a>] {
     let mut depth = 0_usize;
     let end = tokens.iter().position(|token| {
@@ -93,7 +96,7 @@ fn expression<'t, 'a>(tokens: &'t [Token<'a>]) -> &'t [Token<'a>] {
     &tokens[..end.unwrap_or(tokens.len())]
 }
 
-/// Splits off the items of the parenthesized list at the start of `tokens`.
+/// Removes a parenthesized list from the start of `tokens`, and returns its comma-separated items.
 fn list<'t, 'a>(tokens: &mut &'t [Token<'a>]) -> Option<Vec<&'t [Token<'a>]>> {
     let mut items = Vec::new();
     let mut separator = "(";

@@ -9,7 +9,8 @@ use crate::proxy::table::TableWatcher;
 /// The shared state of the database that the manifest declares.
 #[derive(Clone, Debug, Default)]
 pub struct DatabaseState {
-    /// The database's name, or `None` to accept sessions in any database.
+    /// The database's name. If `None`, every database on the server is treated as the declared
+    /// database.
     pub database: Option<String>,
     /// The transactions that are prepared for two-phase commit.
     pub prepared: PreparedTransactions,
@@ -37,8 +38,9 @@ impl DatabaseState {
     }
 }
 
-/// Prepared transactions by identifier. Any session can commit a prepared transaction, even after
-/// the process that prepared it has exited.
+/// The statements of each transaction that is prepared for two-phase commit, keyed by the name
+/// given to `PREPARE TRANSACTION`. Any session can commit such a transaction, even after the
+/// process that prepared it has exited.
 #[derive(Clone, Debug, Default)]
 pub struct PreparedTransactions(Arc<Mutex<BTreeMap<String, Vec<Statement>>>>);
 

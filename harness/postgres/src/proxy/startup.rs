@@ -1,6 +1,7 @@
 //! Handles the start of a connection: encryption requests, cancel requests and the startup packet.
 //!
-//! If the client's process is being killed, its *gate* is closed and nothing is forwarded.
+//! Each client process has a *gate*, which the harness closes just before it kills the process.
+//! While the gate is closed, the proxy forwards nothing from that process.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -26,7 +27,8 @@ const CANCEL_REQUEST: u32 = 80_877_102;
 /// The server's own limit on the length of a startup packet.
 const MAX_STARTUP_LEN: usize = 10_000;
 
-/// The cancel keys that the server issued for one proxy's connections.
+/// The cancel keys of the connections that go through one proxy. The server gives each connection a
+/// secret key, which the client must present to cancel a running statement.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CancelKeys(Arc<Mutex<HashSet<Bytes>>>);
 
@@ -50,7 +52,7 @@ impl CancelKeys {
     }
 }
 
-/// Keeps a cancel key registered until it is dropped.
+/// Removes a key from `CancelKeys` when this guard is dropped.
 pub(super) struct CancelKeyGuard {
     keys: CancelKeys,
     key: Bytes,
@@ -68,14 +70,14 @@ impl Drop for CancelKeyGuard {
 
 /// The purpose of a new connection.
 enum StartupRequest {
-    /// A session, with the complete startup packet.
+    /// A request to start a session. Holds the complete startup packet.
     Session(Bytes),
     /// A request to cancel a running statement. `key` identifies the connection that runs it.
     Cancel { packet: Bytes, key: Bytes },
 }
 
-/// Serves a connection until both the client and the server have closed it. Returns the reason that
-/// it ended.
+/// Serves a connection until both the client and the server have closed it. Returns a description
+/// of why the connection ended.
 pub(super) async fn serve(
     client: Stream,
     context: ConnectionContext,
@@ -112,8 +114,8 @@ pub(super) async fn serve(
     let upstream = match upstream {
         Ok(upstream) => upstream,
         Err(error) => {
-            // The proxy has already accepted the client, so it cannot refuse the connection. Reset
-            // it instead.
+            // The proxy has already accepted the client's connection, so it is too late to refuse
+            // it. Reset the connection instead.
             let _ = client.stream.reset_on_close();
             return format!("cannot connect to the dependency: {error}");
         }
@@ -305,7 +307,8 @@ async fn cancel(
     let forwarded = context.proxy.gate.forward(upstream.write(packet)).await;
     let mut upstream = BufferedSocket::new(upstream);
     upstream.shutdown().await;
-    // The server closes the connection once it has signaled the other session.
+    // Wait for the server to close this connection. It does so after it has told the target session
+    // to cancel its statement.
     upstream.drain().await;
     match forwarded {
         Ok(Extent::Full) => "forwarded a cancel request".to_owned(),

@@ -1,4 +1,4 @@
-//! The statements of a transaction, shared by all its calls.
+//! A list of a transaction's statements, which all calls in that transaction share.
 
 use std::fmt;
 use std::sync::Arc;

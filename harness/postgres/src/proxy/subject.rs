@@ -1,7 +1,7 @@
 //! Correlates SQL statements with messages and stages.
 //!
-//! A *subject* is a part of a call that belongs to at most one message, such as a statement or a
-//! row. It holds the IDs that identify the message.
+//! A *subject* is a part of a call, such as a statement or a row, that belongs to at most one
+//! message. Each subject holds the IDs that identify its message.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -70,7 +70,8 @@ impl Correlate for PgRequest {
         }]
     }
 
-    /// For a `COMMIT`, returns the IDs of the whole transaction.
+    /// Returns the IDs in the statements that this call committed and in the queue table rows that
+    /// it changed. For a `COMMIT`, this covers the whole transaction.
     fn durable_ids(
         &self,
         manifest: &Manifest,
@@ -87,8 +88,9 @@ impl Correlate for PgRequest {
         }
     }
 
-    /// Adds the IDs of the queue rows that the call changed. If a function changed the rows, their
-    /// IDs do not appear in the SQL.
+    /// Returns the same subjects as `subjects_before`, plus the IDs of the queue table rows that
+    /// the call changed. Those IDs do not appear in the SQL if a database function changed the
+    /// rows.
     fn subjects_after(
         &self,
         manifest: &Manifest,
@@ -180,9 +182,9 @@ fn statement_subjects(
     (!matching.is_empty()).then(|| subjects(context, stage, &matching))
 }
 
-/// Finds the statements in a transaction that contain `text` and wrote something. Returns their
-/// subjects, or `None` if there is no such statement. A subject without an ID falls back to the IDs
-/// of the whole transaction.
+/// Finds the statements in a transaction that contain `text` and may have written rows. Returns
+/// their subjects, or `None` if there is no such statement. If a subject's own IDs identify no
+/// message, the IDs of the whole transaction are used instead.
 fn transaction_subjects(
     context: CallContext<'_>,
     stage: &Stage,
@@ -210,8 +212,8 @@ fn transaction_subjects(
         // If some rows have their own IDs, a row without an ID belongs to no message. It must not
         // inherit the transaction's IDs.
         let has_row_ids = rows > 1 && subjects.iter().any(|subject| !subject.ids.is_empty());
-        // If the statement wrote only some of its input rows, the reply does not show which rows
-        // those were.
+        // If the statement wrote fewer rows than the client sent, the reply does not show which
+        // rows were written.
         let effect = match effect {
             Effect::Rows(written) if rows > 1 => {
                 if usize::try_from(written).is_ok_and(|written| written < rows) {
@@ -228,8 +230,8 @@ fn transaction_subjects(
             }
             subject.effect.clone_from(&effect);
         }
-        // If one subject covers the whole statement, add a subject for each duplicate row.
-        // Otherwise every row already has its own subject.
+        // If the whole statement has only one subject, add a subject for each duplicate row, so
+        // that the duplicates are counted. With several subjects, every row already has its own.
         if rows == 1 {
             subjects.extend(duplicate_subjects(context, statement, &subjects[0]));
         }
@@ -299,8 +301,8 @@ fn subjects(context: CallContext<'_>, stage: &Stage, statements: &[&Statement]) 
         .collect()
 }
 
-/// Returns the bind values that `stage` captures from the statements. If several statements provide
-/// the same name, the first value is used.
+/// Returns the bind values that `stage` captures from the statements, keyed by capture name. If
+/// several statements have a value for the same name, the first value is used.
 fn common_captures(stage: &Stage, statements: &[&Statement]) -> Captured {
     let mut captured = Captured::new();
     for statement in statements {
@@ -313,8 +315,11 @@ fn common_captures(stage: &Stage, statements: &[&Statement]) -> Captured {
     captured
 }
 
-/// Returns one subject for the whole statement. If `stage` captures values from several rows,
-/// returns one subject per row instead. A row's own values override the values in `common`.
+/// Returns the subjects of a statement. Usually there is one subject for the whole statement. If
+/// `stage` captures values and the statement has several rows, there is one subject per row.
+///
+/// Each subject starts with the captured values in `common`. Values from the subject's own rows
+/// override them.
 fn subjects_for_statement(
     context: CallContext<'_>,
     stage: &Stage,
@@ -374,7 +379,8 @@ pub(super) fn captured_columns(
     stage.columns().filter_map(capture_column).collect()
 }
 
-/// Returns the name and position of each bind that a stage captures from this statement.
+/// Returns the capture name and bind position of each bind value that `stage` captures from
+/// `statement`.
 fn captured_binds<'s>(stage: &'s Stage, statement: &Statement) -> Vec<(&'s String, usize)> {
     let bind = |(name, selector): (&'s String, &CaptureSource)| match selector {
         CaptureSource::Bind(selector) if statement.sql.find(&selector.statement).is_some() => {
@@ -385,7 +391,8 @@ fn captured_binds<'s>(stage: &'s Stage, statement: &Statement) -> Vec<(&'s Strin
     stage.capture.iter().filter_map(bind).collect()
 }
 
-/// Returns the value of each bind in `binds`, taken from the first row that has a value for it.
+/// Looks up each bind position of `binds` in `rows`, and returns the values keyed by capture name.
+/// Each value comes from the first row that has a value at that position.
 fn capture(binds: &[(&String, usize)], rows: &[InputRow]) -> Captured {
     let mut captured = Captured::new();
     for (name, position) in binds {

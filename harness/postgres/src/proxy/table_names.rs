@@ -1,5 +1,6 @@
-//! Resolves table names within a session. Temporary tables are private to the session, so writes to
-//! them do not count as durable. Unqualified names are resolved through the search path.
+//! Tracks the session state that determines which table a name refers to: the temporary tables and
+//! the search path. Writes to a temporary table do not count as durable, because no other session
+//! can see that table.
 
 use std::collections::BTreeSet;
 
@@ -11,11 +12,12 @@ pub(super) struct TableNames {
     temporary: BTreeSet<String>,
     /// The temporary tables that are dropped on commit.
     until_commit: BTreeSet<String>,
-    /// The first schema in the search path, if the session chose one.
+    /// The first schema in the search path, or `None` if the session uses the default search path.
     schema: Option<String>,
     /// The value of `schema` at the start of the session.
     initial_schema: Option<String>,
-    /// The value of `schema` before a `SET LOCAL`. It is restored when the transaction ends.
+    /// The value that `schema` had before a `SET LOCAL`. This value is restored when the
+    /// transaction ends.
     after_commit: Option<SavedSchema>,
 }
 
@@ -76,7 +78,8 @@ impl TableNames {
         self.set_schema(self.initial_schema.clone(), false);
     }
 
-    /// Drops the tables and settings that last only until commit.
+    /// Handles a commit. Forgets the tables that were created with `ON COMMIT DROP`, and undoes any
+    /// `SET LOCAL` of the search path.
     pub(super) fn commit(&mut self) {
         for name in std::mem::take(&mut self.until_commit) {
             self.temporary.remove(&name);

@@ -12,12 +12,14 @@ use super::{Statement, Statements, TransactionStatus};
 pub(super) struct Transaction {
     /// The status in the last `ReadyForQuery`.
     status: TransactionStatus,
-    /// The statements that have not been rolled back, excluding transaction control statements.
+    /// The statements of this transaction that have not been rolled back. Statements such as
+    /// `BEGIN` and `SAVEPOINT` are not stored.
     executed: Vec<Execution>,
-    /// A copy of the first statements in `executed`, in a list that each call can clone cheaply.
+    /// A copy of `executed` that each call can clone cheaply. It may lack the newest statements
+    /// until `statements` updates it.
     shared: Statements,
-    /// The indexes in `executed` of suspended portals. A portal is suspended if the client has
-    /// fetched only some of its rows.
+    /// The indexes in `executed` of the suspended statements. A statement is suspended if the
+    /// client has fetched only some of its result rows.
     suspended: Vec<usize>,
     savepoints: Vec<Savepoint>,
     tables: TableNames,
@@ -48,7 +50,7 @@ impl Default for Transaction {
 }
 
 impl Transaction {
-    /// Records the schema that the session starts with, which is the first in its search path.
+    /// Records the first schema in the search path that the session starts with.
     pub(super) fn begin_session(&mut self, schema: Option<String>) {
         self.tables.begin(schema);
         self.tables_at_start.clone_from(&self.tables);
@@ -66,13 +68,15 @@ impl Transaction {
         self.shared.clone()
     }
 
-    /// Returns whether an implicit transaction has statements that the next `Sync` will commit.
+    /// Returns whether the client has run statements without a `BEGIN` that are not committed yet.
+    /// The next `Sync` will commit them.
     pub(super) fn awaits_sync(&self) -> bool {
         self.status == TransactionStatus::Idle && !self.executed.is_empty()
     }
 
-    /// Returns whether these statements commit a transaction if they succeed. Set `ends_implicit`
-    /// if an implicit transaction ends after the last statement.
+    /// Returns whether statements of the given `kinds` commit a transaction if they succeed. Set
+    /// `ends_implicit` if the statements are followed by an automatic commit of any work outside a
+    /// `BEGIN` block, as happens at a `Sync`.
     pub(super) fn commits<'a>(
         &self,
         kinds: impl Iterator<Item = &'a StatementKind>,
@@ -112,8 +116,8 @@ impl Transaction {
         durable: &mut Vec<Statement>,
     ) {
         match executed.kind {
-            // The tag is `COMMIT` only after the commit succeeded. It is `ROLLBACK` if the
-            // transaction had failed.
+            // The server answers a `COMMIT` with the command tag `COMMIT` if it committed, and with
+            // `ROLLBACK` if the transaction had already failed.
             StatementKind::Commit { .. } => {
                 if tag == "COMMIT" {
                     durable.extend(self.commit());
@@ -146,8 +150,9 @@ impl Transaction {
         }
     }
 
-    /// Records that the client fetched some of a portal's rows. The statement has already taken
-    /// effect, but the server sends its command tag only after the last row.
+    /// Records that the client fetched only some of a statement's result rows. The statement has
+    /// already taken effect, but the server does not send the command tag until the client has
+    /// fetched the last row.
     pub(super) fn suspended(&mut self, executed: Execution) {
         match self.find_suspended(&executed) {
             Some(earlier) => {
@@ -189,7 +194,8 @@ impl Transaction {
         if let Some(resolution) = self.tables.resolution() {
             executed.statement.sql = executed.statement.sql.in_session(resolution);
         }
-        // Only a suspended portal can be executed again.
+        // A command tag means that the statement is complete. The client cannot fetch more rows
+        // from its portal, so forget the portal's name.
         if !tag.is_empty() {
             executed.portal = None;
         }
@@ -199,7 +205,8 @@ impl Transaction {
         self.executed.push(executed);
     }
 
-    /// Returns the earlier, suspended execution of the same portal as `executed`.
+    /// If `executed` continues a suspended statement, returns that statement. The two then have the
+    /// same portal name.
     fn find_suspended(&mut self, executed: &Execution) -> Option<&mut Execution> {
         let portal = executed.portal.as_ref()?;
         let mut indexes = self.suspended.iter().copied();
@@ -215,8 +222,8 @@ impl Transaction {
         self.suspended.retain(|&at| at < len);
     }
 
-    /// Handles `ReadyForQuery`. If an implicit transaction has committed, appends its statements to
-    /// `durable`.
+    /// Handles `ReadyForQuery`. If the server has committed statements that ran without a `BEGIN`,
+    /// appends them to `durable`.
     pub(super) fn on_ready(
         &mut self,
         status: TransactionStatus,

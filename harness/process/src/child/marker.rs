@@ -1,11 +1,12 @@
-//! Tags a process and its descendants so that they can be found later.
+//! Tags a process and its descendants with a *marker*, so that they can be found later.
 //!
 //! The marker is a number that is stored as the hard limit of `RLIMIT_RSS`. Linux does not enforce
 //! this limit, but preserves it across fork and exec (see setrlimit(2)). The marker therefore
 //! survives even if a process leaves its session and clears its environment.
 //!
-//! Making the harness a subreaper is not enough. The harness would adopt orphans without knowing
-//! which process started them, and would lose track of them if it were killed itself.
+//! An alternative is to make the harness a subreaper (`PR_SET_CHILD_SUBREAPER`), so that it becomes
+//! the parent of orphaned descendants. However, the harness would not know which process had
+//! started each orphan. It would also lose track of the orphans if it were killed itself.
 
 use std::fs;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,11 +17,13 @@ use rehearsal_core::ids::RunId;
 /// The name of the limit in `/proc/PID/limits`.
 const LIMIT: &str = "Max resident set";
 
-/// The number of low bits that hold the process counter, which wraps around.
+/// The number of low bits in a marker that hold a counter. The counter increases for each started
+/// process, and wraps around.
 const COUNTER_BITS: u32 = 20;
 const COUNTER_MASK: u64 = (1 << COUNTER_BITS) - 1;
 
-/// A hash of the run ID combined with a counter. The hash function is stable across builds.
+/// A number that identifies a started process and its descendants. The high bits are a hash of the
+/// run ID, and the low bits are a counter. Every build of the harness computes the same hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Marker(u64);
 
@@ -32,9 +35,11 @@ impl Marker {
         Self(Self::for_run(run).0 | counter)
     }
 
-    /// Returns the part that all markers of a run share.
+    /// Returns a marker whose counter is zero. All markers of `run` have the same high bits as this
+    /// marker.
     pub(crate) fn for_run(run: &RunId) -> Self {
-        // FNV-1a. Bit 62 makes the value too large to be a real memory limit.
+        // The hash function is FNV-1a. Bit 62 is set below, so that a marker is too large to be
+        // mistaken for a real memory limit.
         let hash = run
             .as_str()
             .bytes()
@@ -47,8 +52,8 @@ impl Marker {
     /// Marks the current process and its future descendants. This only makes system calls, so it is
     /// safe to call between `clone` and `exec`.
     ///
-    /// Only root can raise a hard limit. For other users, this does nothing if a lower limit is
-    /// already set.
+    /// Only root can raise a hard limit. For other users, this function therefore has no effect if
+    /// the current hard limit is lower than the marker.
     pub(crate) fn apply(self) {
         let _ = crate::kernel::limit_resident_set(self.0);
     }
@@ -58,7 +63,7 @@ impl Marker {
         read(pid) == Some(self)
     }
 
-    /// Returns whether a process has any marker of the same run.
+    /// Returns whether a process has a marker from the same run as this marker.
     pub(crate) fn matches_run(self, pid: Pid) -> bool {
         read(pid).is_some_and(|marker| marker.0 & !COUNTER_MASK == self.0 & !COUNTER_MASK)
     }

@@ -1,12 +1,14 @@
 //! Spawns a process. The setup between `clone` and `exec` requires `unsafe`.
 //!
-//! Each process has a harness thread that starts it, waits for it and reaps it. That thread must
-//! outlive the process, because the kernel sends the parent-death signal when the parent *thread*
-//! exits.
+//! For each process, the harness has one thread that starts the process, waits for it and reaps it.
+//! The kernel is asked to kill the process when its parent dies, using the *parent-death signal*
+//! (`PR_SET_PDEATHSIG`). The kernel sends that signal when the parent thread exits, even if the
+//! harness keeps running. The thread must therefore outlive the process.
 //!
-//! The child shares the harness's memory until `exec`. `posix_spawn` does the same, but cannot set
-//! resource limits or the parent-death signal. `fork` would copy the page tables and cause extra
-//! page faults, and that cost grows with the number of running rehearsals.
+//! This module uses `clone`, so that the child shares the harness's memory until `exec`.
+//! `posix_spawn` also shares memory, but it cannot set resource limits or the parent-death signal.
+//! `fork` would copy the page tables and cause extra page faults, and that cost grows with the
+//! number of running rehearsals.
 
 #![expect(unsafe_code, reason = "setting up a child before `exec` requires it")]
 
@@ -35,7 +37,8 @@ use crate::variables::Variables;
 
 /// The search path if `PATH` is not set, as in execvp(3).
 const DEFAULT_PATH: &str = "/bin:/usr/bin";
-/// The child's stack size in bytes, not counting the copy of its argument list.
+/// The size of the child's stack in bytes. `Launch::spawn` adds room for a copy of the argument
+/// pointers.
 const STACK_SIZE: usize = 128 * 1024;
 
 /// The user and group to run a process as.
@@ -67,14 +70,14 @@ pub(crate) struct Launch {
 /// How a process is isolated from the harness, and whether it outlives the harness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Isolation {
-    /// A new process group. The process is killed when the thread that started it exits.
+    /// The process runs in a new process group. It is killed when the thread that started it exits.
     Group,
-    /// Like `Group`, but the process is also PID 1 of a new namespace, so the kernel kills all its
-    /// descendants when it exits.
+    /// Like `Group`, but the process is also PID 1 of a new PID namespace. When it exits, the
+    /// kernel kills all its descendants.
     ///
     /// Requires `CAP_SYS_ADMIN`. The calling thread cannot start other processes afterward.
     Namespace,
-    /// A new session that outlives the harness.
+    /// The process runs in a new session, and keeps running after the harness exits.
     Detached,
 }
 
@@ -95,7 +98,7 @@ impl Launch {
         let mut stack = vec![0; STACK_SIZE + size_of_val(exec.arguments.pointers.as_slice())];
         // A process that runs as another user must never have access to the harness's memory.
         let shares_memory = self.account.is_none();
-        // The harness's signal handlers must not run in the child.
+        // Block all signals, so that the harness's signal handlers cannot run in the child.
         let unblocked = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
         // SAFETY: all signals are blocked, and `child` only makes system calls. It does not
         // allocate, lock or panic.
@@ -105,7 +108,8 @@ impl Launch {
             .expect("the previous signal mask is valid");
         let pid = spawned?;
         drop(failure_writer);
-        // A successful `exec` closes the pipe without writing to it.
+        // If the child fails, it writes the error number to the pipe. If `exec` succeeds, the pipe
+        // is closed and the read fails.
         let mut number = [0; 4];
         if failure.read_exact(&mut number).is_err() {
             return Ok(pid);
@@ -135,8 +139,9 @@ impl Launch {
             setpgid(Pid::from_raw(0), Pid::from_raw(0))?;
             kernel::die_with_parent()?;
         }
-        // Check whether the harness exited before the parent-death signal was set. A process in a
-        // new PID namespace cannot see its parent, so the watchdog process kills it instead.
+        // If the harness died before the parent-death signal was set up, the signal will never
+        // arrive, so give up now. This check is impossible in a new PID namespace, where the parent
+        // is not visible. In that case, the harness's watchdog process kills the child instead.
         if self.isolation == Isolation::Group && getppid() != harness {
             return Err(Errno::ESRCH);
         }
@@ -156,7 +161,8 @@ pub(crate) fn reap(pid: Pid) -> ExitOutcome {
 /// The arguments of `exec`, built in the parent because the child must not allocate.
 struct Exec {
     directory: CString,
-    /// The paths to try, from the child's `PATH`. Each one contains a slash.
+    /// The paths at which to look for the program, based on the child's `PATH`. Each path contains
+    /// a slash, so that `exec` does not search `PATH` again.
     candidates: Vec<CString>,
     arguments: CStringArray,
     variables: CStringArray,
@@ -231,15 +237,17 @@ fn c_string(text: impl AsRef<OsStr>) -> io::Result<CString> {
 
 /// Resets signal dispositions and disables core dumps. Runs in the child.
 ///
-/// Ignored signals are inherited, so without the reset, a signal that the harness ignores (as under
-/// `nohup`) would not reach the child. Core dumps are disabled because they delay the exit.
+/// A child inherits the set of ignored signals. Without the reset, the child would ignore every
+/// signal that the harness ignores, such as SIGHUP under `nohup`. Core dumps are disabled because
+/// writing one delays the exit of a crashed process.
 fn reset_inherited_state() -> nix::Result<()> {
     for number in Signal::iterator() {
-        // SAFETY: the default disposition runs no handler. The call fails harmlessly for SIGKILL
+        // SAFETY: the default disposition runs no handler. `signal` fails harmlessly for SIGKILL
         // and SIGSTOP.
         let _ = unsafe { signal(number, SigHandler::SigDfl) };
     }
-    // Unlike 0, a limit of 1 also disables dumps that are piped to a program (see core(5)).
+    // Use a limit of 1 instead of 0. A limit of 0 does not disable core dumps that the kernel pipes
+    // to a program (see core(5)).
     let (_, hard) = getrlimit(Resource::RLIMIT_CORE)?;
     setrlimit(Resource::RLIMIT_CORE, hard.min(1), hard)
 }
@@ -253,8 +261,9 @@ fn limit_memory(limit: u64) -> nix::Result<()> {
     setrlimit(Resource::RLIMIT_DATA, hard.min(limit), hard.min(limit))
 }
 
-/// Restores the default SIGCHLD disposition. While SIGCHLD is ignored, the kernel discards exit
-/// statuses and reuses PIDs immediately.
+/// Restores the default SIGCHLD disposition if the harness ignores that signal. While SIGCHLD is
+/// ignored, the kernel reaps children automatically. Their exit statuses would be lost, and their
+/// PIDs could be reused at once.
 fn restore_sigchld() -> io::Result<()> {
     let status = fs::read_to_string("/proc/self/status")?;
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

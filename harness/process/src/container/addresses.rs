@@ -1,7 +1,9 @@
 //! Allocates the IP addresses of a container network.
 //!
-//! A partitioned container is disconnected from the network, so the engine's own allocator would
-//! give its address to the next container. This pool keeps the address reserved.
+//! To simulate a network partition, the harness disconnects a container from the network. The
+//! container engine would then give that container's address to the next container that starts. The
+//! harness therefore allocates addresses itself, so that the disconnected container can get its
+//! address back.
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
@@ -11,7 +13,7 @@ use std::net::{IpAddr, Ipv4Addr};
 pub(super) struct AddressPool {
     /// The next address that has never been allocated.
     next: u32,
-    /// The broadcast address, which is the exclusive upper bound.
+    /// The subnet's broadcast address. Only lower addresses are allocated.
     end: u32,
     /// The host's address, which is never allocated.
     gateway: Ipv4Addr,
@@ -39,8 +41,8 @@ impl AddressPool {
 
     /// Allocates an address, or returns `None` if all are in use.
     ///
-    /// Released addresses are reused last, so that a new container is unlikely to be mistaken for
-    /// the previous user of its address.
+    /// A released address is reused only when no fresh addresses are left. This makes it unlikely
+    /// that a new container is mistaken for an earlier container that had the same address.
     pub(super) fn allocate(&mut self) -> Option<Ipv4Addr> {
         if Ipv4Addr::from(self.next) == self.gateway {
             self.next += 1;

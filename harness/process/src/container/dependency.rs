@@ -24,7 +24,7 @@ use crate::output::Logs;
 /// The interval between retries.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The time to keep retrying a failed pause request.
+/// How long to keep retrying if the engine fails to suspend the container.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The configuration of a dependency container.
@@ -38,7 +38,8 @@ pub struct ContainerOptions {
     pub environment: BTreeMap<String, String>,
     /// Arguments for the image's entry point.
     pub arguments: Vec<String>,
-    /// Files to copy into the container before it starts, as path and content.
+    /// The files to copy into the container before it starts. Each entry holds a path and the
+    /// file's content.
     pub files: Vec<(String, String)>,
     pub logs: Logs,
 }
@@ -50,7 +51,8 @@ pub struct DependencyContainer {
     options: ContainerOptions,
     container: String,
     pause_pool: PausePool,
-    /// `None` after the container has been removed.
+    /// The idle container that holds this dependency's network address. `None` after `remove` has
+    /// been called.
     pause: Mutex<Option<PauseContainer>>,
     address: SocketAddr,
     volumes: Vec<String>,
@@ -132,7 +134,7 @@ impl DependencyContainer {
         self.address
     }
 
-    /// Returns the logs, which cover all restarts.
+    /// Returns the logs, which include the output from before any restart.
     pub fn logs(&self) -> &Logs {
         &self.options.logs
     }
@@ -184,7 +186,8 @@ impl DependencyContainer {
         loop {
             let paused = self.engine.docker().pause_container(&self.container).await;
             match paused {
-                // The cgroup v1 freezer can give up under load, which leaves the container running.
+                // Under load, the kernel can fail to freeze a container that uses cgroup v1. The
+                // container then keeps running, so try again.
                 Err(error)
                     if error.to_string().contains("unable to freeze")
                         && started_at.elapsed() < PAUSE_TIMEOUT =>
@@ -259,8 +262,8 @@ impl DependencyContainer {
     }
 }
 
-/// Creates a volume for each `VOLUME` path of the image. Anonymous volumes would have no labels, so
-/// cleanup could not find them.
+/// Creates a labeled volume for each `VOLUME` path of the image. Otherwise the engine would create
+/// anonymous volumes, which cleanup could not find because they have no labels.
 async fn create_volumes(
     engine: &Engine,
     options: &ContainerOptions,

@@ -42,7 +42,8 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// Connects to the engine and records that the run may have containers to clean up.
+    /// Connects to the engine. Also notes in `registry` that cleanup must look for this run's
+    /// containers.
     ///
     /// # Errors
     /// Fails if the engine is unreachable, remote or too old.
@@ -115,8 +116,9 @@ impl Engine {
             .await?;
         let container = self.run(action, name, request).await?;
         let id = container.id().to_owned();
-        // Dropping the handle would remove the container, and would panic outside a runtime. The
-        // container is removed later by the caller or by the cleanup at the end of the run.
+        // Leak the handle, because dropping it would remove the container. Dropping it outside a
+        // Tokio runtime would also panic. The caller removes the container later, or else the
+        // cleanup at the end of the run does.
         std::mem::forget(container);
         Ok(id)
     }
@@ -139,12 +141,14 @@ impl Engine {
 
     /// Makes `testcontainers` use the engine's API version.
     ///
-    /// The `testcontainers` client defaults to the newest version, which older engines reject. The
-    /// client only lives as long as some container handle exists, and the negotiated version is
-    /// lost with it.
+    /// `testcontainers` has one shared Docker client. By default, that client uses the newest API
+    /// version, which older engines reject. The client can negotiate an older version, but it
+    /// exists only while some container handle exists. When the last handle is dropped, the client
+    /// and its negotiated version are lost.
     ///
-    /// This function therefore starts a throwaway container and negotiates the version during the
-    /// start. Keeping the returned handle keeps the client alive.
+    /// This function therefore starts a temporary container, and negotiates the version while that
+    /// container is starting. It returns the container's handle, which the caller must keep so that
+    /// the client stays alive.
     async fn pin_api_version(&self) -> Result<ContainerAsync<GenericImage>, EngineError> {
         let name = self.labels.name("anchor");
         let (repository, tag) = image::split(Image::Process.name());
@@ -172,7 +176,8 @@ impl Engine {
     }
 }
 
-/// Keeps the `testcontainers` client alive.
+/// A container handle that is never dropped, so that `testcontainers` keeps its Docker client. See
+/// `Engine::pin_api_version`.
 static KEEP_ALIVE_CONTAINER: OnceCell<ContainerAsync<GenericImage>> = OnceCell::const_new();
 
 /// Negotiates the API version. This uses another thread, because the caller is a synchronous
@@ -251,8 +256,8 @@ pub(super) async fn open(host: &str) -> Result<Docker, EngineError> {
     }
 }
 
-/// Returns `DOCKER_HOST`, or else the first default socket that exists. `testcontainers` uses the
-/// same rules.
+/// Returns the engine's address. This is `DOCKER_HOST` if it is set, and otherwise the first of
+/// Docker's usual socket paths that exists. `testcontainers` finds the engine in the same way.
 pub(crate) fn host(environment: &Variables) -> String {
     let variable = |name: &str| {
         environment

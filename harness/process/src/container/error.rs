@@ -5,7 +5,7 @@ use std::io;
 use testcontainers::TestcontainersError;
 use testcontainers::bollard::errors::Error as ApiError;
 
-/// The hint appended to errors that prevent the use of containers.
+/// The hint that is appended to an error if containers cannot be used at all.
 const WITHOUT_CONTAINERS: &str =
     "or run without containers using `--driver processes` and `provide: embedded`";
 
@@ -115,7 +115,8 @@ impl EngineError {
     }
 }
 
-/// Returns whether the resource does not exist.
+/// Returns whether the error means that the requested container, image or other resource does not
+/// exist.
 pub(super) fn is_missing(api_error: &ApiError) -> bool {
     has_status(api_error, 404)
 }

@@ -32,15 +32,16 @@ pub enum Image {
     Process,
     /// A PostgreSQL server.
     Postgres,
-    /// The embedded SQS server. The fields are the path of the `rehearse` binary and the image
-    /// name.
+    /// The embedded SQS server. The first field is the path of the `rehearse` binary, and the
+    /// second is the image name.
     Queue(PathBuf, String),
     /// A user-specified image.
     Named(String),
 }
 
 impl Image {
-    /// Returns the image for the embedded SQS server. Its tag changes whenever the binary does.
+    /// Returns the image for the embedded SQS server. The image's tag changes whenever the binary
+    /// at `program` changes.
     pub fn queue(program: &Path) -> Self {
         let metadata = std::fs::metadata(program).map(|file| (file.len(), file.modified().ok()));
         let digest = Sha256::digest(format!("{}{metadata:?}", program.display()));
@@ -88,8 +89,9 @@ impl Image {
         }
     }
 
-    /// Returns whether this is a built-in image that still has the label of an earlier run.
-    /// Containers would inherit that label, so the image must be rebuilt.
+    /// Returns whether this is a built-in image that is labeled with the ID of an earlier run. Such
+    /// an image must be rebuilt, because new containers would inherit the label and appear to
+    /// belong to that run.
     fn has_stale_labels(&self, image: &ImageInspect) -> bool {
         let labels = image
             .config
@@ -139,7 +141,8 @@ impl Image {
             .spawn()
             .map_err(|error| failed(error.to_string()))?;
         if let Some(mut input) = builder.stdin.take() {
-            // If the script exits early, its standard error explains why.
+            // Ignore a write error. It means that the script exited early, and the script's stderr
+            // is reported below.
             let _ = input.write_all(BUILD_SCRIPT.as_bytes()).await;
         }
         let built = builder
@@ -183,7 +186,8 @@ async fn pull(engine: &Engine, name: &str) -> Result<(), EngineError> {
 
 /// Splits an image reference into name and tag. The tag defaults to `latest`.
 ///
-/// A registry port stays in the name. `app@sha256:abc` becomes `app@sha256` and `abc`.
+/// The port of a registry, as in `localhost:5000/app`, is not mistaken for a tag. A reference with
+/// a digest is split at the colon, so `app@sha256:abc` becomes `app@sha256` and `abc`.
 pub(super) fn split(image: &str) -> (String, String) {
     match image.rsplit_once(':') {
         Some((name, tag)) if !tag.contains('/') => (name.to_owned(), tag.to_owned()),

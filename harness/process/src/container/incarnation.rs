@@ -37,22 +37,23 @@ use crate::variables::RUN_ID_VARIABLE;
 
 /// The directory where a host program is mounted in the container.
 const PROGRAM_DIRECTORY: &str = "/program";
-/// How often to check whether the process is suspended. Polling is needed because `wait` only works
-/// for children of the harness.
+/// How often to check whether the process is suspended. The harness has to poll, because the `wait`
+/// system call only works for the harness's own children.
 const POLL_INTERVAL: Duration = Duration::from_millis(4);
 /// The time to wait for SIGSTOP to take effect. An uninterruptible system call can delay it.
 const STOP_TIMEOUT: Duration = Duration::from_millis(500);
-/// The interval for polling after SIGSTOP. The first poll usually succeeds.
+/// How often to check whether a process has stopped after SIGSTOP. It has usually stopped by the
+/// first check.
 const STOP_POLL_INTERVAL: Duration = Duration::from_micros(200);
 /// The time to wait for remaining output after the process exits.
 const OUTPUT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time to wait for descendants to exit after SIGKILL.
 const DESCENDANT_KILL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The engine reports an exit by signal N as this value plus N.
+/// If signal N kills a container's process, the engine reports this value plus N as the exit code.
 const SIGNAL_EXIT_BASE: i64 = 128;
 
-/// Starts an incarnation in the namespaces of `pause`, the idle container that holds its network
-/// address.
+/// Starts an incarnation in a new container. The container shares the network namespace of `pause`,
+/// which is an idle container that keeps the network address across restarts.
 pub(super) async fn start(
     engine: &Engine,
     tasks: &TaskTracker,
@@ -164,14 +165,15 @@ fn request(
                 // Share the pause container's PID namespace. Otherwise the process would be PID 1
                 // and would ignore signals that it does not handle.
                 host.pid_mode = Some(pause_namespace.clone());
-                // Sharing the IPC namespace and disabling seccomp cuts startup time by a third. The
-                // program is not isolated in these ways on the host either.
+                // Sharing the IPC namespace and disabling seccomp reduces the startup time by a
+                // third. This is acceptable, because the program has neither kind of isolation when
+                // it runs on the host.
                 host.ipc_mode = Some(pause_namespace.clone());
                 host.security_opt = Some(vec!["seccomp=unconfined".to_owned()]);
             }
             host.publish_all_ports = Some(false);
             host.memory = memory.and_then(|bytes| i64::try_from(bytes).ok());
-            // Setting both limits to the same value disables swap.
+            // `memory_swap` limits memory plus swap, so setting it equal to `memory` disables swap.
             host.memory_swap = host.memory;
             #[expect(
                 clippy::cast_possible_truncation,
@@ -213,17 +215,19 @@ struct HostProcess {
 }
 
 impl HostProcess {
-    /// Returns the process if it is visible and belongs to the container. The check is needed
-    /// because the engine may report a PID from another PID namespace.
+    /// Returns the host process with this PID, if it exists and belongs to `container`. If the
+    /// engine runs in another PID namespace than the harness, the PID that it reports may belong to
+    /// an unrelated process.
     fn find(pid: i32, container: &str) -> Option<Self> {
         let pid = Pid::from_raw(pid);
-        // Open the handle before checking, so that the PID cannot be reused in between.
+        // Open the handle first. If the check came first, another process could get the same PID
+        // before the handle is opened.
         let handle = Arc::new(kernel::open_process(pid).ok()?);
         is_in_container(pid, container).then_some(Self { pid, handle })
     }
 }
 
-/// Returns whether a host-visible process belongs to a container.
+/// Returns whether the process with this host PID runs in `container`.
 fn is_in_container(pid: Pid, container: &str) -> bool {
     std::fs::read_to_string(format!("/proc/{pid}/cgroup"))
         .is_ok_and(|groups| groups.contains(container))
@@ -235,7 +239,8 @@ struct ContainerControl {
     engine: Engine,
     id: String,
     process: Option<HostProcess>,
-    /// Whether SIGKILL was delivered directly.
+    /// Whether the harness sent SIGKILL to the process itself, instead of asking the engine to send
+    /// it.
     killed: Arc<AtomicBool>,
 }
 
@@ -264,8 +269,9 @@ impl Control for ContainerControl {
 }
 
 impl ContainerControl {
-    /// Suspends the process and its descendants, parents first. If a child were suspended between
-    /// `vfork` and `exec`, its parent would stay blocked in `vfork` and could never stop.
+    /// Suspends the process and its descendants. Each parent is suspended before its children.
+    /// Otherwise a child could be suspended between `vfork` and `exec`. Its parent would then stay
+    /// blocked in `vfork`, and SIGSTOP could not take effect there.
     fn stop(&self, process: &HostProcess) -> Result<(), Errno> {
         self.signal_directly(process, Signal::SIGSTOP)?;
         let mut stopped = vec![process.pid];
@@ -288,7 +294,7 @@ impl ContainerControl {
                 }
                 Ok(())
             }
-            // The process has exited, which the watcher is about to report.
+            // The process has already exited. `Watcher` will report the exit.
             Err(Errno::ESRCH) => Ok(()),
             Err(_) => self.signal_via_engine(signal),
         }
@@ -303,7 +309,7 @@ impl ContainerControl {
         });
         match response {
             Ok(Ok(())) => Ok(()),
-            // The container has exited or been removed, which the watcher is about to report.
+            // The container has already exited or been removed. `Watcher` will report the exit.
             Ok(Err(error)) if has_status(&error, 409) || is_missing(&error) => Ok(()),
             Ok(Err(_)) => Err(Errno::EPERM),
             Err(_) => Err(Errno::EIO),
@@ -336,7 +342,8 @@ impl Watcher {
             self.wait_for_exit(process).await;
             self.kill_descendants().await;
         }
-        // The exit status is already known, so do not wait for the engine to notice.
+        // If the harness sent SIGKILL itself, it knows the exit status. Report the exit now instead
+        // of waiting for the engine to notice it.
         if self.killed.load(Ordering::SeqCst) {
             self.shared
                 .publish_exit(ExitOutcome::Signal(Signal::SIGKILL as i32));
@@ -358,7 +365,8 @@ impl Watcher {
         let _ = tokio::task::spawn_blocking(kill_all).await;
     }
 
-    /// Publishes state changes until the process exits.
+    /// Waits until the process exits. Until then, updates the shared state whenever the process is
+    /// suspended or resumed.
     async fn wait_for_exit(&self, process: &HostProcess) {
         #[expect(
             deprecated,

@@ -5,12 +5,12 @@ use std::path::Path;
 
 use rehearsal_core::ids::RunId;
 
-/// The ID of the run that created the resource.
+/// The label that holds the ID of the run that created the resource.
 pub(super) const RUN: &str = "rehearsal.run";
-/// The directory where the harness keeps the cleanup records of its runs. This label distinguishes
-/// our resources from those of other users or machines that share the engine.
+/// The label that holds the directory in which the harness stores its cleanup records. It
+/// distinguishes our resources from those of other users or machines that use the same engine.
 pub(super) const STATE_ROOT: &str = "rehearsal.records";
-/// The purpose of the resource, such as `process` or `data`.
+/// The label that holds the purpose of the resource, such as `process` or `data`.
 pub(super) const PURPOSE: &str = "rehearsal.part";
 
 /// The labels of one run.
@@ -60,10 +60,11 @@ pub(super) fn has_run_prefix(name: &str, run: &str) -> bool {
     !run.is_empty() && name.starts_with(&name_prefix(run))
 }
 
-/// A filter for the engine's list endpoints.
+/// A filter for the Docker API requests that list containers, networks or volumes.
 pub(super) type Filter = HashMap<String, Vec<String>>;
 
-/// Returns a filter for a label, optionally with a specific value.
+/// Returns a filter that matches resources with `label`. If `value` is given, the label must have
+/// that value.
 pub(super) fn filter(label: &str, value: Option<&str>) -> Filter {
     let condition = match value {
         Some(value) => format!("{label}={value}"),

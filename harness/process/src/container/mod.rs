@@ -10,16 +10,19 @@
 //!    worker-1#2      api-1#1       shares that endpoint, one incarnation at a time
 //! ```
 //!
-//! As in Kubernetes, a *pause container* does nothing but hold a network namespace open. This has
-//! three benefits:
+//! As in Kubernetes, a *pause container* is an idle container that only keeps a network namespace
+//! alive. The container of a process joins that namespace. This has three benefits:
 //!
-//! - Network endpoints can be reused. Creating one takes three times as long as starting a process.
+//! - A new process can reuse an existing connection to the network. Connecting a container to the
+//!   network takes three times as long as starting a process.
 //! - A process keeps its address across restarts.
-//! - When a process is killed, the kernel can still close its connections. If the network
-//!   disappeared with the process, its peers would never see the connections close.
+//! - When a process is killed, the kernel can still close its TCP connections. If the namespace
+//!   disappeared with the process, the other end of each connection would never learn that it was
+//!   closed.
 //!
-//! Every resource has the run ID in a label and in its name. Cleanup only removes a resource if
-//! both match a run that has a cleanup record on disk.
+//! Every container, network and volume has the run ID both in a label and in its name. Cleanup
+//! removes such a resource only if its label and its name identify the same run, and that run has a
+//! cleanup record on disk.
 
 mod addresses;
 mod dependency;

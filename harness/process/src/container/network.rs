@@ -8,10 +8,11 @@ use testcontainers::bollard::query_parameters::InspectNetworkOptions;
 use super::engine::Engine;
 use super::error::{EngineError, has_status};
 
-/// The maximum number of subnets to try. A concurrent run can take a free subnet first.
+/// The maximum number of attempts to create a network. An attempt fails if a concurrent run takes
+/// the chosen subnet first.
 const MAX_ATTEMPTS: u32 = 20;
 
-/// An internal network, from which only the host is reachable.
+/// An internal Docker network. Its containers can reach each other and the host, but nothing else.
 #[derive(Clone, Debug)]
 pub(super) struct Network {
     pub(super) name: String,
@@ -58,8 +59,8 @@ impl Network {
         })
     }
 
-    /// Checks that the harness can bind the gateway address. This fails if the engine runs in a
-    /// virtual machine.
+    /// Checks that the harness can listen on the gateway address. It cannot if the engine runs in a
+    /// virtual machine, because the address then belongs to that virtual machine.
     fn check_gateway_is_local(&self, engine: &Engine) -> Result<(), EngineError> {
         TcpListener::bind(SocketAddr::from((self.gateway, 0)))
             .map(drop)
@@ -94,8 +95,8 @@ fn request(
     }
 }
 
-/// Finds a free subnet by creating a temporary network and reading the subnet that the engine
-/// chose. The engine knows which subnets and host routes are in use.
+/// Finds a free subnet by creating a temporary network and reading the subnet that the engine chose
+/// for it. The engine avoids subnets that other networks or the host's routes already use.
 async fn find_free_subnet(
     engine: &Engine,
     name: &str,

@@ -18,7 +18,9 @@ pub(super) struct Copied {
     stderr: u64,
 }
 
-/// Returns the part of a chunk that has not been copied yet, and advances `seen`.
+/// Returns the part of `chunk` that has not been copied yet. `copied` is the number of bytes to
+/// skip at the start of the stream. `seen` is the position of `chunk` in the stream, and is
+/// advanced past `chunk`.
 fn skip_copied<'p>(chunk: &'p [u8], copied: u64, seen: &mut u64) -> &'p [u8] {
     let skipped = copied.saturating_sub(*seen).min(chunk.len() as u64);
     *seen += chunk.len() as u64;
@@ -27,8 +29,8 @@ fn skip_copied<'p>(chunk: &'p [u8], copied: u64, seen: &mut u64) -> &'p [u8] {
 
 /// Copies a container's output to its logs until the container exits.
 ///
-/// After a restart, the engine sends the earlier output again. `copied` is the number of bytes to
-/// skip.
+/// After a container restarts, the engine sends its output again from the beginning. `copied` says
+/// how many bytes of each stream are already in the logs and must be skipped.
 pub(super) fn spawn_copy(
     engine: &Engine,
     id: &str,
@@ -46,7 +48,7 @@ pub(super) fn spawn_copy(
         let mut output = Box::pin(docker.logs(&id, Some(options)));
         let mut seen = Copied::default();
         while let Some(Ok(chunk)) = output.next().await {
-            // A write error loses output but must not fail the run.
+            // Ignore write errors. Losing some output is better than failing the run.
             let _ = match chunk {
                 LogOutput::StdErr { message } => {
                     stderr.write_all(skip_copied(&message, copied.stderr, &mut seen.stderr))

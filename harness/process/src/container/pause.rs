@@ -1,4 +1,6 @@
-//! Pause containers: idle containers that hold a network endpoint for other containers to share.
+//! Manages *pause containers*. A pause container is an idle container that is connected to a
+//! network and has an IP address. Other containers share its network namespace, so the address
+//! survives when they exit.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -35,8 +37,9 @@ struct PoolInner {
     addresses: Mutex<AddressPool>,
     idle: Mutex<Vec<Endpoint>>,
     retiring: tokio_util::task::TaskTracker,
-    /// Held while a container joins or leaves the network. If a join and a leave overlap, Docker
-    /// 20.10 can miscount the endpoints and then refuses to remove the network.
+    /// This lock is held while a container joins or leaves the network. If one container joins
+    /// while another leaves, Docker 20.10 can miscount the connected containers. It then refuses to
+    /// remove the network.
     membership_lock: tokio::sync::Mutex<()>,
 }
 
@@ -47,7 +50,8 @@ pub(super) struct PauseContainer {
     /// `None` only during `drop`.
     endpoint: Option<Endpoint>,
     partitioned: tokio::sync::Mutex<bool>,
-    /// Whether the container has ever been partitioned. Such a container is not reused.
+    /// Whether the container has ever been disconnected to simulate a network partition. If so, it
+    /// is removed on drop instead of returning to the pool.
     was_partitioned: std::sync::atomic::AtomicBool,
 }
 
@@ -87,7 +91,7 @@ impl PausePool {
         &self.0.network
     }
 
-    /// Takes an idle pause container, or creates one.
+    /// Takes an unused pause container from the pool, or creates one if there is none.
     pub(super) async fn take(&self) -> Result<PauseContainer, EngineError> {
         let idle = self
             .0
@@ -187,7 +191,7 @@ impl PausePool {
         self.addresses().release(endpoint.address);
     }
 
-    /// Removes the idle pause containers and the network.
+    /// Removes the unused pause containers and the network.
     pub(super) async fn close(&self) {
         self.0.retiring.close();
         self.0.retiring.wait().await;
@@ -200,7 +204,7 @@ impl PausePool {
     }
 }
 
-/// The action named in error messages.
+/// The text that completes the error message "the container engine failed to ...".
 const START_ACTION: &str = "start a pause container";
 
 fn start_error(reason: &str) -> EngineError {
@@ -265,7 +269,7 @@ impl PauseContainer {
         Ok(())
     }
 
-    /// Returns whether the engine reports the container as having no networks.
+    /// Returns whether the container is disconnected from all networks, according to the engine.
     pub(super) async fn is_partitioned(&self) -> Result<bool, EngineError> {
         let PoolInner { engine, .. } = &*self.pool.0;
         let inspected = engine

@@ -1,8 +1,10 @@
-//! Removes a run's containers, networks and volumes. The public functions are blocking.
+//! Removes a run's containers, networks and volumes. `remove_all` and `unrecorded` block the
+//! calling thread.
 //!
-//! A label alone does not prove ownership, because containers inherit the labels of their image. A
-//! resource is therefore only removed if its name also starts with the run's prefix. The run must
-//! also have a *record*: an on-disk list of resources to clean up.
+//! A label alone does not prove that a run created a resource, because containers inherit the
+//! labels of their image. A resource is therefore removed only if its name also starts with
+//! `rehearsal-` and the run ID. In addition, the run must have a *record*, which is its list on
+//! disk of resources to clean up.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
@@ -19,11 +21,11 @@ use super::engine::blocking;
 use super::error::{has_status, is_missing};
 use super::label::{Filter, RUN, STATE_ROOT, filter, has_run_prefix};
 
-/// The time to wait for the next resource to be removed.
+/// How long cleanup may go without removing a resource before it gives up.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The resources that were removed, and the errors for those that were not.
+/// The result of a cleanup: the resources that were removed, and the errors that occurred.
 #[derive(Debug, Default)]
 pub(crate) struct Removed {
     pub(crate) resources: BTreeSet<String>,
@@ -50,11 +52,12 @@ pub(crate) fn remove_all(host: &str, run: &str, state_root: &str) -> Removed {
     result.unwrap_or_else(|reason| Removed::failed(&reason))
 }
 
-/// Lists the resources whose run has no record. Each entry includes the command that removes the
-/// resource.
+/// Lists the resources that are labeled with a run that has no record. Each entry includes a
+/// command with which the user can remove the resource.
 ///
-/// A run always creates its record before any resource, so the owner of these resources is unknown.
-/// They are not removed automatically.
+/// A run always writes its record before it creates any resource. If the record is missing, the
+/// harness cannot be sure who created the resource, so it does not remove the resource
+/// automatically.
 pub(crate) fn unrecorded(host: &str, state_root: &Path) -> Vec<String> {
     let result = blocking(host, async |docker| {
         find(
@@ -73,10 +76,12 @@ pub(crate) fn unrecorded(host: &str, state_root: &Path) -> Vec<String> {
     unknown.map(|resource| resource.skipped_message()).collect()
 }
 
-/// Removes the run's resources. Containers go first, because they keep networks and volumes in use.
+/// Removes the run's resources. Containers are removed first, because a network or volume cannot be
+/// removed while a container uses it.
 ///
-/// Repeats until nothing is left. If the run was killed while creating a resource, that resource
-/// can still appear later.
+/// This function lists and removes resources repeatedly until none are left. If the run was killed
+/// while it was creating a resource, the engine may finish creating that resource during the
+/// cleanup.
 async fn remove(docker: &Docker, run: &str, should_remove: &dyn Fn(&Resource) -> bool) -> Removed {
     let mut resources = BTreeSet::new();
     let mut problems = Vec::new();
@@ -105,8 +110,8 @@ enum Round {
     Progress,
 }
 
-/// Retries until a resource is removed or none is left. Stores the errors of the last attempt in
-/// `problems`.
+/// Tries to remove the run's resources until at least one removal succeeds or no resources are
+/// left. Stores the errors of the last attempt in `problems`.
 async fn remove_round(
     docker: &Docker,
     run: &str,
@@ -164,7 +169,8 @@ struct Resource {
 }
 
 impl Resource {
-    /// Returns the ID of the run that created the resource, if the label and the name agree on it.
+    /// Returns the ID of the run that created the resource. Returns `None` unless the resource's
+    /// label and its name both contain that ID.
     fn run(&self) -> Option<&str> {
         let run = self.labels.get(RUN)?;
         has_run_prefix(&self.name, run).then_some(run)
@@ -222,7 +228,8 @@ async fn find(docker: &Docker, filters: &Filter) -> Result<Vec<Resource>, ApiErr
         .filters(filters)
         .build();
     for container in docker.list_containers(Some(options)).await? {
-        // A linked container has several names. Its own name is the one without an inner slash.
+        // A container that other containers link to has extra names of the form `/other/alias`. Its
+        // own name has the form `/name`.
         let mut names = container.names.unwrap_or_default().into_iter();
         let own = names.find(|name| !name.trim_start_matches('/').contains('/'));
         found.push(Resource {

@@ -33,8 +33,9 @@ pub struct Condition {
 impl Condition {
     /// Creates a condition that is met when `watch` resolves.
     ///
-    /// Error messages show `expected` after the word "expected". `watch` receives a handle with
-    /// which it records the result of each unsuccessful check.
+    /// `expected` describes the condition, and completes the phrase "expected ..." in error
+    /// messages. `watch` should record the result of each unsuccessful check in the
+    /// [`LastObservation`] that it receives.
     pub fn new<F>(expected: impl Into<String>, watch: impl FnOnce(LastObservation) -> F) -> Self
     where
         F: Future<Output = ()> + Send + 'static,

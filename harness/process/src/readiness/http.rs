@@ -11,7 +11,7 @@ use super::condition::Condition;
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The word that precedes a non-2xx status in the recorded result, as in `status 503`.
+/// The word before the status code in the description of a failed check, as in `status 503`.
 pub const STATUS_PREFIX: &str = "status";
 
 /// Returns a condition that is met when `GET http://address/path` returns 2xx.

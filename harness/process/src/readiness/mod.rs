@@ -22,8 +22,8 @@ use super::exit::ExitOutcome;
 /// The number of lines of output to include in an error.
 const OUTPUT_LINES: usize = 10;
 
-/// Waits until `condition` is met. The timeout is extended up to `max_timeout` while the process is
-/// busy.
+/// Waits until `condition` is met. As long as the process is using the CPU or writing output,
+/// `timeout` is extended, up to `max_timeout`.
 ///
 /// # Errors
 /// Fails if the timeout expires or the process exits first.
@@ -40,7 +40,8 @@ pub async fn wait_until_ready(
     } = condition;
     let cause = tokio::select! {
         biased;
-        // Check for an exit first, in case another process is responding on the same port.
+        // Check for an exit first. After an exit, `condition` could be met by another process that
+        // listens on the same port.
         outcome = child.exited() => Cause::Exited(outcome),
         () = met => return Ok(()),
         waited = timeout::expired(child, timeout, max_timeout) => Cause::TimedOut { timeout, waited },
@@ -61,7 +62,7 @@ pub enum Cause {
     Exited(ExitOutcome),
     TimedOut {
         timeout: Duration,
-        /// The actual wait, which is longer than the timeout if the process was busy.
+        /// The time actually waited. It is longer than `timeout` if the timeout was extended.
         waited: Duration,
     },
 }

@@ -20,14 +20,14 @@ pub fn max_timeout(timeout: Duration) -> Duration {
     timeout.saturating_mul(MAX_EXTENSION_FACTOR)
 }
 
-/// The fraction of time that a process must be runnable to count as busy. A process below this
-/// threshold is probably just polling.
+/// The fraction of time that a process must spend running or waiting for a CPU to count as busy. A
+/// process below this threshold is probably just polling.
 const MIN_BUSY_FRACTION: f64 = 0.1;
 
 /// Waits until `timeout` has expired and the process is no longer busy. Returns the time waited,
 /// which is limited by `max_timeout`.
 ///
-/// Activity is measured in periods of a quarter of `timeout`.
+/// The process's activity is sampled at intervals of `timeout / 4`.
 pub(super) async fn expired(child: &Child, timeout: Duration, max_timeout: Duration) -> Duration {
     let quarter = timeout / 4;
     let start = Instant::now();
@@ -43,7 +43,8 @@ pub(super) async fn expired(child: &Child, timeout: Duration, max_timeout: Durat
         previous = now;
         let waited = start.elapsed();
         if waited >= timeout && (!busy || waited + quarter > max_timeout) {
-            // Do not report timer jitter as an extension.
+            // Timers fire slightly late. Return exactly `timeout` in that case, so that the error
+            // does not claim that the timeout was extended.
             return if busy || waited > timeout + quarter / 2 {
                 waited
             } else {
@@ -78,7 +79,8 @@ impl Activity {
     }
 }
 
-/// Returns the runnable time of all threads, or zero if the kernel does not report it.
+/// Returns the total time that the process's threads have spent running or waiting for a CPU.
+/// Returns zero if the kernel does not report these times.
 fn cpu_time(pid: Pid) -> Duration {
     let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else {
         return Duration::ZERO;
@@ -109,7 +111,7 @@ mod tests {
         assert!(activity(300, 0).is_busier_than(&activity(100, 0), second));
         assert!(activity(0, 10).is_busier_than(&activity(0, 9), second));
         assert!(!activity(150, 9).is_busier_than(&activity(100, 9), second));
-        // The total decreases when a thread exits.
+        // The total CPU time decreases when a thread exits.
         assert!(!activity(50, 9).is_busier_than(&activity(100, 9), second));
     }
 

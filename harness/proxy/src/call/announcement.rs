@@ -1,4 +1,5 @@
-//! A stage that a process announces at its checkpoint URL.
+//! Parses checkpoint requests. A process sends such a request to report that it has reached a
+//! stage.
 
 use rehearsal_core::url::decode;
 use rehearsal_manifest::PathStep;

@@ -11,10 +11,11 @@ pub trait Batch {
     /// Returns the entries, or `None` if this request can only fail as a whole.
     fn entries(&self, manifest: &Manifest, dependency: &DependencyName) -> Option<Vec<BatchEntry>>;
 
-    /// Returns the request body without the refused entries.
+    /// Returns the request body without the entries in `refused`.
     fn body_without(&self, refused: &[RefusedEntry]) -> Bytes;
 
-    /// Returns the reply for a batch in which every entry was refused.
+    /// Builds a reply that reports a failure for every entry. Used when `refused` contains the
+    /// whole batch.
     fn all_failed(&self, refused: &[RefusedEntry]) -> Reply;
 
     /// Returns the dependency's reply with a failure added for each entry in `refused`. Returns
@@ -26,7 +27,7 @@ pub trait Batch {
 pub struct BatchEntry {
     /// Identifies the entry within its batch.
     pub id: String,
-    /// The values that may identify the entry's message.
+    /// The values in the entry that may identify the message that it belongs to.
     pub candidates: Vec<IdCandidate>,
 }
 

@@ -1,4 +1,5 @@
-//! Changes to a queue that the server's reply confirms, in the form that the engine records.
+//! The form in which the engine records a change to a queue, once the server's reply has confirmed
+//! the change.
 
 use serde_json::Value;
 
@@ -14,7 +15,7 @@ pub enum ConfirmedEffect {
         ids: Vec<IdCandidate>,
         item: Value,
     },
-    /// The position of a sent message in its FIFO message group.
+    /// The server assigned a sequence number to a message that was sent to a FIFO queue.
     Sequenced {
         queue: String,
         message_id: String,
@@ -32,7 +33,8 @@ pub enum ConfirmedEffect {
         receipt: String,
         /// The ID of the queue message, if the reply includes it.
         message_id: Option<String>,
-        /// Whether the queue kept the message despite the delete, if the server reports that.
+        /// Whether the message stayed in the queue even though the delete succeeded. `None` if the
+        /// server does not report this.
         kept: Option<bool>,
     },
     /// A command changed the queue in a way that the proxy cannot observe.

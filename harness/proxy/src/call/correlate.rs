@@ -1,7 +1,8 @@
-//! The protocol-independent interface for finding the IDs in a call and the stages that it reaches.
+//! The protocol-independent interface for finding out which IDs a call contains and which stages
+//! the call reaches.
 //!
 //! A *subject* is a part of a call that belongs to at most one message, such as a row or a batch
-//! entry. It holds the IDs that identify the message.
+//! entry. A subject holds the IDs that identify its message.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +25,8 @@ pub struct CallContext<'a> {
 
 /// Determines which messages a request belongs to and which stages it reaches.
 pub trait Correlate {
-    /// Returns all candidate IDs in the request, regardless of stage.
+    /// Returns all values in the request that may identify a message, whether or not the request
+    /// reaches a stage.
     fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<IdCandidate>;
 
     /// Returns the request's values in groups. Each group holds the values from one row, queue
@@ -38,8 +40,9 @@ pub trait Correlate {
         subjects_from_ids(std::iter::once(self.ids(manifest, dependency)))
     }
 
-    /// Returns the subjects of the request, including any that only the reply reveals. Returns
-    /// `None` if the request polled a queue and got no messages.
+    /// Returns the request's subjects once the reply has arrived. The reply can add subjects, such
+    /// as received queue messages. Returns `None` if the request polled a queue and got no
+    /// messages.
     fn subjects_after(
         &self,
         manifest: &Manifest,
@@ -49,7 +52,8 @@ pub trait Correlate {
         Some(self.subjects_before(manifest, dependency))
     }
 
-    /// Returns the IDs in everything that the request made durable.
+    /// Returns the candidate IDs in all data that the request stored durably. For a `COMMIT`, these
+    /// are the IDs in the whole transaction.
     fn durable_ids(
         &self,
         manifest: &Manifest,
@@ -78,7 +82,8 @@ pub trait Correlate {
             .collect()
     }
 
-    /// Returns the request's signature, which omits the values that differ between messages.
+    /// Returns the request in normalized form, without IDs and other values that differ between
+    /// messages.
     fn normalize(&self, context: CallContext<'_>) -> Signature;
 
     /// Returns the queues that the request polls. Each entry holds the queue's name on the server
@@ -97,13 +102,13 @@ pub trait Correlate {
         None
     }
 
-    /// Returns the job ID, if the request fetches a message's content from a stub.
+    /// If the request asks a stub for the content of a job, returns the ID of that job.
     fn requested_job(&self, _: &Manifest, _: &DependencyName) -> Option<String> {
         None
     }
 
-    /// Returns whether the request targets a resource declared in the manifest. Other requests
-    /// reach no stage.
+    /// Returns whether the request targets a resource, such as a queue, that the manifest declares.
+    /// A request for an undeclared resource never reaches a stage.
     fn is_declared(&self) -> bool {
         true
     }
@@ -112,21 +117,21 @@ pub trait Correlate {
     fn matches(&self, context: CallContext<'_>, pattern: &Pattern) -> bool;
 
     /// Returns one subject for each part of the request. Each subject includes the values that the
-    /// stage captures.
+    /// stage's `capture` setting selects.
     fn stage_subjects(&self, _context: CallContext<'_>, _stage: &Stage) -> Vec<Subject> {
         vec![Subject::default()]
     }
 
     /// Returns the subjects that reach `stage` before the request is forwarded, or `None` if the
-    /// request does not match.
+    /// request does not match `pattern`.
     fn stage_hit_before(
         &self,
         context: CallContext<'_>,
         stage: &Stage,
         pattern: &Pattern,
     ) -> Option<Vec<Subject>> {
-        // A global stage is not tied to a message, and a receive has no messages until it returns.
-        // Use one empty subject.
+        // A request to receive from a queue contains no messages yet. It can still reach a global
+        // stage, which is not tied to a message, so return one empty subject in that case.
         let is_global_receive = stage.is_global() && pattern.is_receive();
         self.matches(context, pattern).then(|| {
             if is_global_receive {
@@ -138,7 +143,7 @@ pub trait Correlate {
     }
 
     /// Returns the subjects that reached `stage` after the request took effect, or `None` if the
-    /// request does not match.
+    /// request does not match `pattern`.
     fn stage_hit_after(
         &self,
         context: CallContext<'_>,

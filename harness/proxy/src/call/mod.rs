@@ -1,8 +1,9 @@
 //! Protocol-independent calls and replies.
 //!
-//! A proxy wraps its parsed values in a [`Request`] and a [`Reply`]. The engine reads them through
-//! [`ProtocolRequest`], [`Correlate`] and [`ProtocolResponse`]. Only protocol-specific code
-//! downcasts them with `get`.
+//! A proxy wraps each parsed request in a [`Request`] and each parsed response in a [`Reply`]. The
+//! engine reads them through the traits [`ProtocolRequest`], [`Correlate`] and
+//! [`ProtocolResponse`]. Only protocol-specific code uses [`Request::get`] and [`Reply::get`] to
+//! access the concrete types.
 //!
 //! A call can belong to several messages. It is split into *subjects*, such as rows or batch
 //! entries, that each belong to at most one message.
@@ -32,7 +33,7 @@ use rehearsal_manifest::{Manifest, Pattern};
 /// One call to a dependency, such as an HTTP request, a PostgreSQL round trip or a Redis command.
 #[derive(Clone, Debug)]
 pub struct Call {
-    /// Unique within the rehearsal.
+    /// The call's ID, which is unique within the rehearsal.
     pub id: CallId,
     pub caller: Caller,
     pub dependency: DependencyName,
@@ -50,7 +51,8 @@ impl Call {
             .is_some_and(|response| response.wrote(&self.request))
     }
 
-    /// Returns all candidate IDs in the request, regardless of stage.
+    /// Returns all values in the request that may identify a message, whether or not the call
+    /// reaches a stage.
     pub fn ids(&self, manifest: &Manifest) -> Vec<IdCandidate> {
         self.request.inner().ids(manifest, &self.dependency)
     }
@@ -69,16 +71,17 @@ impl Call {
             .subjects_before(manifest, &self.dependency)
     }
 
-    /// Returns the subjects, including any that only the reply reveals. Returns `None` if the call
-    /// had no effect, or if it polled a queue and got no messages.
+    /// Returns the call's subjects once the reply has arrived. The reply can add subjects, such as
+    /// received queue messages. Returns `None` if the call had no effect, or if it polled a queue
+    /// and got no messages.
     pub fn subjects_after(&self, manifest: &Manifest, reply: &Reply) -> Option<Vec<Subject>> {
         let request = self.request.inner();
         let subjects = request.subjects_after(manifest, &self.dependency, reply);
         subjects.filter(|_| reply.took_effect())
     }
 
-    /// Returns the IDs in everything that the call made durable. For a `COMMIT`, these are the IDs
-    /// in the whole transaction.
+    /// Returns the candidate IDs in all data that the call stored durably. For a `COMMIT`, these
+    /// are the IDs in the whole transaction.
     pub fn durable_ids(&self, manifest: &Manifest, reply: &Reply) -> Vec<IdCandidate> {
         let request = self.request.inner();
         request.durable_ids(manifest, &self.dependency, reply)
@@ -122,8 +125,9 @@ impl Call {
             .confirmed_effects(manifest, &self.dependency, reply)
     }
 
-    /// Converts a queue change to its recorded form, which includes the candidate IDs. Used for
-    /// changes that the proxy detected separately from the reply.
+    /// Converts `effect` to a [`ConfirmedEffect`], which adds the candidate IDs from the queue
+    /// message. Used for queue changes that the proxy detected in some other way than from this
+    /// call's reply.
     pub fn confirm_effect(&self, manifest: &Manifest, effect: &QueueEffect) -> ConfirmedEffect {
         let request = self.request.inner();
         ConfirmedEffect::from_effect(effect, |item| {

@@ -1,5 +1,6 @@
-//! Changes to queues that are built on Redis lists, streams, sorted sets or SQL tables. These have
-//! no receipt handles, so the proxy generates a *receipt* for each delivery.
+//! Describes changes to a queue that is stored in a SQL table or in a Redis list, stream or sorted
+//! set. Such queues have no receipt handles, so the proxy generates one for each delivery and calls
+//! it a *receipt*.
 
 use bytes::Bytes;
 
@@ -8,11 +9,12 @@ use bytes::Bytes;
 pub enum QueueEffect {
     /// The item was enqueued.
     Sent(Item),
-    /// The item was delivered with this receipt.
+    /// The item was delivered. The string is the receipt for this delivery.
     Delivered(Item, String),
-    /// The item was deleted. The receipt identifies the item's latest delivery, if there was one.
+    /// The item was deleted. If the item was ever delivered, the string is the receipt for its
+    /// latest delivery.
     Deleted(Item, String),
-    /// An item was returned to the queue. The receipt identifies the delivery that ended.
+    /// A delivered item was returned to the queue. The string is the receipt for that delivery.
     Released(String),
     /// A command changed the queue in a way that the proxy cannot observe.
     Unobservable {
@@ -37,7 +39,8 @@ pub struct Item {
 }
 
 impl Item {
-    /// Converts the item to the JSON format of an SQS message. Its fields become attributes.
+    /// Converts the item to the JSON format of an SQS message. `fields` becomes
+    /// `MessageAttributes`.
     pub(crate) fn to_sqs_json(&self) -> serde_json::Value {
         let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
         let attributes: serde_json::Map<String, serde_json::Value> = self

@@ -52,7 +52,7 @@ impl Reply {
         self.response().is_some_and(ProtocolResponse::is_success)
     }
 
-    /// Returns the SQL statements that the call made durable, in order.
+    /// Returns the SQL statements that the call committed, in order.
     pub fn durable_statements(&self) -> impl Iterator<Item = &dyn DurableStatement> {
         (0..).map_while(|index| self.response()?.durable_statement(index))
     }
@@ -62,7 +62,7 @@ impl Reply {
     }
 }
 
-/// The parsed response of a protocol.
+/// A parsed, protocol-specific response.
 pub trait ProtocolResponse: Any + Debug + Send + Sync {
     /// Returns a one-line description of the outcome.
     fn describe(&self) -> String;
@@ -105,7 +105,8 @@ pub trait ProtocolResponse: Any + Debug + Send + Sync {
         &[]
     }
 
-    /// Returns whether the call attempted a write whose result the response does not show.
+    /// Returns whether the call attempted a write and the response does not show whether anything
+    /// was written.
     fn may_have_written(&self) -> bool {
         false
     }

@@ -31,7 +31,7 @@ impl Request {
     }
 }
 
-/// The parsed request of a protocol.
+/// A parsed, protocol-specific request.
 pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
     /// Returns a one-line description of the request.
     fn describe(&self) -> String;
@@ -44,7 +44,8 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
     /// their values.
     fn payload(&self) -> Payload;
 
-    /// Registers the values of sensitive headers and columns for masking.
+    /// Registers the values of sensitive headers and columns with the redactor, so that they are
+    /// masked in all output.
     fn register_sensitive(&self, _redactor: &Redactor) {}
 
     /// Returns the receipt handles in the request.
@@ -52,7 +53,8 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
         Vec::new()
     }
 
-    /// Returns whether the request matches `filter`, which limits an outage to certain calls.
+    /// Returns whether the request matches `filter`. An outage can have such a filter so that it
+    /// only affects certain calls.
     fn matches_filter(&self, filter: &str) -> bool;
 
     /// Returns whether a read-only server would reject the request.
@@ -105,20 +107,22 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
         Ok(())
     }
 
-    /// Returns the body with one letter changed. Returns an error if this request cannot be
-    /// corrupted, and `None` if the protocol does not support corruption.
+    /// Returns the body with one letter changed. Returns `Some(Err(_))` if this particular request
+    /// cannot be corrupted, and `None` if no request in this protocol can.
     fn corrupted_body(&self) -> Option<Result<Bytes, String>> {
         None
     }
 
-    /// Returns the body with its visibility timeout set to `seconds`. Returns an error if this
-    /// request has no visibility timeout, and `None` if the protocol has none.
+    /// Returns the body with its visibility timeout set to `seconds`. Returns `Some(Err(_))` if
+    /// this request cannot set a visibility timeout, and `None` if the protocol has no visibility
+    /// timeouts.
     fn body_with_visibility_timeout(&self, _seconds: u64) -> Option<Result<Bytes, String>> {
         None
     }
 
-    /// Returns whether faking or corrupting this request needs the connection's state. If so, the
-    /// proxy does it, and [`Self::fake_success`] and [`Self::corrupted_body`] are not used.
+    /// Returns whether the connection's state is needed to fake a success reply or to corrupt this
+    /// request. If so, the proxy injects those faults itself, and [`Self::fake_success`] and
+    /// [`Self::corrupted_body`] are not used.
     fn is_altered_by_proxy(&self) -> bool {
         false
     }
@@ -149,7 +153,7 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
         false
     }
 
-    /// Returns the headers of a service request, with names in lower case.
+    /// Returns the headers if this is a request to an HTTP service. Header names are in lower case.
     fn headers(&self) -> &[(String, String)] {
         &[]
     }
@@ -165,7 +169,7 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
     }
 }
 
-/// The component that sends a request again for a replay fault.
+/// The part of the harness that sends a request a second time to inject a replay fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Replayer {
     /// The proxy replays the request on behalf of the process. The replay is recorded as a new

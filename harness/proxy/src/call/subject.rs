@@ -9,13 +9,14 @@ use std::sync::Arc;
 pub struct Subject {
     /// Values that may identify a message: job IDs, queue message IDs and receipt handles.
     pub ids: Vec<IdCandidate>,
-    /// IDs from the rest of the transaction. They are used if `ids` identifies no message.
+    /// IDs from the other statements or commands in the same transaction. They are used if `ids`
+    /// identifies no message.
     pub inherited: Arc<[IdCandidate]>,
-    /// The values that the stage captures.
+    /// The values that the stage's `capture` setting selects, by name.
     pub captured: BTreeMap<String, String>,
     pub effect: Effect,
-    /// The state that this write leaves behind, if it is idempotent. Repeating the write yields the
-    /// same value.
+    /// A description of the stored data after this write, or `None` if the write is not idempotent.
+    /// If two writes have the same description, the second one changed nothing.
     pub idempotent_state: Option<Arc<str>>,
     /// Whether the same statement already wrote this row. A repeated row reaches the stage again
     /// only if `ids` identifies its message.
@@ -36,8 +37,8 @@ pub enum Effect {
 }
 
 impl Subject {
-    /// Returns a subject that belongs to no message. It has the captured values of the first entry
-    /// in `subjects`, and no IDs.
+    /// Returns a subject that belongs to no message. The result has no IDs, and copies `captured`
+    /// from the first entry in `subjects`.
     pub fn without_message(subjects: Vec<Self>) -> Self {
         let captured = subjects.into_iter().next().map(|subject| subject.captured);
         Self {
@@ -54,8 +55,8 @@ pub enum IdCandidate {
     Exact(String),
     /// A text that may contain known IDs, plain or encoded.
     Text(String),
-    /// Like `Text`, but small numbers are not treated as IDs. They could be part of a date or of a
-    /// name such as `worker-1`.
+    /// Like `Text`, but small numbers in the text never match an ID. Such a number could be part of
+    /// a date, or part of a name such as `worker-1`.
     TextWithoutSmallNumbers(String),
 }
 

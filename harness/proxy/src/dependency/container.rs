@@ -14,10 +14,11 @@ pub struct ContainerSpec {
     pub image: BuiltinImage,
     /// Arguments for the image's entry point.
     pub arguments: Vec<String>,
-    /// Files to copy into the container before it starts, as path and content.
+    /// Files to copy into the container before it starts, as `(path, content)` pairs.
     pub files: Vec<(String, String)>,
     pub variables: Vec<(String, String)>,
-    /// The credentials that `variables` and `files` configure on the server.
+    /// The credentials for logging in to the server. They must match those set in `variables` and
+    /// `files`.
     pub login: Login,
 }
 
@@ -150,8 +151,8 @@ mod server {
             "the containerized server"
         }
 
-        /// Returns an empty list. The harness does not signal these processes, because the
-        /// container engine suspends and resumes them.
+        /// Returns an empty list. The harness never needs to signal the server's processes, because
+        /// it asks the container engine to suspend and resume them.
         fn processes(&self) -> Vec<Pid> {
             Vec::new()
         }

@@ -21,7 +21,7 @@ impl ExternalServer {
         Self { address, login }
     }
 
-    /// Creates a server whose credentials come from its URL.
+    /// Describes the server at `address`, taking the credentials from `url`.
     pub fn from_url(address: SocketAddr, url: &str) -> Self {
         let is_present = |part: &&str| !part.is_empty();
         let login = reqwest::Url::parse(url).map(|url| Login {

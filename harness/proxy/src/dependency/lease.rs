@@ -14,15 +14,16 @@ use super::runtime::ProtocolRuntime;
 use super::server::{ConnectionLog, Server};
 use crate::intercept::{Proxy, ProxyContext};
 
-/// The source ports of all clients except the harness. Holds `None` if the server has no readable
-/// connection log.
+/// The source ports of the clients that connected to a server, excluding the harness itself. The
+/// value is `Ok(None)` if the server has no readable connection log.
 pub type ClientPorts = Result<Option<BTreeSet<u16>>, String>;
 
 /// The resources that one rehearsal uses on a server. The harness accesses them directly, without a
 /// proxy.
 pub trait Lease: Send + Sync {
-    /// Returns the placeholder values (`url`, `user`, …) for a client that connects to `address`.
-    /// `host` and `port` are not included.
+    /// Returns the values of manifest placeholders, such as `${database.url}` and
+    /// `${database.user}`, for a client that connects to `address`. The placeholders `host` and
+    /// `port` are not included.
     fn placeholders(&self, address: SocketAddr) -> Vec<(String, String)>;
 
     /// Returns the source ports of the clients that connected to this lease's resources.
@@ -60,9 +61,10 @@ pub trait Lease: Send + Sync {
     }
 }
 
-/// The queues of a lease, addressed by their names in the manifest.
+/// The queues of a lease. A `queue` parameter is the queue's name in the manifest, and a
+/// `server_name` parameter is its name on the server.
 pub trait Queues: Send + Sync {
-    /// Returns the queue's name on the server, which the history also uses.
+    /// Returns the queue's name on the server. The history refers to the queue by this name.
     fn server_name(&self, queue: &str) -> String {
         queue.to_owned()
     }
@@ -128,15 +130,17 @@ pub trait Queues: Send + Sync {
         Box::pin(async { Ok(false) })
     }
 
-    /// Ends the long polls on a queue as if they had timed out, if the server supports that.
+    /// Makes all pending long-poll requests for a queue return as if they had timed out. Does
+    /// nothing if the server does not support this.
     fn release_polls<'a>(&'a self, _queue: &'a str) -> BoxFuture<'a, Result<(), QueueFailure>> {
         Box::pin(async { Ok(()) })
     }
 
-    /// Returns the number of messages that are waiting, according to the proxy.
+    /// Returns the number of messages that the proxy has not yet seen delivered to a consumer.
     ///
-    /// A message may have left the server while the reply that delivers it is still in transit.
-    /// This count includes such messages. It is not needed if the server counts in-flight messages.
+    /// The server may have removed a message from the queue while the reply that delivers the
+    /// message is still in transit. This count includes such messages. There is no need to override
+    /// this method if the server's own counts include in-flight messages.
     fn observed_waiting(&self, _queue: &str) -> i64 {
         0
     }
@@ -147,9 +151,11 @@ pub trait Queues: Send + Sync {
     }
 }
 
-/// The progress of one message in a redrive. `from` and `to` are its old and new message IDs.
+/// One step of moving a message out of a dead-letter queue (see [`Queues::redrive`]). `from` is the
+/// message's old ID and `to` is its new ID.
 pub enum RedriveStep<'a> {
-    /// The new queue message was sent to the source queue. `queue` is the name on the server.
+    /// The new queue message was sent to the source queue. `queue` is that queue's name on the
+    /// server.
     Sent {
         queue: &'a str,
         from: &'a str,
@@ -184,7 +190,8 @@ pub trait SqlDatabase: Send + Sync {
     /// Reads all tables of the system under test.
     fn tables(&self) -> BoxFuture<'_, Result<Vec<TableContents>, QueryFailure>>;
 
-    /// Advances every sequence by at least `amount`. Each sequence ends up with a different offset.
+    /// Advances every sequence by at least `amount`. Each sequence is advanced by a different
+    /// amount, so that two tables do not generate the same IDs.
     fn advance_sequences(&self, amount: i64) -> BoxFuture<'_, Result<(), QueryFailure>>;
 }
 
@@ -251,7 +258,8 @@ pub struct UndeclaredQueue {
     pub message: String,
 }
 
-/// The state of a queue message after the harness has expired the delivery to a dead consumer.
+/// The state of a queue message after its consumer has died and the harness has ended the delivery
+/// with [`Queues::expire`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Expiry {
     /// The message is unchanged. The system under test is responsible for recovering it.

@@ -1,5 +1,5 @@
-//! The `Provider` trait, which starts the servers for a protocol. It also gives each rehearsal a
-//! *lease*: its own database or queues on a server.
+//! The `Provider` trait, which starts the servers for a protocol. A provider also gives each
+//! rehearsal a *lease*, which is a database or a set of queues that only this rehearsal uses.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -18,10 +18,10 @@ use super::error::ProvideError;
 use super::lease::Lease;
 use super::server::{ManagedServer, Server};
 
-/// Starts the servers of one dependency and gives each rehearsal a lease.
+/// Starts the servers of one dependency and creates a [`Lease`] for each rehearsal.
 pub trait Provider: Send + Sync {
-    /// Returns whether all rehearsals share one embedded server or container. Otherwise each
-    /// rehearsal gets its own. An external server is always shared.
+    /// Returns whether all rehearsals share one embedded server or container. If not, each
+    /// rehearsal gets its own server. An external server is always shared.
     fn is_shared(&self, provide: &Provide) -> bool;
 
     /// Starts a server on this machine and waits until it is ready.
@@ -37,8 +37,8 @@ pub trait Provider: Send + Sync {
         ContainerSpec::default()
     }
 
-    /// Returns the template database, if the protocol has one. The `prepare` commands fill it, and
-    /// each lease gets a copy.
+    /// Returns the template database, if the protocol has one. The manifest's `prepare` commands
+    /// initialize the template, and each lease gets a copy of it.
     fn template(
         &self,
         _context: &ServerContext<'_>,
@@ -47,7 +47,8 @@ pub trait Provider: Send + Sync {
         None
     }
 
-    /// Creates a rehearsal's resources on a server. Leaves nothing behind on failure.
+    /// Creates a rehearsal's resources on a server. On failure, removes any resources that it has
+    /// already created.
     fn lease<'a>(
         &'a self,
         context: &'a ServerContext<'a>,
@@ -76,13 +77,14 @@ impl RunResources {
     }
 }
 
-/// The addresses of the harness's relays. A *relay* is a local proxy that encrypts the harness's
-/// own connections to a dependency that requires TLS.
+/// The addresses of the harness's relays. Here, a *relay* is a local proxy that adds TLS when the
+/// harness itself connects to a dependency that requires TLS.
 #[derive(Default)]
 pub struct Relays {
     /// Maps each relay's address to the server's real address.
     pub servers: BTreeMap<SocketAddr, SocketAddr>,
-    /// Maps each dependency to the relay for its management API, if it has such an API.
+    /// The address of the relay for each dependency's management API. Dependencies without such an
+    /// API have no entry.
     pub management: BTreeMap<DependencyName, SocketAddr>,
 }
 
@@ -93,15 +95,16 @@ impl Relays {
     }
 }
 
-/// A template database. The `prepare` commands fill it, and each rehearsal gets a copy.
+/// A template database. The manifest's `prepare` commands initialize it, and each rehearsal gets a
+/// copy.
 pub trait DatabaseTemplate: Send + Sync {
     fn dependency(&self) -> &DependencyName;
 
     /// Returns the address at which the harness reaches the server.
     fn address(&self) -> SocketAddr;
 
-    /// Returns the placeholder values for a command that connects to `address`. `host` and `port`
-    /// are not included.
+    /// Returns the values of manifest placeholders, such as `${database.url}`, for a `prepare`
+    /// command that connects to `address`. The placeholders `host` and `port` are not included.
     fn placeholders(&self, address: SocketAddr) -> Vec<(String, String)>;
 
     /// Creates the empty database.
@@ -109,7 +112,8 @@ pub trait DatabaseTemplate: Send + Sync {
 
     fn remove(&self) -> BoxFuture<'_, Result<(), ProvideError>>;
 
-    /// Returns the queries that the database rejects, each with its index in the manifest.
+    /// Validates the manifest's SQL queries against the database. Returns the index and the error
+    /// of each rejected query.
     fn rejected_queries<'a>(
         &'a self,
         manifest: &'a Manifest,
@@ -119,7 +123,7 @@ pub trait DatabaseTemplate: Send + Sync {
 /// A callback that prints a progress line during a slow operation.
 pub type ProgressFn = std::sync::Arc<dyn Fn(&str) + Send + Sync>;
 
-/// The dependency and the rehearsal that need a server.
+/// Identifies the dependency and the rehearsal for which a server is started.
 pub struct ServerContext<'a> {
     pub resources: &'a RunResources,
     pub name: &'a DependencyName,
@@ -141,8 +145,8 @@ impl ServerContext<'_> {
         }
     }
 
-    /// Returns the path of the server's log. If all rehearsals share the server, the file is named
-    /// after `shared_name`.
+    /// Returns the path of the server's log. The file is named `<shared_name>.log` if all
+    /// rehearsals share the server, and `<label>.log` otherwise (see [`Self::label`]).
     pub fn log_path(&self, shared_name: &str) -> PathBuf {
         let label = self.rehearsal.map(|_| self.label());
         let name = label.as_deref().unwrap_or(shared_name);
@@ -167,15 +171,15 @@ pub struct LeaseRequest<'a> {
     /// Whether the server is shared with other rehearsals or programs. A server that is not shared
     /// stops when the rehearsal ends.
     pub shared: bool,
-    /// Identifies the run and the rehearsal. Everything created on a shared server must have this
-    /// tag in its name.
+    /// A string that identifies the run and the rehearsal. The name of every resource that is
+    /// created on a shared server must contain it.
     pub tag: String,
-    /// Values for `${setting.…}`.
+    /// The values of the manifest's `${setting.NAME}` placeholders, by name.
     pub settings: &'a BTreeMap<String, String>,
 }
 
-/// A provider for protocols that create nothing on the server and need only its address. It is also
-/// its own lease.
+/// A provider for protocols that create nothing on the server and need only the server's address.
+/// This type also implements [`Lease`], because such a lease has no state.
 #[derive(Clone, Copy)]
 pub struct AddressOnly {
     /// The scheme of the dependency's `url`.

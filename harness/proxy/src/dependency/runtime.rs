@@ -1,4 +1,5 @@
-//! The part of a protocol that opens proxies and starts servers.
+//! The trait that each protocol implements so that the harness can open proxies and start servers
+//! for it.
 
 use std::io;
 
@@ -10,10 +11,10 @@ use rehearsal_process::Registry;
 use super::provider::{AddressOnly, Provider};
 use crate::intercept::{Proxy, ProxyContext};
 
-/// Opens the proxies and provides the servers for a [`Protocol`]. Its request and reply types must
-/// implement the traits in [`crate::call`].
+/// Opens the proxies and provides the servers for a [`Protocol`]. The protocol's request and reply
+/// types must implement the traits in [`crate::call`].
 pub trait ProtocolRuntime: Sync {
-    /// Returns the protocol description used to parse manifests.
+    /// Returns the [`Protocol`], which defines the protocol's syntax in manifests.
     fn protocol(&self) -> &'static dyn Protocol;
 
     /// Returns the provider for one dependency. `config` is the result of [`Protocol::read`].
@@ -23,8 +24,8 @@ pub trait ProtocolRuntime: Sync {
         })
     }
 
-    /// Opens a proxy that knows only the address of the dependency. If proxies must share state,
-    /// also override `Lease::open_proxy`.
+    /// Opens a proxy that shares no state with other proxies. If a protocol's proxies must share
+    /// state, also override `Lease::open_proxy`.
     fn open(&self, context: ProxyContext) -> BoxFuture<'static, io::Result<Proxy>>;
 
     /// Checks the credentials for a dependency that requires TLS.
@@ -35,8 +36,8 @@ pub trait ProtocolRuntime: Sync {
         Ok(())
     }
 
-    /// Opens a *relay*: a local proxy that encrypts the harness's own connections to a dependency
-    /// that requires TLS.
+    /// Opens a local proxy that adds TLS when the harness itself connects to a dependency that
+    /// requires TLS.
     fn open_relay(
         &self,
         context: ProxyContext,

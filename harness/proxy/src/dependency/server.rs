@@ -1,4 +1,4 @@
-//! Traits for the servers behind dependencies.
+//! Traits for the servers that provide dependencies.
 
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -13,13 +13,13 @@ use rehearsal_process::{Child, Logs, flush_log, procfs};
 
 /// The time allowed for a containerized server to start.
 pub const CONTAINER_START_TIMEOUT: Duration = Duration::from_mins(1);
-/// The interval between checks that a process has stopped.
+/// The interval for checking whether SIGSTOP has suspended a process.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A server that listens at an address.
 pub trait Server: Any + Send + Sync {
-    /// Returns the address at which the harness reaches the server. It stays the same across
-    /// restarts.
+    /// Returns the address at which the harness reaches the server. The address does not change
+    /// when the server restarts.
     fn address(&self) -> SocketAddr;
 
     fn login(&self) -> Login {
@@ -85,7 +85,8 @@ pub trait ManagedServer: Server {
     /// Kills the server and returns a description of the result.
     fn kill(&self) -> BoxFuture<'_, Result<String, String>>;
 
-    /// Restarts the server at the same address. All acknowledged writes are preserved.
+    /// Restarts the server at the same address. Every write that the server reported as successful
+    /// is preserved.
     fn restart(&self) -> BoxFuture<'_, Result<(), String>>;
 }
 
@@ -94,7 +95,7 @@ pub trait ManagedServer: Server {
 pub struct Login {
     pub user: Option<String>,
     pub password: Option<String>,
-    /// The URL's path, without the leading slash.
+    /// The path in the server's URL, without the leading slash.
     pub path: Option<String>,
 }
 
@@ -116,7 +117,8 @@ pub enum ConnectionLog {
     Ports(BTreeSet<u16>),
     /// A log file. The server logs each connection before serving it.
     File(PathBuf),
-    /// A container's output. The container engine copies it to a file after a short delay.
+    /// The output of the server's container. The container engine copies this output to the log
+    /// files after a short delay.
     Relayed(Logs),
 }
 
@@ -127,7 +129,7 @@ pub fn read_log(path: &Path) -> Result<String, String> {
     Ok(String::from_utf8_lossy(&log).into_owned())
 }
 
-/// Returns the PID of `child` if it is still running. The PID of an exited process may belong to
+/// Returns the PID of `child` if it is still running. After it exits, its PID may be reused by
 /// another process.
 pub fn running_pid(child: &Child) -> Option<Pid> {
     child.outcome().is_none().then(|| child.pid())

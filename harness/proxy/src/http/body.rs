@@ -10,7 +10,7 @@ use super::reader::{Framing, MalformedHttp};
 /// The part of a body that has been read so far.
 pub(crate) struct BodyPrefix {
     pub(crate) body: Bytes,
-    /// The unread remainder, or `None` if the body is complete.
+    /// The decoder for the rest of the body, or `None` if the body is complete.
     pub(crate) rest: Option<BodyDecoder>,
 }
 
@@ -81,7 +81,7 @@ impl BodyDecoder {
         Ok(self.is_complete)
     }
 
-    /// Returns the bytes decoded since the last call.
+    /// Removes and returns the bytes that have been decoded so far.
     pub(super) fn take_decoded(&mut self) -> Bytes {
         match &mut self.framing {
             BodyLength::Chunked(chunked) => chunked.take_decoded(),
@@ -119,7 +119,7 @@ impl BodyDecoder {
     }
 }
 
-/// The running length and digest of a streamed body.
+/// Computes the length and digest of a body while the body is streamed.
 pub(crate) struct BodyDigest {
     len: u64,
     digest: Sha256,

@@ -1,4 +1,4 @@
-//! The recorded form of an HTTP request and its response.
+//! The parsed HTTP requests and responses that the proxy passes to the interceptor.
 
 use std::net::SocketAddr;
 
@@ -17,7 +17,7 @@ use crate::protocol::INJECTED_ERROR_TEXT;
 #[derive(Clone, Debug)]
 pub struct HttpRequest {
     pub method: String,
-    /// The path without the query, as sent.
+    /// The path exactly as the client sent it, without the query.
     pub path: String,
     /// The query without its `?`.
     pub query: Option<String>,

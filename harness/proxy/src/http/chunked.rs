@@ -95,7 +95,7 @@ impl ChunkedDecoder {
         }
     }
 
-    /// Returns the bytes decoded since the last call.
+    /// Removes and returns the bytes that have been decoded so far.
     pub(crate) fn take_decoded(&mut self) -> Bytes {
         self.body.split().freeze()
     }

@@ -15,12 +15,14 @@ use super::reader::{MAX_BODY_LEN, MalformedHttp, ReadError, Reader, RequestHead,
 use crate::intercept::CloseMode;
 use crate::tls::{ReadHalf, Stream, WriteHalf};
 
-/// The maximum number of bytes to read ahead while a call is held. At this limit the proxy stops
-/// reading, so it cannot detect a disconnect until the call ends.
+/// The maximum number of further bytes to read from a client while its call is waiting. The proxy
+/// keeps reading in order to detect a disconnect. Once this limit is reached, a disconnect goes
+/// unnoticed until the call ends.
 const MAX_READ_AHEAD: usize = MAX_BODY_LEN;
-/// The read-ahead limit while a body is streamed.
+/// Like [`MAX_READ_AHEAD`], but applies while a body is being streamed.
 pub(super) const MAX_STREAM_READ_AHEAD: usize = 256 * 1024;
-/// The maximum number of bytes to discard from a rejected client before resetting its connection.
+/// The maximum number of bytes to read and discard while closing a connection. If the client sends
+/// more, the connection is reset.
 const MAX_DISCARDED_BYTES: usize = MAX_BODY_LEN;
 
 /// The result of reading the next request.
@@ -29,7 +31,7 @@ const MAX_DISCARDED_BYTES: usize = MAX_BODY_LEN;
     reason = "values are consumed immediately and never stored"
 )]
 pub(crate) enum Incoming {
-    /// A request. If its body is incomplete, the decoder reads the rest.
+    /// A request. If its body is incomplete, the [`BodyDecoder`] is present and reads the rest.
     Request(RequestMessage, Option<BodyDecoder>),
     /// The client disconnected, possibly in the middle of a request.
     Disconnected,
@@ -53,7 +55,8 @@ pub(crate) enum ClientClose {
 pub(crate) struct Client {
     reader: Reader<ReadHalf>,
     writer: WriteHalf,
-    /// Resolves when the proxy closes, and stays ready afterwards. All calls share this future.
+    /// Resolves when the proxy closes, and stays ready afterwards. The future is reused for every
+    /// request on this connection.
     closing: Pin<Box<WaitForCancellationFutureOwned>>,
     /// Whether the client disconnected while its call is still in progress.
     is_detached: bool,
@@ -72,8 +75,8 @@ impl Client {
         }
     }
 
-    /// Records that the client has disconnected, but that its call must continue. After this,
-    /// [`Self::wait_closed`] ignores the disconnect.
+    /// Records that the client has disconnected, but that its call must still be forwarded. From
+    /// now on, [`Self::wait_closed`] ignores the disconnect.
     pub(crate) fn detach(&mut self) {
         self.is_detached = true;
     }
@@ -123,7 +126,8 @@ impl Client {
         reader.read_request_body(head, max_buffered).await
     }
 
-    /// Returns the next piece of a request body, or `None` at its end. Cancel safe.
+    /// Returns the next piece of a request body, or `None` at the end of the body. This method is
+    /// cancel safe.
     pub(crate) async fn read_body_piece(
         &mut self,
         rest: &mut BodyDecoder,
@@ -174,7 +178,8 @@ impl Client {
         self.write(head, body).await
     }
 
-    /// Sends a response head and the buffered prefix of its body. Returns `false` on failure.
+    /// Sends a response's status line and headers, followed by the part of its body that is already
+    /// buffered. Returns `false` on failure.
     pub(crate) async fn send_prefix(
         &mut self,
         head: Vec<u8>,
@@ -225,8 +230,8 @@ impl Client {
             ClientClose::AwaitExit => self.wait_closed().await,
             ClientClose::Disconnect(CloseMode::Close) => {
                 let _ = self.writer.shutdown().await;
-                // Closing with unread data would reset the connection, and the client could lose
-                // the last response.
+                // Read and discard any remaining input. Closing a socket that has unread data
+                // resets the connection, and the client could then lose the last response.
                 let mut discarded = 0;
                 loop {
                     discarded += self.reader.buffered();

@@ -6,8 +6,8 @@
 //! client ◀──bytes── after ◀── buffer ◀────┴──reply────── dependency
 //! ```
 //!
-//! At `before` and `after`, the interceptor can hold the call or inject a fault. The *gate* blocks
-//! all traffic from a process that is being killed.
+//! At `before` and `after`, the interceptor can pause the call or inject a fault. The *gate* is
+//! closed just before a process is killed, and then blocks all traffic from that process.
 
 use std::net::SocketAddr;
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -33,7 +33,7 @@ use crate::intercept::{
 use crate::tls::Stream;
 
 /// Serves a connection until both the client and the dependency have closed it. Returns the reason
-/// that it ended.
+/// why the connection ended.
 pub async fn serve<D: Dialect>(stream: Stream, context: ConnectionContext, dialect: D) -> String {
     let listen_address = stream.local_addr().ok();
     let mut client = Client::new(stream, context.closing.clone());
@@ -47,7 +47,8 @@ pub async fn serve<D: Dialect>(stream: Stream, context: ConnectionContext, diale
     }
     .run(&mut client, &mut upstream)
     .await;
-    // A process that is about to be killed must not notice that its call was dropped.
+    // If the process is about to be killed, keep its connection open. Otherwise it could react to
+    // the disconnect before it dies.
     if gate.is_closed() && matches!(end.close, ClientClose::Disconnect(_)) {
         end.close = ClientClose::AwaitExit;
     }
@@ -116,7 +117,8 @@ impl<D: Dialect> Connection<D> {
         let max_buffered = self.request_buffer_limit();
         loop {
             let incoming = {
-                // Pinned here because `select!` would copy the future twice.
+                // Pin the future here, because passing it to `select!` by value would copy it
+                // twice.
                 let next = pin!(client.next_request(max_buffered));
                 tokio::select! {
                     biased;
@@ -143,7 +145,8 @@ impl<D: Dialect> Connection<D> {
                     ));
                 }
             };
-            // Data that a dead process left in its socket does not count as a call.
+            // A killed process can leave a request in its socket buffer. Such a request does not
+            // count as a call.
             if self.gate().is_closed() {
                 return ConnectionEnd::gate_closed();
             }
@@ -224,8 +227,8 @@ impl<D: Dialect> Connection<D> {
                 self.interceptor().on_mutation_result(&call, Err(reason));
             }
             Some(RequestAction::ForwardWithBody(body)) => {
-                // Report the altered call from here on, because that is what the dependency
-                // receives.
+                // From here on, report the call with its new body, because that is what the
+                // dependency receives.
                 let altered_request = self.dialect.with_body(&call.request, &body);
                 call = Arc::new(Call {
                     request: altered_request,
@@ -361,8 +364,8 @@ impl<D: Dialect> Connection<D> {
     }
 
     /// Waits for the interceptor's decision on a call. Returns `None` if the client disconnects
-    /// first. A call that simulates network delay is an exception: it continues after the
-    /// disconnect.
+    /// first, unless the interceptor is delaying the call to simulate a slow network. In that case,
+    /// this method keeps waiting, because the request counts as already sent.
     async fn await_decision(&self, call: &Arc<Call>, client: &mut Client) -> Option<RequestAction> {
         let mut decision = self.interceptor().before(Arc::clone(call));
         let decided = client.unless_closed(&mut decision).await;
@@ -378,8 +381,8 @@ impl<D: Dialect> Connection<D> {
     fn spawn_replay(&self, call: &Arc<Call>, request: &RequestMessage, delay: Option<Duration>) {
         let (context, listen_address) = (self.context.clone(), self.listen_address);
         let (call, mut request) = (Arc::clone(call), request.clone());
-        // Use a new invocation ID, so that the decision for the original call does not also apply
-        // to the replay.
+        // Use a new invocation ID. Otherwise the interceptor would treat the replay as a retry, and
+        // apply the same fault to it as to the original call.
         request.headers.remove(INVOCATION_HEADER);
         let invocation = format!("{REPLAY_PREFIX}{}", call.id);
         request
@@ -467,8 +470,8 @@ impl<D: Dialect> Connection<D> {
     ) -> ControlFlow<ConnectionEnd> {
         let (recorded, reply) = self.parse_reply(&call, reply);
         let deliverable = !self.gate().is_closed();
-        // Keep the recorded reply alive until after delivery, so that the client does not wait
-        // while it is freed.
+        // Pass a clone of `recorded`, so that the reply is freed only after it has been delivered.
+        // Freeing it earlier would delay the client.
         let after = self
             .interceptor()
             .after(Arc::clone(&call), Arc::clone(&recorded), deliverable);
@@ -699,10 +702,11 @@ const INVOCATION_HEADER: &str = "amz-sdk-invocation-id";
 /// The prefix that marks an invocation ID as belonging to a replayed call.
 pub const REPLAY_PREFIX: &str = "rehearsal-again-";
 
-/// A response. If its body is incomplete, the decoder reads the rest.
+/// A response. If its body is incomplete, the [`BodyDecoder`] is present and reads the rest.
 type StreamedResponse = (ResponseMessage, Option<BodyDecoder>);
 
-/// Resets the client's connection, so that a truncated body does not look complete.
+/// Returns a [`ConnectionEnd`] that resets the client's connection. After a normal close, the
+/// client could mistake the truncated body for a complete one.
 fn truncated_reply(failure: &ReadError) -> ConnectionEnd {
     let reason = match failure {
         ReadError::Ended(StreamEnd::Closed) => {
@@ -718,7 +722,7 @@ fn truncated_reply(failure: &ReadError) -> ConnectionEnd {
     ConnectionEnd::new(ClientClose::Disconnect(CloseMode::Reset), reason)
 }
 
-/// The reason that a connection ends, and how the proxy must close it.
+/// The reason why a connection ends, and the way in which the proxy must close the connection.
 pub(crate) struct ConnectionEnd {
     pub(crate) close: ClientClose,
     pub(crate) reason: String,

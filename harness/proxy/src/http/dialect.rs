@@ -21,14 +21,14 @@ pub trait Dialect: Send + Sync + 'static {
         false
     }
 
-    /// Parses a request. May modify the message that the dependency receives.
+    /// Parses a request. Any changes to `message` are forwarded to the dependency.
     fn parse_request(&self, message: &mut RequestMessage) -> Result<Request, Rejection>;
 
     /// Signs a request to a dependency that uses TLS. This runs after the interceptor has made any
     /// changes to the request.
     fn sign(&self, _message: &mut RequestMessage) {}
 
-    /// Parses a response. May modify the message that the client receives.
+    /// Parses a response. Any changes to `message` are delivered to the client.
     fn parse_reply(&self, call: &Call, message: &mut ResponseMessage) -> Reply;
 
     /// Encodes a reply that the interceptor supplied. Returns `None` if the reply represents a

@@ -21,14 +21,14 @@ const HOP_BY_HOP: [&str; 10] = [
     "content-length",
 ];
 
-/// The headers of a message, stored in wire format in one buffer. This needs two allocations per
-/// message instead of two per header.
+/// The headers of an HTTP message, stored in wire format in one buffer. This layout needs two
+/// allocations per message instead of two per header.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Headers {
     text: Vec<u8>,
     ranges: Vec<(Range<usize>, Range<usize>)>,
-    /// A Bloom filter of the header names. It speeds up lookups of absent headers, which are the
-    /// most common.
+    /// A Bloom filter of the header names. Most lookups are for a header that is absent, and the
+    /// filter makes those lookups fast.
     name_filter: u64,
 }
 
@@ -39,8 +39,8 @@ fn filter_bit(name: &str) -> u64 {
 }
 
 impl Headers {
-    /// Copies parsed headers. `length` is the size of the message head in bytes, and is used to
-    /// reserve capacity.
+    /// Copies parsed headers. `length` is the combined size of the start line and the headers in
+    /// bytes, and is used to reserve capacity.
     pub(super) fn from_parsed(parsed: &[httparse::Header<'_>], length: usize) -> Self {
         let mut headers = Self {
             text: Vec::with_capacity(length),
@@ -135,7 +135,7 @@ impl Headers {
         self.iter().map(recorded).collect()
     }
 
-    /// Writes all headers except the hop-by-hop ones.
+    /// Writes all headers except those that apply only to a single connection (hop-by-hop headers).
     pub(super) fn write_end_to_end(&self, out: &mut Vec<u8>) {
         let named: Vec<&[u8]> = self.tokens("connection").collect();
         // Copy consecutive lines in one operation.
@@ -158,7 +158,7 @@ impl Headers {
 }
 
 /// The headers of a recorded call or reply, in their original order and with names in lower case.
-/// They are converted to strings lazily, because most are never read.
+/// The headers are converted to strings on first use, because most of them are never read.
 #[derive(Clone, Default)]
 pub struct HeaderList {
     sent: Headers,

@@ -1,7 +1,8 @@
 //! HTTP/1.1 messages and their encoding.
 //!
-//! A message keeps every header as it was read. Hop-by-hop and framing headers apply to only one
-//! connection, so they are replaced when the message is forwarded.
+//! The *head* of an HTTP message consists of its start line and its headers. A message stores every
+//! header as it was read. Headers that apply to only one connection, such as `Connection` and
+//! `Transfer-Encoding`, are replaced when the message is forwarded.
 
 use std::io::Cursor;
 
@@ -26,8 +27,8 @@ fn write_number(out: &mut Vec<u8>, number: usize) {
     out.push(b"0123456789"[number % 10]);
 }
 
-/// Joins a head and a body. If the head's buffer has enough spare capacity, the body is copied into
-/// it.
+/// Concatenates `head` and `body`. If `head` has enough spare capacity, `body` is copied into it,
+/// so that both can be sent from one buffer.
 pub(super) fn join_head_and_body(mut head: Vec<u8>, mut body: Bytes) -> impl Buf {
     if body.len() <= head.capacity() - head.len() {
         head.extend_from_slice(&std::mem::take(&mut body));
@@ -72,8 +73,8 @@ impl RequestMessage {
         self.version.keep_alive(&self.headers)
     }
 
-    /// Encodes the head for the dependency. The client's keep-alive setting is forwarded, so that
-    /// the client and upstream connections close at the same time.
+    /// Encodes the head to send to the dependency. The client's keep-alive setting is forwarded, so
+    /// that the connections on both sides of the proxy close at the same time.
     pub(crate) fn encode_head(&self) -> Vec<u8> {
         self.encode_head_with_length(Some(self.body.len()))
     }
@@ -106,7 +107,7 @@ impl RequestMessage {
         out
     }
 
-    /// Converts the message to its recorded form.
+    /// Converts the message to the [`HttpRequest`] that the interceptor sees.
     pub(crate) fn to_recorded(&self) -> HttpRequest {
         let (path, query) = split_target(&self.target);
         HttpRequest {
@@ -120,7 +121,8 @@ impl RequestMessage {
     }
 }
 
-/// Splits a request target into path and query, dropping the origin of an absolute target.
+/// Splits a request target into path and query. If the target is an absolute URL, its scheme, host
+/// and port are dropped.
 fn split_target(target: &str) -> (String, Option<String>) {
     let absolute = (!target.starts_with('/')).then(|| target.split_once("://"));
     let local = match absolute.flatten() {
@@ -170,7 +172,7 @@ impl ResponseMessage {
         }
     }
 
-    /// Converts a reply from the interceptor.
+    /// Builds a response from a reply that the interceptor supplied.
     pub(crate) fn from_recorded(reply: &HttpReply) -> Self {
         Self {
             status: reply.status,
@@ -181,7 +183,7 @@ impl ResponseMessage {
         }
     }
 
-    /// Converts the message to its recorded form.
+    /// Converts the message to the [`HttpReply`] that the interceptor sees.
     pub(crate) fn to_recorded(&self) -> HttpReply {
         HttpReply {
             status: self.status,
@@ -190,7 +192,7 @@ impl ResponseMessage {
         }
     }
 
-    /// Encodes the status line and the end-to-end headers.
+    /// Encodes the status line and all headers except those that apply only to a single connection.
     fn encode_status_and_headers(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(HEAD_CAPACITY);
         out.extend_from_slice(b"HTTP/1.1 ");
@@ -227,12 +229,12 @@ impl ResponseMessage {
     }
 }
 
-/// The way that the end of a streamed body is signaled.
+/// The way in which the client can tell where a streamed body ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StreamFraming {
     Length(usize),
     Chunked,
-    /// By closing the connection.
+    /// The body ends when the connection closes.
     UntilClose,
 }
 

@@ -19,7 +19,7 @@ const MAX_HEAD_LEN: usize = 256 * 1024;
 pub(crate) const MAX_BODY_LEN: usize = 64 * 1024 * 1024;
 const MAX_HEADERS: usize = 256;
 const READ_SIZE: usize = 8 * 1024;
-/// The read size for a streamed body.
+/// The number of bytes to read at a time from a streamed body.
 const STREAM_READ_SIZE: usize = 64 * 1024;
 /// How long to buffer a reply of unknown length before streaming it.
 const BUFFER_TIMEOUT: Duration = Duration::from_millis(50);
@@ -70,9 +70,9 @@ impl MalformedHttp {
 /// The way that one direction of a connection ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum StreamEnd {
-    /// The peer closed it normally.
+    /// The peer closed the connection normally.
     Closed,
-    /// It ended with this error.
+    /// The connection failed with this error.
     Lost(String),
 }
 
@@ -149,7 +149,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         self.buffer.clear();
     }
 
-    /// Reads more data into the buffer. Cancel safe.
+    /// Reads more data into the buffer. This method is cancel safe.
     pub(crate) fn fill(&mut self) -> impl Future<Output = Result<(), StreamEnd>> {
         poll_fn(|cx| self.poll_fill(cx))
     }
@@ -162,8 +162,8 @@ impl<R: AsyncRead + Unpin> Reader<R> {
             // Reuse the start of the buffer, which is still in the CPU cache.
             let _ = self.buffer.try_reclaim(self.buffer.capacity() + 1);
         }
-        // Reserve only when space runs low. Reserving reallocates the buffer if an earlier message
-        // still refers to it.
+        // Call `reserve` only when space runs low, because it allocates a new buffer if the body of
+        // an earlier message still points into the current one.
         if self.buffer.capacity() - self.buffer.len() < READ_SIZE / 4 {
             self.buffer.reserve(READ_SIZE);
         }
@@ -212,8 +212,8 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     /// Reads a response, buffering up to `max_buffered` bytes of its body. Interim (1xx) responses
     /// are skipped.
     ///
-    /// If `may_stream` is set and the body's length is unknown, this waits only briefly for the
-    /// body. The caller must then stream the rest.
+    /// If `may_stream` is `true` and the body's length is unknown, this method waits only briefly
+    /// for the body. If the body is still incomplete after that, the caller must stream the rest.
     pub(crate) async fn read_response(
         &mut self,
         is_head: bool,
@@ -362,7 +362,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     }
 
     /// Reads more of a body. Returns `false` if the peer ended the body by closing the connection.
-    /// Cancel safe.
+    /// This method is cancel safe.
     async fn read_more(&mut self, rest: &mut BodyDecoder) -> Result<bool, ReadError> {
         match self.fill().await {
             Ok(()) => Ok(true),
@@ -371,7 +371,8 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         }
     }
 
-    /// Returns the next piece of a streamed body, or `None` at its end. Cancel safe.
+    /// Returns the next piece of a streamed body, or `None` at the end of the body. This method is
+    /// cancel safe.
     pub(crate) async fn read_body_piece(
         &mut self,
         rest: &mut BodyDecoder,
@@ -431,7 +432,7 @@ fn is_chunked(headers: &Headers) -> bool {
 fn content_length(headers: &Headers) -> Result<Option<usize>, MalformedHttp> {
     let mut length = None;
     for token in headers.tokens("content-length") {
-        // `parse` would accept a sign, which HTTP does not allow.
+        // `parse` would accept a leading `+`, which HTTP does not allow.
         if !token.iter().all(u8::is_ascii_digit) {
             return Err(MalformedHttp::Length);
         }

@@ -15,13 +15,13 @@ pub fn lookup_header<'a>(headers: &'a [(String, String)], name: &str) -> Option<
         .map(|(_, value)| value.as_str())
 }
 
-/// Returns the values that a selector finds in a request. If it selects a list, each element is a
-/// value.
+/// Returns the values that a selector finds in a request. If the selector finds a list, each
+/// element is returned as a separate value.
 ///
 /// A [`Selector::Path`] holds either a whole pattern, such as `/files/{job}`, or the name of one
-/// path parameter, such as `message`. For a name, the value comes from the first entry in
-/// `patterns` that matches the path and has that parameter. `patterns` are usually the dependency's
-/// routes.
+/// path parameter, such as `message`. If it holds a name, the value comes from the first entry in
+/// `patterns` that matches the request's path and has that parameter. `patterns` usually contains
+/// the paths of the dependency's routes.
 pub fn lookup<'a>(
     selector: &Selector,
     request: &HttpRequest,

@@ -1,4 +1,5 @@
-//! Tests for the state that a connection reuses between calls: its buffers and its close signal.
+//! Tests for the state that a connection reuses between calls: its buffers, and the future that
+//! resolves when the proxy closes.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;

@@ -14,12 +14,12 @@ use super::reader::{MAX_BODY_LEN, ReadError, Reader, StreamEnd};
 use crate::intercept::{CloseMode, Gate, ProxyContext};
 use crate::tls::{ReadHalf, Stream, WriteHalf};
 
-/// The upstream connection for one client connection.
+/// The connection to the dependency that belongs to one client connection.
 ///
-/// It connects only when the first call is forwarded. Otherwise the dependency's idle timeout could
-/// expire while the interceptor holds the call. For the same reason, it reconnects if the
-/// dependency closed the connection during a hold. It never reconnects once any byte of a call has
-/// been sent.
+/// The connection is opened only when the first call is forwarded. Otherwise the dependency's idle
+/// timeout could expire while the interceptor has paused that call. If the dependency closes the
+/// connection while a later call is paused, a new connection is opened. The proxy never reconnects
+/// in the middle of a call.
 pub(crate) struct Upstream {
     proxy: ProxyContext,
     link: Option<Link>,
@@ -43,7 +43,7 @@ pub(crate) struct Buffering {
 pub(crate) struct Forwarded {
     /// How much of the call the dependency received.
     pub(crate) extent: Extent,
-    /// Whether the client disconnected in the meantime.
+    /// Whether the client disconnected while the call was being forwarded.
     pub(crate) client_closed: bool,
     /// The error, if connecting to the dependency failed.
     pub(crate) connect_error: Option<String>,
@@ -113,8 +113,8 @@ impl Upstream {
         Self { proxy, link: None }
     }
 
-    /// Waits until the dependency closes an idle connection or sends unexpected data. Returns the
-    /// reason.
+    /// Waits until the dependency closes an idle connection or sends unexpected data. Returns a
+    /// description of what happened.
     pub(crate) async fn wait_idle_close(&mut self) -> String {
         let Some(link) = &mut self.link else {
             return std::future::pending().await;
@@ -178,8 +178,9 @@ impl Upstream {
 
     /// Reads the reply to the forwarded call.
     ///
-    /// If the client disconnects first, this calls `on_client_closed` and half-closes the upstream
-    /// connection. The dependency then sees the disconnect as it would without a proxy.
+    /// If the client disconnects first, this method calls `on_client_closed` and shuts down the
+    /// sending side of the connection to the dependency. The dependency then sees the disconnect as
+    /// it would without a proxy.
     pub(crate) async fn read_reply(
         &mut self,
         client: Option<&mut Client>,
@@ -228,7 +229,8 @@ impl Upstream {
         }
     }
 
-    /// Returns the next piece of a reply body, or `None` at its end. Cancel safe.
+    /// Returns the next piece of a reply body, or `None` at the end of the body. This method is
+    /// cancel safe.
     pub(crate) async fn read_body_piece(
         &mut self,
         rest: &mut BodyDecoder,
@@ -249,8 +251,8 @@ impl Upstream {
         ReplyError::unreachable(reason)
     }
 
-    /// Half-closes the connection and waits until the dependency closes it too. By then, the
-    /// dependency has released the connection's resources.
+    /// Shuts down the sending side of the connection and waits until the dependency closes the
+    /// other side. By then, the dependency has released the connection's resources.
     pub(crate) async fn close(self) {
         let Some(Link {
             mut reader,

@@ -27,7 +27,7 @@ struct ConnectionTokens {
     reset: CancellationToken,
 }
 
-/// Keeps a connection registered until it is dropped.
+/// Unregisters a connection when this guard is dropped.
 pub(super) struct ConnectionGuard {
     control: ListenerControl,
     id: ConnectionId,
@@ -94,7 +94,8 @@ impl ListenerControl {
         }
     }
 
-    /// Marks the listener as stopped and releases all waiters.
+    /// Marks the listener as stopped. Any pending [`Self::refuse`] or [`Self::accept`] then
+    /// returns.
     pub(super) fn stop(&self) {
         self.0.stopped.cancel();
     }

@@ -1,9 +1,10 @@
 //! Closes a listener without resetting any client.
 //!
-//! Closing a listener resets any connections that the kernel has queued for `accept`. After a
-//! reset, the client cannot tell whether its request was read. After a refused connection, it can.
-//! This module therefore blocks new handshakes, lets pending handshakes finish, and accepts every
-//! queued connection before it closes the listener.
+//! Closing a listener resets any connections that the kernel has queued for `accept`. A client
+//! whose connection is reset cannot tell whether its request was read, whereas a client whose
+//! connection is refused knows that nothing was read. This module therefore blocks new TCP
+//! handshakes, lets pending handshakes finish, and accepts every queued connection before it closes
+//! the listener.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -17,14 +18,14 @@ use tokio::net::TcpStream;
 /// unless the client has exited.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The state of a half-open connection in `/proc/net/tcp`.
+/// The state code in `/proc/net/tcp` for a connection whose handshake has not finished.
 const SYN_RECV: &str = "03";
 
-/// Closes a listener and passes every queued connection to `on_accept`.
+/// Passes every queued connection to `on_accept`, and then closes the listener.
 pub(super) async fn drain(listener: TcpListener, mut on_accept: impl FnMut(TcpStream)) {
     let address = listener.local_addr().ok();
-    // Attach a socket filter that drops new handshakes. If that fails, a client that connects at
-    // this exact moment may be reset.
+    // Attach a socket filter that drops new handshakes. If the filter cannot be attached, a client
+    // that connects just as the listener closes may be reset.
     if kernel::drop_new_handshakes(&listener).is_ok()
         && let Some(SocketAddr::V4(address)) = address
     {
@@ -50,7 +51,7 @@ pub(super) async fn drain(listener: TcpListener, mut on_accept: impl FnMut(TcpSt
             }
             Err(_) => return,
         };
-        // An accepted socket may have inherited the listener's filter, so remove it.
+        // Remove the filter, which the accepted socket may have inherited from the listener.
         let _ = kernel::detach_filter(&client);
         if client.set_nonblocking(true).is_ok()
             && let Ok(client) = TcpStream::from_std(client)
@@ -60,7 +61,8 @@ pub(super) async fn drain(listener: TcpListener, mut on_accept: impl FnMut(TcpSt
     }
 }
 
-/// Returns whether any connection to this address is half open, according to `proc(5)`.
+/// Returns whether any connection to `address` has not finished its handshake, according to
+/// `/proc/self/net/tcp`.
 fn any_half_open(address: SocketAddrV4) -> bool {
     fs::read_to_string("/proc/self/net/tcp").is_ok_and(|table| lists_half_open(&table, address))
 }

@@ -10,9 +10,10 @@ use std::task::Poll;
 use rehearsal_core::call::Extent;
 use tokio::sync::watch;
 
-/// A switch shared by all proxies of one incarnation. Data from a killed process can still arrive
-/// from its socket buffers. Closing the gate *before* sending the signal ensures that this data is
-/// dropped.
+/// A switch that stops all proxies of one incarnation from forwarding data.
+///
+/// After a process is killed, data that it had already written can still arrive from its socket
+/// buffers. Closing the gate *before* killing the process ensures that this data is dropped.
 #[derive(Debug)]
 pub struct Gate {
     closed: watch::Sender<bool>,
@@ -94,8 +95,8 @@ impl Gate {
         let mut closed = pin!(self.closed());
         poll_fn(|cx| {
             {
-                // `close_now` blocks while this borrow is alive. The gate therefore cannot close
-                // between the check and the write.
+                // `close_now` blocks for as long as `is_closed` borrows the flag. The gate
+                // therefore cannot close between checking the flag and polling `write`.
                 let is_closed = self.closed.borrow();
                 if *is_closed {
                     let extent = if active.is_some() {
@@ -108,7 +109,8 @@ impl Gate {
                 if let Poll::Ready(written) = write.as_mut().poll(cx) {
                     return Poll::Ready(written.map(|()| Extent::Full));
                 }
-                // Count the write while still holding the borrow, so that `close` waits for it.
+                // Add the write to `self.active` while `is_closed` is still borrowed, so that
+                // `close` waits for the write.
                 active.get_or_insert_with(|| ActiveWrite::new(&self.active));
             }
             closed.as_mut().poll(cx).map(|()| Ok(Extent::Partial))
@@ -131,8 +133,8 @@ impl<'a> ActiveWrite<'a> {
 
 impl Drop for ActiveWrite<'_> {
     fn drop(&mut self) {
-        // Notify only if a task is waiting, because notifying takes eight locks. A task that starts
-        // waiting later sees the new count anyway.
+        // Wake other tasks only if at least one is waiting, because the `watch` channel takes eight
+        // locks to do so. A task that starts waiting later sees the new count anyway.
         self.0.send_if_modified(|count| {
             *count -= 1;
             self.0.receiver_count() > 0
@@ -191,7 +193,8 @@ mod tests {
         );
     }
 
-    /// Floods six connections and checks that the server receives nothing after the gate closes.
+    /// Writes continuously on six connections, and checks that nothing more is sent after the gate
+    /// closes.
     #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
     async fn closed_gate_stops_flood_immediately() {
         const CONNECTIONS: usize = 6;

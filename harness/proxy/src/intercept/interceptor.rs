@@ -13,13 +13,13 @@ use crate::call::QueueEffect;
 
 /// Decides what happens to each call and reply, and receives events from the proxies.
 ///
-/// A proxy calls `before` after reading a complete request and before forwarding any of it. It
-/// calls `after` after reading the complete reply and before delivering any of it. Both methods
-/// record the event immediately and return a future for the decision. While that future is pending,
-/// the call is *held*.
+/// A proxy invokes [`Self::before`] after it has read a complete request and before it forwards any
+/// of that request. It invokes [`Self::after`] after it has read the complete reply and before it
+/// delivers any of that reply. Both methods record the event immediately and return a future that
+/// resolves to the decision. While that future is pending, the call is *held*.
 ///
-/// If the client disconnects while its call is held, the proxy drops the future and calls
-/// [`Self::on_abandoned`]. [Delayed calls](Self::is_delayed) are an exception.
+/// If the client disconnects while its call is held, the proxy drops the future and invokes
+/// [`Self::on_abandoned`]. The exception is a call for which [`Self::is_delayed`] returns `true`.
 pub trait Interceptor: Send + Sync + 'static {
     /// Allocates an ID for a new call.
     fn next_call_id(&self) -> CallId;
@@ -51,8 +51,8 @@ pub trait Interceptor: Send + Sync + 'static {
     /// Decides what happens to a call before it is forwarded.
     fn before(&self, call: Arc<Call>) -> BoxFuture<'static, RequestAction>;
 
-    /// Reports how much of a call the dependency received. This is always called before
-    /// [`Self::after`].
+    /// Reports how much of a call the dependency received. The proxy always invokes this method
+    /// before [`Self::after`].
     fn on_forwarded(&self, call: &Call, extent: Extent);
 
     /// Decides what happens to a reply before it is delivered. `deliverable` is `false` if the
@@ -89,8 +89,8 @@ pub trait Interceptor: Send + Sync + 'static {
         let _ = (call, side, len, sha256, is_complete);
     }
 
-    /// Reports a failed TLS handshake with the client or the dependency. The calls that fail as a
-    /// result do not indicate bugs in the system under test.
+    /// Reports a failed TLS handshake with the client or the dependency. Calls that fail because of
+    /// the handshake do not indicate bugs in the system under test.
     fn on_tls_error(&self, reason: &str) {
         let _ = reason;
     }
@@ -100,8 +100,8 @@ pub trait Interceptor: Send + Sync + 'static {
         let _ = (caller, reason);
     }
 
-    /// Returns whether a held call simulates network delay. Such a call reaches the dependency even
-    /// if its client disconnects.
+    /// Returns whether `call` is being held to simulate a slow network. Such a call reaches the
+    /// dependency even if its client disconnects.
     fn is_delayed(&self, call: &Call) -> bool {
         let _ = call;
         false
@@ -119,8 +119,8 @@ pub trait Interceptor: Send + Sync + 'static {
         let _ = (caller, dependency, channel, payload);
     }
 
-    /// Reports an ID that is known not to belong to any message. An example is the ID of a row that
-    /// schedules a periodic job.
+    /// Reports an ID that is known not to belong to any message. An example is the ID of a database
+    /// row that the system created for a periodic job.
     fn on_unrelated_id(&self, id: String) {
         drop(id);
     }
@@ -132,21 +132,22 @@ pub trait Interceptor: Send + Sync + 'static {
         false
     }
 
-    /// Checks whether a client's process has exited after an abrupt disconnect. If so, the future
-    /// resolves to `true` once the exit is recorded.
+    /// Checks whether a client disconnected abruptly because its process exited. If so, the future
+    /// resolves to `true` once the exit has been recorded in the history.
     fn confirm_exit(&self, caller: &Caller) -> BoxFuture<'static, bool> {
         let _ = caller;
         Box::pin(async { false })
     }
 
-    /// Reports changes that `call` made to queues, if they were detected only after its reply was
-    /// reported.
+    /// Reports changes that `call` made to queues. Used for changes that the proxy detected only
+    /// after it had passed the call's reply to [`Self::after`].
     fn on_queue_effects(&self, call: &Call, effects: &[QueueEffect]) {
         let _ = (call, effects);
     }
 
-    /// Reports whether the proxy was able to alter a call as requested, for example to roll it
-    /// back. `Ok` describes what was done. `Err` explains why the call was forwarded unchanged.
+    /// Reports whether the proxy was able to alter a call as the interceptor requested, for example
+    /// with [`RequestAction::RollBack`]. `Ok` describes what was done. `Err` explains why the call
+    /// was forwarded unchanged.
     fn on_mutation_result(&self, call: &Call, outcome: Result<&str, &str>) {
         let _ = (call, outcome);
     }
@@ -176,23 +177,23 @@ pub enum RequestAction {
     /// Run the call, roll it back and report success to the client. For a commit, this rolls back
     /// the whole transaction.
     ///
-    /// Only PostgreSQL supports this. The result is reported to
-    /// [`Interceptor::on_mutation_result`]. A call that cannot be rolled back is forwarded
-    /// unchanged.
+    /// Only the PostgreSQL proxy supports this. A call that cannot be rolled back is forwarded
+    /// unchanged. The proxy reports whether it succeeded with [`Interceptor::on_mutation_result`].
     RollBack,
-    /// Acknowledge a commit immediately and perform it after this delay. Only PostgreSQL supports
-    /// this. The result is reported as for [`Self::RollBack`].
+    /// Tell the client immediately that its commit succeeded, but perform the commit only after
+    /// this delay. Only the PostgreSQL proxy supports this. The result is reported to
+    /// [`Interceptor::on_mutation_result`].
     AcknowledgeEarly(std::time::Duration),
-    /// Change one letter in the longest value. Only PostgreSQL supports this. The result is
-    /// reported as for [`Self::RollBack`].
+    /// Change one letter in the request's longest value. Only the PostgreSQL proxy supports this.
+    /// The result is reported to [`Interceptor::on_mutation_result`].
     Corrupt,
     /// Forward an HTTP request, and send it again on a new connection after the delay. If the delay
     /// is `None`, wait for [`Interceptor::wait_for_replay`] instead.
     ForwardAndReplay(Option<std::time::Duration>),
     /// Drop the request and disconnect the client.
     Disconnect(CloseMode),
-    /// Drop the request and send this reply. In PostgreSQL, an error also aborts the transaction on
-    /// the server.
+    /// Drop the request and send this reply. If the reply is a PostgreSQL error, the proxy also
+    /// aborts the open transaction on the server.
     Respond(Reply),
 }
 

@@ -34,8 +34,8 @@ pub struct ProxyContext {
 
 impl ProxyContext {
     /// Connects to the dependency. The connection is reported to the interceptor even if this
-    /// future is dropped. Otherwise it could appear in the dependency's log and look like a client
-    /// that bypassed the proxy.
+    /// future is dropped. An unreported connection would still appear in the dependency's log,
+    /// where it would look like a client that bypassed the proxy.
     ///
     /// # Errors
     /// Fails if the dependency is unreachable or the TLS handshake fails.
@@ -84,10 +84,11 @@ impl ProxyContext {
 pub struct ConnectionContext {
     pub proxy: ProxyContext,
     pub id: ConnectionId,
-    /// Cancelled when the proxy closes. The handler then acts as if the client had disconnected.
+    /// Cancelled when the proxy closes. The task that serves the connection then behaves as if the
+    /// client had disconnected.
     pub closing: CancellationToken,
-    /// Cancelled if the connection must end with a reset. This happens before `closing` is
-    /// cancelled.
+    /// Cancelled if the connection must end with a reset. In that case, this token is cancelled
+    /// before `closing`.
     pub reset: CancellationToken,
 }
 
@@ -126,9 +127,9 @@ pub struct Proxy {
 const BACKLOG: u32 = 4096;
 
 impl Proxy {
-    /// Listens on a free port and passes each connection to `handle`. The handler must not return
-    /// until both the client and the dependency have closed the connection. It returns the reason
-    /// that the connection ended.
+    /// Listens on a free port and passes each connection to `handle`. `handle` must not finish
+    /// until both the client and the dependency have closed the connection. It must then return the
+    /// reason why the connection ended.
     ///
     /// # Errors
     /// Fails if no port is available.
@@ -138,8 +139,8 @@ impl Proxy {
         F: Future<Output = String> + Send + 'static,
     {
         let listener = TcpListener::bind((context.listen_ip, 0)).await?;
-        // Tokio lets only 128 connections wait for `accept`. If more clients connected at once,
-        // some would have to wait a second and retry.
+        // Raise Tokio's limit of 128 connections that can wait for `accept`. With that limit, some
+        // clients in a larger burst would have to wait a second and retry.
         socket2::SockRef::from(&listener).listen(BACKLOG.cast_signed())?;
         let proxy = Self {
             address: listener.local_addr()?,
@@ -303,7 +304,7 @@ mod tests {
     use super::*;
     use crate::intercept::Passthrough;
 
-    /// Opens a proxy that sends `a` on each connection and keeps it open.
+    /// Opens a proxy that sends the byte `a` to each client and then keeps the connection open.
     async fn proxy() -> Proxy {
         let context = ProxyContext {
             caller: Caller::Client,

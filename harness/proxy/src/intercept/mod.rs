@@ -8,9 +8,9 @@
 //!                                               has reached the process
 //! ```
 //!
-//! A proxy parses its protocol and consults an [`Interceptor`] at both points. It knows nothing about
-//! messages, stages or faults. The interceptor records each call, decides what happens to it, and
-//! may hold it indefinitely.
+//! A proxy parses the traffic and consults an [`Interceptor`] at `before` and at `after`. The proxy
+//! knows nothing about messages, stages or faults. The interceptor records each call, decides what
+//! happens to the call, and may pause it indefinitely.
 //!
 //! Each client connection has one upstream connection. The proxy does not pool connections, retry,
 //! or follow redirects.

@@ -26,9 +26,11 @@ pub enum ProxyEvent {
     /// A reply. The flag is `false` if the client had already disconnected.
     After(CallId, Arc<Reply>, bool),
     Abandoned(CallId, Side),
-    /// The recorder reported that this call simulates network delay.
+    /// The proxy asked whether this call is delayed to simulate a slow network, and the recorder
+    /// returned `true`.
     Delayed(CallId),
-    /// The length of the body, its SHA-256 digest, and whether it was complete.
+    /// A body was streamed. The fields are the side of the call, the body's length, its SHA-256
+    /// digest, and whether it was complete.
     Streamed(Side, u64, Vec<u8>, bool),
     InvalidAnnouncement(String),
     /// The channel and the payload of a pub/sub message.
@@ -120,34 +122,34 @@ impl Recorder {
         self.streams_bodies.store(true, Ordering::Relaxed);
     }
 
-    /// Treats held calls as network delay from now on, so that they are forwarded even if the
-    /// client disconnects.
+    /// Makes [`Interceptor::is_delayed`] return `true` from now on. A call that is waiting for a
+    /// decision is then forwarded even if its client disconnects.
     pub fn delay_held_calls(&self) {
         self.is_delayed.store(true, Ordering::Relaxed);
     }
 
-    /// Queues a decision for the next call that does not have one yet.
+    /// Queues a decision for one future call. Queued decisions are used in order.
     pub fn decide_before(&self, decision: RequestAction) {
         let _ = self.hold_before().send(decision);
     }
 
-    /// Queues a decision for the next reply that does not have one yet.
+    /// Queues a decision for one future reply. Queued decisions are used in order.
     pub fn decide_after(&self, decision: ReplyAction) {
         let _ = self.hold_after().send(decision);
     }
 
-    /// Holds the next call that has no queued decision. To release it, send a decision or drop the
-    /// sender.
+    /// Pauses the next call that has no queued decision. To let the call continue, send a decision
+    /// through the returned sender or drop the sender.
     pub fn hold_before(&self) -> oneshot::Sender<RequestAction> {
         locked(&self.before).hold()
     }
 
-    /// Like [`Self::hold_before`], but holds a reply.
+    /// Like [`Self::hold_before`], but pauses a reply.
     pub fn hold_after(&self) -> oneshot::Sender<ReplyAction> {
         locked(&self.after).hold()
     }
 
-    /// Sets the rule for calls that have no queued decision.
+    /// Sets the function that decides what happens to calls that have no queued decision.
     pub fn rule_before(
         &self,
         rule: impl Fn(&Call) -> Option<BoxFuture<'static, RequestAction>> + Send + 'static,
@@ -155,7 +157,7 @@ impl Recorder {
         locked(&self.before).rule = Some(Box::new(rule));
     }
 
-    /// Sets the rule for replies that have no queued decision.
+    /// Sets the function that decides what happens to replies that have no queued decision.
     pub fn rule_after(
         &self,
         rule: impl Fn(&Reply) -> Option<BoxFuture<'static, ReplyAction>> + Send + 'static,
@@ -189,7 +191,7 @@ impl Recorder {
         })
     }
 
-    /// Returns the reasons that connections ended.
+    /// Returns the reason for each disconnect so far.
     pub fn disconnect_reasons(&self) -> Vec<String> {
         self.filter_events(|event| match event {
             ProxyEvent::Disconnected(_, reason) => Some(reason),
@@ -201,10 +203,10 @@ impl Recorder {
         self.log.send_modify(Vec::clear);
     }
 
-    /// Waits until `find` returns a value for the events so far.
+    /// Waits until `find` returns `Some`. `find` receives all events recorded so far.
     ///
     /// # Panics
-    /// Panics after one minute.
+    /// Panics if `find` has not succeeded after one minute.
     pub async fn wait_until<T>(&self, mut find: impl FnMut(&[ProxyEvent]) -> Option<T>) -> T {
         let mut events = self.log.subscribe();
         let mut found = None;

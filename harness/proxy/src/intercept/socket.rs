@@ -15,8 +15,8 @@ use crate::tls::Stream;
 pub struct BufferedSocket {
     pub stream: Stream,
     pub buffer: BytesMut,
-    /// The reason that the peer disconnected. Only set if the peer's last call must still be
-    /// forwarded.
+    /// The reason why the peer disconnected. This is only set if the peer's last call must still be
+    /// forwarded despite the disconnect.
     pub close_reason: Option<String>,
 }
 
@@ -29,14 +29,14 @@ impl BufferedSocket {
         }
     }
 
-    /// Waits for data and appends it to the buffer. Returns 0 at the end of the stream. Cancel
-    /// safe.
+    /// Waits for data and appends it to the buffer. Returns 0 at the end of the stream. This method
+    /// is cancel safe.
     pub async fn fill(&mut self) -> io::Result<usize> {
         self.stream.read(&mut self.buffer).await
     }
 
-    /// Reads until the peer disconnects and returns the reason. Waits forever if `limit` bytes are
-    /// buffered, or if `close_reason` is already set.
+    /// Reads into the buffer until the peer disconnects, and returns the reason for the disconnect.
+    /// Never returns if the buffer reaches `limit` bytes, or if `close_reason` is already set.
     pub async fn wait_closed(&mut self, limit: usize) -> String {
         loop {
             if self.buffer.len() >= limit || self.close_reason.is_some() {
@@ -66,7 +66,7 @@ impl BufferedSocket {
     }
 }
 
-/// Returns the reason that a stream ended, or `None` if `read` returned data.
+/// Returns the reason why a stream ended, or `None` if `read` returned data.
 pub fn close_reason(read: io::Result<usize>) -> Option<String> {
     match read {
         Ok(0) => Some("closed its connection".to_owned()),
@@ -85,9 +85,12 @@ pub enum Interrupted {
     Closing,
 }
 
-/// Waits for the interceptor's decision on a call, and buffers at most `read_ahead` bytes from the
-/// client. Fails if the client disconnects first. A call that simulates network delay is an
-/// exception: it continues after the disconnect.
+/// Waits for the interceptor's decision on a call. Meanwhile, buffers at most `read_ahead` further
+/// bytes from the client.
+///
+/// Fails if the client disconnects first, unless the interceptor is delaying the call to simulate a
+/// slow network. In that case, this function keeps waiting, because the request counts as already
+/// sent.
 pub async fn await_decision(
     call: &Arc<Call>,
     context: &ConnectionContext,
@@ -113,11 +116,11 @@ pub async fn await_decision(
     Err(interrupted)
 }
 
-/// Writes to the dependency, and stops if the client's process is about to be killed. Buffers at
-/// most `read_ahead` bytes from the client.
+/// Writes `bytes` to the dependency, and stops if the client's process is about to be killed.
+/// Meanwhile, buffers at most `read_ahead` further bytes from the client.
 ///
-/// This also reads from the dependency while writing. Otherwise both could block, each waiting for
-/// the other to read.
+/// This function also reads from the dependency while writing. Otherwise the proxy and the
+/// dependency could deadlock, each waiting for the other to read.
 pub async fn forward(
     bytes: &[u8],
     context: &ConnectionContext,
@@ -136,8 +139,8 @@ pub async fn forward(
             written = &mut forwarding => return match written {
                 Ok(Extent::Full) => (Extent::Full, None),
                 Ok(extent) => (extent, Some(Interrupted::GateClosed)),
-                // The dependency closed the connection. The caller still reads any remaining data,
-                // and then sees the end of the stream.
+                // The dependency closed the connection. There is nothing to report here, because
+                // the caller will reach the end of the stream when it reads the reply.
                 Err(_) => (Extent::Partial, None),
             },
             read = stream.read(buffer), if reading => reading = close_reason(read).is_none(),

@@ -6,8 +6,8 @@ use uuid::Uuid;
 /// The minimum length of a string to corrupt. Shorter strings are usually names or status values.
 const MIN_TEXT_LEN: usize = 8;
 
-/// Changes one letter in the longest string of `content`. Returns `None` if `content` has only
-/// short strings and IDs.
+/// Changes one letter in `content`. If `content` is JSON, the letter is in its longest string.
+/// Returns `None` if there is no suitable text, for example if every string is short or is a UUID.
 pub fn corrupt(content: &[u8]) -> Option<Vec<u8>> {
     // PostgreSQL's binary `jsonb` format starts with a version byte.
     let json = content.strip_prefix(&[1]).unwrap_or(content);

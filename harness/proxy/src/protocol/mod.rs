@@ -4,10 +4,10 @@ mod corrupt;
 
 pub use self::corrupt::corrupt;
 
-/// The text of error replies that the harness sends in place of a dependency.
+/// The text in an error reply that the harness injects instead of the dependency's real reply.
 pub const INJECTED_ERROR_TEXT: &str = "rehearsal injected error";
 
-/// Truncates text to about one line.
+/// Truncates text to 120 characters, and appends `…` if anything was removed.
 pub fn truncate_line(text: &str) -> String {
     const MAX_CHARS: usize = 120;
     match text.char_indices().nth(MAX_CHARS) {

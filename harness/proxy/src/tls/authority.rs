@@ -22,8 +22,9 @@ use super::{Stream, provider};
 
 /// The file with only the authority's certificate.
 const CA_FILE: &str = "ca.pem";
-/// The file with the authority's certificate and the system's root certificates. It is needed for
-/// variables such as `SSL_CERT_FILE`, which replace the system's trust store.
+/// The file with the authority's certificate and the operating system's root certificates.
+/// Variables such as `SSL_CERT_FILE` replace the default trust store, so their file must include
+/// those root certificates too.
 const BUNDLE_FILE: &str = "bundle.pem";
 
 /// The environment variables from which clients read trusted certificates.
@@ -55,14 +56,15 @@ impl Authority {
             .with_single_cert(vec![leaf], key.into())
             .map_err(io::Error::other)?;
         config.alpn_protocols = vec![b"http/1.1".to_vec(), b"postgresql".to_vec()];
-        // Send no session tickets. If a client closed its socket with a ticket still unread, the
+        // Send no session tickets. If a client closed its socket before it had read a ticket, the
         // kernel would reset the connection.
         config.send_tls13_tickets = 0;
 
         let roots = rustls_native_certs::load_native_certs().certs;
         let bundle: String = std::iter::once(&root).chain(&roots).map(pem).collect();
         fs::create_dir_all(directory)?;
-        // The processes under test may run as any user.
+        // Make the certificates readable by everyone, because the processes under test may run as
+        // any user.
         fs::set_permissions(directory, Permissions::from_mode(0o755))?;
         for (name, text) in [(CA_FILE, pem(&root)), (BUNDLE_FILE, bundle)] {
             fs::write(directory.join(name), text)?;
@@ -110,7 +112,8 @@ fn issue(
     let mut leaf = certificate_params(&listen_ip, names)?;
     leaf.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     leaf.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-    // Strict verification, the default since Python 3.13, requires this extension.
+    // Python 3.13 and later verify certificates strictly by default, and then require this
+    // extension.
     leaf.use_authority_key_identifier_extension = true;
     let key = KeyPair::generate()?;
     let certificate = leaf.signed_by(&key, &Issuer::new(root, root_key))?;

@@ -4,8 +4,8 @@
 //! process ── TLS, trusting the run's Authority ──▶ proxy ── TLS, verified ──▶ Remote
 //! ```
 //!
-//! Each of the two connections can use TLS independently. Protocol code uses a [`Stream`], which
-//! works the same with or without encryption.
+//! Either connection can use TLS whether or not the other does. Protocol code uses a [`Stream`],
+//! which works the same with or without encryption.
 
 mod authority;
 mod remote;
@@ -27,9 +27,10 @@ pub use rehearsal_manifest::Verification;
 /// The TLS configuration of a proxy. By default, TLS is off for both the client and the dependency.
 #[derive(Clone, Default)]
 pub struct Tls {
-    /// The authority for clients that request TLS.
+    /// The certificate authority that signed the proxy's certificate. If it is set, clients can
+    /// connect to the proxy with TLS.
     pub authority: Option<Arc<Authority>>,
-    /// The dependency, if it is reached over TLS.
+    /// The TLS settings for connecting to the dependency, if the dependency requires TLS.
     pub remote: Option<Arc<Remote>>,
 }
 

@@ -15,8 +15,8 @@ use tokio::time::timeout;
 use super::verifier::Verifier;
 use super::{Stream, provider};
 
-/// The handshake timeout for [`Remote::probe`]. A server without TLS may wait for more data
-/// forever.
+/// The handshake timeout for [`Remote::probe`]. A server that does not use TLS may never respond to
+/// a handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// PostgreSQL's `SSLRequest`.
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
@@ -28,7 +28,8 @@ pub struct Remote {
     pub host: String,
     name: ServerName<'static>,
     config: Arc<ClientConfig>,
-    /// PostgreSQL needs a plaintext `SSLRequest` before the handshake.
+    /// Whether the dependency is PostgreSQL, which needs a plaintext `SSLRequest` before the
+    /// handshake.
     is_postgres: bool,
 }
 
@@ -74,8 +75,8 @@ impl Remote {
             .await
     }
 
-    /// Makes a test connection, so that a bad certificate is reported early. Otherwise it would
-    /// look like a failure of the system under test.
+    /// Makes a test connection, so that a bad certificate is reported early. Otherwise the
+    /// certificate error would look like a failure of the system under test.
     pub async fn probe(&self) -> io::Result<()> {
         let connecting = async {
             let mut stream = Stream::from(TcpStream::connect(self.address).await?);

@@ -1,11 +1,13 @@
 //! A TLS session over a borrowed socket.
 //!
 //! A typical TLS stream buffers data and sends it later. The proxy cannot allow that, because no
-//! data may reach a dependency after its sender was killed. Here, encrypted data exists only inside
-//! the future that writes it, so dropping the future discards the data.
+//! data from a process may reach a dependency after the process was killed. In this module,
+//! encrypted data exists only inside the future that writes it, so dropping the future discards the
+//! data.
 //!
-//! Plaintext counts as written once the socket has accepted its whole TLS record. The count is
-//! exact, because the peer cannot decrypt a partial record.
+//! Plaintext counts as written once the socket has accepted the whole TLS record that contains it.
+//! This is exactly the plaintext that the peer can read, because a partial record cannot be
+//! decrypted.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -28,7 +30,8 @@ pub(super) struct Session(Arc<Mutex<SessionState>>);
 #[derive(Debug)]
 struct SessionState {
     connection: Connection,
-    /// Whether a record is partly written. If that write was cancelled, no other record can follow.
+    /// Whether only part of a record has been written to the socket. If the write is cancelled at
+    /// that point, no further record can be sent.
     is_mid_record: bool,
     /// Whether the proxy has shut down writing.
     finished: bool,
@@ -58,7 +61,8 @@ impl Session {
                     return Err(io::Error::new(ErrorKind::UnexpectedEof, reason));
                 }
                 Err(error) if error.kind() != ErrorKind::WouldBlock => {
-                    // Send the alert, so that the peer learns the reason.
+                    // Send the TLS alert that `rustls` has queued, so that the peer learns why the
+                    // handshake failed.
                     let _ = socket.try_write(&state.outgoing());
                     return Err(error);
                 }
@@ -85,9 +89,9 @@ impl Session {
             let finished = state.finished;
             let mut reader = state.connection.reader();
             let is_closed = match io::BufRead::fill_buf(&mut reader) {
-                // The peer has ended the TLS session. If the proxy has too, wait until the TCP
-                // connection closes. The peer may not release the connection's resources before
-                // then.
+                // Both the peer and the proxy have ended the TLS session. Keep waiting until the
+                // TCP connection closes, because the peer might only release the connection's
+                // resources at that point.
                 Ok([]) if finished => true,
                 Ok(plain) => {
                     let count = plain.len().min(max_len);
@@ -116,8 +120,8 @@ impl Session {
         }
     }
 
-    /// Returns whether the peer has neither sent data nor closed the connection. Checks the socket
-    /// directly.
+    /// Returns `true` if the connection is still open and has no unread data. Checks the socket
+    /// directly, because Tokio's cached readiness may be out of date.
     pub(super) fn is_idle(&self, socket: &TcpStream) -> bool {
         let mut state = self.state();
         loop {

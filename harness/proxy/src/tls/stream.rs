@@ -59,12 +59,13 @@ impl Stream {
         self.socket.peer_addr()
     }
 
-    /// Makes the next close send a reset.
+    /// Makes the socket send a TCP reset (RST) when it is closed.
     pub fn reset_on_close(&self) -> io::Result<()> {
         self.socket.set_zero_linger()
     }
 
-    /// Waits for data and appends it to `buffer`. Returns 0 at the end of the stream. Cancel safe.
+    /// Waits for data and appends it to `buffer`. Returns 0 at the end of the stream. This method
+    /// is cancel safe.
     ///
     /// # Errors
     /// Fails if the connection is lost.
@@ -98,9 +99,9 @@ impl Stream {
         }
     }
 
-    /// Writes any data left in `unsent` by an earlier call, and then all of `plain`. If the future
-    /// is dropped, the remaining data stays in `unsent`. Do not use this for data that must be
-    /// discarded when its sender is killed.
+    /// Writes any data that an earlier invocation left in `unsent`, and then all of `plain`. If the
+    /// future is dropped, the remaining data stays in `unsent`. Do not use this method for data
+    /// from a process, because such data must be discarded when the process is killed.
     pub async fn write_buffered(
         &self,
         plain: &mut BytesMut,
@@ -157,9 +158,9 @@ pub(super) async fn write_plain(socket: &TcpStream, mut bytes: &[u8]) -> io::Res
     Ok(())
 }
 
-/// Reads from the socket. If the read does not fill the buffer, the socket is now empty. This
-/// function then marks the socket as not ready, which saves a system call that would return
-/// nothing.
+/// Reads from the socket. If the read does not fill `buffer`, the socket has no more data. In that
+/// case, this function tells Tokio that the socket is not ready, which saves a system call that
+/// would return nothing.
 fn read_plain(socket: &TcpStream, buffer: &mut BytesMut) -> io::Result<usize> {
     let spare = buffer.capacity() - buffer.len();
     let mut short = None;
@@ -182,7 +183,7 @@ pub(crate) struct ReadHalf {
 }
 
 impl ReadHalf {
-    /// Returns whether the peer has neither sent data nor closed the connection. Checks the socket
+    /// Returns `true` if the connection is still open and has no unread data. Checks the socket
     /// directly, because Tokio's cached readiness may be out of date.
     pub(crate) fn is_idle(&self) -> bool {
         let socket = self.half.as_ref();
@@ -221,7 +222,8 @@ impl WriteHalf {
     pub(crate) async fn write_all_buf(&mut self, bytes: &mut impl Buf) -> io::Result<()> {
         match &self.session {
             Some(session) => session.write(self.half.as_ref(), bytes).await,
-            // Use `send` for a single slice. It is faster than `writev`, which performs extra file
+            // If the data is one contiguous slice, use `write`, which makes a `send` system call.
+            // `write_all_buf` would use `writev`, which is slower because the kernel performs extra
             // checks.
             None if bytes.chunk().len() == bytes.remaining() => {
                 while bytes.has_remaining() {

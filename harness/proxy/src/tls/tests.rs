@@ -12,8 +12,8 @@ use tokio::net::{TcpListener, TcpStream};
 use super::*;
 use crate::intercept::Gate;
 
-/// Connects a client to a server. The client expects a certificate for `host`. Returns both
-/// handshake results.
+/// Connects a client to a server. The client expects a certificate for `host`. Returns the client's
+/// and the server's handshake result, in that order.
 async fn connect(
     host: &str,
     verification: impl Fn(PathBuf) -> Verification,
@@ -75,7 +75,8 @@ async fn aborted_write_delivers_exactly_the_counted_bytes() {
     let total = 64 << 20;
     let mut bytes = Bytes::from(vec![7; total]);
     let gate = Gate::new();
-    // The server is not reading yet, so the write is blocked mid-record when the gate closes.
+    // The server is not reading yet, so the write is stuck in the middle of a TLS record when the
+    // gate closes.
     let writing = gate.forward(writer.write_all_buf(&mut bytes));
     let (extent, ()) = futures::join!(writing, gate.close());
     assert_eq!(extent.unwrap(), Extent::Partial);

@@ -13,8 +13,9 @@ use rustls::{DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 #[derive(Debug)]
 pub(super) struct Verifier {
     roots: RootCertStore,
-    /// Certificates that are accepted without verifying a chain. A self-signed certificate is
-    /// usually marked as a CA, and chain verification rejects a server certificate with that mark.
+    /// Certificates that are accepted without verifying a chain. This allows a server to use a
+    /// self-signed certificate. Such a certificate is usually marked as a CA, and chain
+    /// verification rejects a server certificate that is marked as a CA.
     pinned: Vec<CertificateDer<'static>>,
     checks_name: bool,
     algorithms: WebPkiSupportedAlgorithms,

@@ -29,7 +29,8 @@ pub(crate) struct RedisProvider {
 }
 
 impl Provider for RedisProvider {
-    /// Servers are never shared, because channels, scripts and `FLUSHALL` affect all databases.
+    /// Each rehearsal gets its own server, because pub/sub channels, loaded scripts and `FLUSHALL`
+    /// are not limited to one database.
     fn is_shared(&self, _: &Provide) -> bool {
         false
     }

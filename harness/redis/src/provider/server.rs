@@ -1,4 +1,4 @@
-//! The embedded Redis server. Acknowledged writes survive a kill.
+//! The embedded Redis server. It recovers all completed writes if it is killed and restarted.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -32,7 +32,8 @@ const CONFIG: &str = "redis.conf";
 pub(super) const CONTAINER_CONFIG: &str = "/rehearse-redis.conf";
 /// How long the server may take to start, including loading its data.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// The log text that signals readiness. The first letter is omitted because its case varies.
+/// The log text that signals readiness. The first letter of "ready" is omitted because it can be in
+/// upper or lower case.
 const READY_MESSAGE: &str = "eady to accept connections";
 /// The log text that precedes the address of each new connection.
 const ACCEPTED_PREFIX: &str = "Accepted ";
@@ -62,8 +63,8 @@ pub(super) struct RedisServer {
     program: PathBuf,
     /// The directory for the log.
     directory: PathBuf,
-    /// The directory for the configuration and the data. It is separate from the log directory, so
-    /// that neither ends up in a report.
+    /// The directory for the configuration file and the data files. It is separate from the log
+    /// directory, so that these files do not end up in a report.
     data: PathBuf,
     password: String,
     registry: Registry,
@@ -225,8 +226,8 @@ fn arguments(port: u16) -> Vec<OsString> {
         ("--bind", "127.0.0.1".as_ref()),
         // The working directory is the data directory.
         ("--dir", ".".as_ref()),
-        // Redis appends to the file before it replies. Without fsync, acknowledged writes survive a
-        // process crash but not a machine crash.
+        // Redis writes each change to its append-only file before it replies. Without fsync, the
+        // change survives a crash of the server process but not of the machine.
         ("--appendonly", "yes".as_ref()),
         ("--appendfsync", "no".as_ref()),
         ("--save", "".as_ref()),

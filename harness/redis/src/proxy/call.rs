@@ -53,8 +53,8 @@ impl RedisRequest {
 }
 
 impl RedisReply {
-    /// Builds the reply to `request`. If a watched key aborted the transaction, the reply has no
-    /// results.
+    /// Builds the reply to `request`. If a transaction was aborted because a key under `WATCH`
+    /// changed, the reply has no results.
     pub(super) fn from_value(request: &RedisRequest, value: RespValue) -> Self {
         if let Some(error) = value.error() {
             return Self::failed(error);
@@ -78,7 +78,8 @@ impl RedisReply {
         }
     }
 
-    /// Encodes the reply as RESP. Returns `None` unless it is an error, an integer or a status.
+    /// Encodes the reply as RESP. Returns `None` unless the reply is an error, an integer or a
+    /// simple string such as `OK`.
     pub(super) fn encode(&self) -> Option<Bytes> {
         let line = match (&self.error, self.results.as_slice()) {
             (Some(error), _) => format!("-{}", error.replace(['\r', '\n'], " ")),

@@ -72,7 +72,8 @@ impl CommandParser {
     }
 }
 
-/// Splits an inline command into its arguments.
+/// Splits an inline command into its arguments. An inline command is a plain line of text, such as
+/// `SET a b`.
 fn words(line: &[u8]) -> Result<Vec<Bytes>, MalformedResp> {
     let mut words = Vec::new();
     let mut bytes = line.iter().copied().peekable();
@@ -98,11 +99,11 @@ fn words(line: &[u8]) -> Result<Vec<Bytes>, MalformedResp> {
     Ok(words)
 }
 
-/// Commands that run a script. If a script gets a queue's key as an argument, it may take elements
-/// from that queue.
+/// Commands that run a script. If a queue's key is among a script's arguments, the script might
+/// take elements from that queue.
 const SCRIPT_COMMANDS: [&str; 3] = ["EVAL", "EVALSHA", "FCALL"];
 
-/// The assumed number of elements for a command that sets no limit.
+/// The number of elements that a command is assumed to request if it sets no limit.
 const UNLIMITED_COUNT: u32 = 1_000;
 
 impl Command {
@@ -127,8 +128,8 @@ impl Command {
         SCRIPT_COMMANDS.contains(&self.name.as_str())
     }
 
-    /// Returns `true` if `key` is one of the command's keys. A script can build keys from a prefix,
-    /// so a script with the key `jobs` also touches `jobs:waiting`.
+    /// Returns `true` if `key` is one of the command's keys. A script can also build keys from a
+    /// prefix, so a script with the key argument `jobs` is assumed to use `jobs:waiting` too.
     pub(super) fn touches_key(&self, key: &str) -> bool {
         self.keys().into_iter().any(|command_key| {
             key.as_bytes()
@@ -246,8 +247,8 @@ impl Command {
         READS.contains(&self.name.as_str())
     }
 
-    /// Returns `true` if the command takes elements from a key. Only the reply shows which elements
-    /// it took.
+    /// Returns `true` if the command receives elements from a key, as `LPOP` and `XREADGROUP` do.
+    /// Only the reply shows which elements were received.
     pub fn is_receive(&self) -> bool {
         is_receive(&self.name)
     }
@@ -262,8 +263,8 @@ impl Command {
         }
     }
 
-    /// Returns a fingerprint of the command if it is an idempotent write. Timestamps in the
-    /// arguments are masked.
+    /// If the command is an idempotent write, returns a string that is the same whenever the write
+    /// is repeated. Timestamps in the arguments are masked, because they would differ.
     pub(crate) fn idempotent_fingerprint(&self) -> Option<String> {
         let increments = self
             .arguments
@@ -286,8 +287,9 @@ impl Command {
         !self.is_read() && self.took_effect(reply)
     }
 
-    /// Splits the command into parts that may each belong to a different message. Received elements
-    /// are not included, because they are only known from the reply.
+    /// Splits the command into parts that may each belong to a different message. For example,
+    /// `LPUSH jobs a b` has one part for `a` and one for `b`. Elements that the command receives
+    /// are not included, because only the reply contains them.
     pub(crate) fn parts(&self) -> Vec<Part> {
         if self.is_receive() {
             return match self.name.as_str() {
@@ -402,7 +404,7 @@ impl Command {
         Some((id, pairs(self.arguments.iter().skip(at + 1).cloned())))
     }
 
-    /// Returns the elements in the reply to a receive command.
+    /// Returns the elements that this command received, according to `reply`.
     pub(crate) fn received_elements(&self, reply: &RespValue) -> Vec<Element> {
         let key = self
             .keys()
@@ -471,8 +473,8 @@ pub(super) fn number(text: &[u8]) -> Option<usize> {
     std::str::from_utf8(text).ok()?.parse().ok()
 }
 
-/// Returns the members in a reply that lists members with their scores. The reply can be a list of
-/// pairs or a flat list.
+/// Returns the members from a sorted set reply, without their scores. The reply is either a list of
+/// `[member, score]` pairs, or a flat list in which members and scores alternate.
 fn members(reply: &RespValue) -> Vec<RespValue> {
     match reply.items().first() {
         Some(RespValue::List(_)) => {
@@ -512,7 +514,8 @@ fn entry_elements(key: &Bytes, entries: &RespValue) -> Vec<Element> {
         .filter_map(|entry| {
             let (id, fields) = match entry {
                 RespValue::List(parts) => match parts.as_slice() {
-                    // An entry that was deleted in the meantime has no fields.
+                    // If an entry has been deleted from the stream, its field list is null and the
+                    // entry is skipped.
                     [id, RespValue::List(fields)] => (id.text()?, fields.as_slice()),
                     _ => return None,
                 },

@@ -23,8 +23,8 @@ use super::session::{Handling, Session};
 use super::value::{MalformedResp, RespValue, Scanner};
 use super::view::QueueView;
 
-/// The maximum number of client bytes to buffer. Further bytes stay in the socket, so the proxy
-/// only notices a disconnect once it resumes reading.
+/// The maximum number of bytes to buffer from a client. At this limit the proxy stops reading, and
+/// cannot notice a disconnect until it resumes reading.
 const MAX_BUFFERED_BYTES: usize = 16 << 20;
 
 /// The reason why a connection closed.
@@ -39,7 +39,7 @@ pub(super) enum CloseReason {
     /// The `Interceptor` decided to drop the connection.
     Discarded(CloseMode),
     /// The gate is closed because the client is about to be killed. The client must not see a
-    /// disconnect.
+    /// disconnect before it dies.
     GateClosed,
     /// The client sent invalid RESP.
     Malformed(MalformedResp),
@@ -64,8 +64,8 @@ pub(super) struct RedisConnection {
     pub(super) scanner: Scanner,
     /// The forwarded call that is waiting for its reply.
     pub(super) outstanding: Option<Arc<Call>>,
-    /// Set if the outstanding call is a script. The proxy takes a snapshot of the queues before and
-    /// after the script.
+    /// Set if the call in `outstanding` runs a Lua script. The proxy takes a snapshot of the queues
+    /// before and after the script.
     pub(super) script: Option<Script>,
     pub(super) view: Arc<QueueView>,
     commands: CommandParser,
@@ -73,8 +73,8 @@ pub(super) struct RedisConnection {
     password: Option<Arc<str>>,
 }
 
-/// Serves a connection until both the client and the server have closed it. Returns the reason that
-/// it ended.
+/// Serves a connection until both the client and the server have closed it. Returns the reason why
+/// the connection ended.
 pub(super) async fn serve(
     client: Stream,
     context: ConnectionContext,
@@ -104,8 +104,8 @@ pub(super) async fn serve(
     let upstream = match upstream {
         Ok(upstream) => upstream,
         Err(error) => {
-            // The proxy has already accepted the client, so it cannot refuse the connection. Reset
-            // it instead.
+            // The proxy has already accepted the client's connection, so it is too late to refuse
+            // it. Reset the connection instead.
             let _ = client.stream.reset_on_close();
             return format!("the dependency could not be reached: {error}");
         }
@@ -177,7 +177,7 @@ impl RedisConnection {
                     None => self.forward(&request_bytes).await?,
                 }
             }
-            // Forward pushed frames, such as pub/sub messages.
+            // Deliver frames that the server sent on its own initiative, such as pub/sub messages.
             while let Some((frame, value)) = self.next_frame()? {
                 self.session.consume_push(&value);
                 self.deliver(&frame).await?;
@@ -204,8 +204,8 @@ impl RedisConnection {
         Ok(())
     }
 
-    /// Substitutes the real password when a client logs in as the default user. From the client's
-    /// point of view, the server accepts any password.
+    /// If `command` logs in as the default user, returns the encoded command with the server's real
+    /// password substituted. The client can therefore log in with any password.
     fn with_password(&self, command: &Command) -> Option<Vec<u8>> {
         let password = self.password.as_ref()?;
         let mut args = vec![command.name.as_bytes()];
@@ -328,7 +328,7 @@ impl RedisConnection {
         Err(cause)
     }
 
-    /// Forwards a call and marks it as outstanding.
+    /// Forwards a call and stores it in `self.outstanding`.
     async fn send(&mut self, call: &Arc<Call>, request_bytes: &[u8]) -> Result<(), CloseReason> {
         let wrapped = self.wrap(call, request_bytes).await;
         let request_bytes = wrapped.as_deref().unwrap_or(request_bytes);
@@ -346,8 +346,9 @@ impl RedisConnection {
         interrupted.map_or(Ok(()), |interrupted| Err(interrupted.into()))
     }
 
-    /// Returns a transaction that snapshots the queues before and after a script. Returns `None` if
-    /// the call is not a script or cannot be wrapped in a transaction.
+    /// Wraps a Lua script in a transaction that takes a snapshot of the queues before and after the
+    /// script, and returns the encoded transaction. Returns `None` if the call is not a script or
+    /// cannot be wrapped.
     async fn wrap(&mut self, call: &Call, request_bytes: &[u8]) -> Option<Vec<u8>> {
         let request = call.request.get::<RedisRequest>()?;
         if request.transaction || self.session.is_watching || !request.commands[0].is_script() {
@@ -391,7 +392,8 @@ impl RedisConnection {
         }
     }
 
-    /// Reads one complete reply, and forwards any frames that are pushed in the meantime.
+    /// Reads one complete reply. Any pub/sub messages or other pushes that arrive first are
+    /// delivered to the client.
     async fn read_reply(&mut self) -> Result<(Bytes, RespValue), CloseReason> {
         loop {
             while let Some((frame, value)) = self.next_frame()? {
@@ -412,7 +414,8 @@ impl RedisConnection {
         }
     }
 
-    /// Handles the dependency closing the connection while a call is outstanding.
+    /// Handles the case in which the dependency closes the connection while a call is waiting for
+    /// its reply.
     async fn on_upstream_closed(&mut self, reason: String) -> CloseReason {
         let Some(call) = self.outstanding.take() else {
             return CloseReason::Upstream(reason);
@@ -457,7 +460,7 @@ impl RedisConnection {
         }
     }
 
-    /// Closes the client and server connections. Returns the reason that they ended.
+    /// Closes the connections to the client and the server. Returns a description of `cause`.
     async fn close(mut self, cause: CloseReason) -> String {
         match &cause {
             CloseReason::Malformed(malformed) => {
@@ -498,8 +501,8 @@ impl RedisConnection {
             view,
             ..
         } = self;
-        // Drop the client socket now, unless a graceful close requires reading its remaining data
-        // first.
+        // Drop the client's socket now, unless `needs_drain` is set. In that case, its remaining
+        // data must be read first, so that closing it does not send a reset.
         let mut client = needs_drain.then_some(client);
         let interceptor = &context.proxy.interceptor;
         if let Some(call) = &late {
@@ -541,7 +544,8 @@ impl RedisConnection {
     }
 }
 
-/// Removes the next complete frame from the dependency's buffer and returns it.
+/// Removes the next complete frame from `buffer` and returns it. `buffer` holds data from the
+/// server.
 fn next_frame(
     buffer: &mut BytesMut,
     scanner: &mut Scanner,
@@ -558,8 +562,8 @@ fn next_frame(
     Ok(Some((frame, value)))
 }
 
-/// Returns the reply to send to the client. Returns `None` if a wrapped script is still waiting for
-/// more replies.
+/// Returns the reply to send to the client. A script that was wrapped in a transaction gets several
+/// replies from the server, and this function returns `None` until the last one has arrived.
 fn client_reply(
     script: Option<&mut Script>,
     response: (Bytes, RespValue),
@@ -594,8 +598,8 @@ async fn build_reply(
     Reply::new(reply)
 }
 
-/// Discards the client's data until it disconnects. Closing a socket with unread data would send a
-/// reset.
+/// Discards incoming data until the client disconnects. Closing a socket that has unread data would
+/// send a reset.
 async fn drain_client(client: &mut Option<BufferedSocket>) {
     match client {
         Some(client) => client.drain().await,

@@ -1,7 +1,8 @@
 //! Extracts IDs from Redis calls and matches the calls against stages.
 //!
-//! A command is split into *parts* that can each belong to a different message. For example, `LPUSH
-//! jobs a b` has two parts. The IDs and captured values of one part form a *subject*.
+//! A command is split into *parts* that can each belong to a different message. For example,
+//! `LPUSH jobs a b` has one part for `a` and one for `b`. Each part becomes a [`Subject`], which
+//! holds the IDs and other values that were found in that part.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -66,7 +67,8 @@ impl Correlate for RedisRequest {
 
     fn matches(&self, context: CallContext<'_>, pattern: &Pattern) -> bool {
         match pattern {
-            // A pattern that names a queue action matches any command that receives from the queue.
+            // `Pattern::Action` does not name a Redis command. It matches any command that receives
+            // from the queue.
             Pattern::Action { queue, .. } => {
                 let mut candidates = context.queues.iter().filter(|((dependency, name), _)| {
                     let is_wanted = queue.as_ref().is_none_or(|queue| queue == name);
@@ -139,8 +141,8 @@ impl Correlate for RedisRequest {
     }
 }
 
-/// Returns `true` if the command is called `name`. If `key` is given, one of the command's keys
-/// must also match it.
+/// Returns `true` if the command's name is `name`. If the pattern `key` is given, at least one of
+/// the command's keys must also match that pattern.
 pub(crate) fn command_matches(command: &Command, name: &str, key: Option<&KeyPattern>) -> bool {
     command.name == name
         && key.is_none_or(|pattern| {
@@ -185,8 +187,8 @@ fn parts_after_reply(command: &Command, result: &RespValue) -> Vec<Part> {
     received.map(|element| element.into_part(command)).collect()
 }
 
-/// Returns one subject for each part of a request. If `reply` is given, only commands that took
-/// effect count.
+/// Returns one subject for each part of a request. If `reply` is given, commands that had no effect
+/// are skipped.
 pub(crate) fn subjects(
     manifest: &Manifest,
     dependency: &DependencyName,
@@ -210,7 +212,7 @@ pub(crate) fn subjects(
 }
 
 /// Returns the subjects of the commands that match a stage, or `None` if no command matches. If
-/// `reply` is given, only commands that took effect count.
+/// `reply` is given, commands that had no effect are skipped.
 fn stage_hits(
     context: CallContext<'_>,
     stage: &Stage,
@@ -239,7 +241,8 @@ fn stage_hits(
         return None;
     }
     let (manifest, dependency) = (context.manifest, context.dependency);
-    // A matching command without an ID inherits the IDs of the whole transaction.
+    // If a matching command's own IDs identify no message, the IDs from the whole transaction are
+    // used instead.
     let inherited: Arc<[IdCandidate]> = if request.transaction {
         ids(manifest, dependency, request).into()
     } else {
@@ -250,7 +253,8 @@ fn stage_hits(
         let fingerprint = command.idempotent_fingerprint().map(Arc::<str>::from);
         for part in parts {
             let mut ids = part_ids(manifest, dependency, &part);
-            // If the key pattern contains the ID, extract it from the matching keys.
+            // If the stage's key pattern has a placeholder for an ID, as in `job:{job}`, extract
+            // that ID from each matching key.
             if let Some(pattern) = key.filter(|pattern| pattern.has_id()) {
                 let keys = part.keys.iter().map(|key| String::from_utf8_lossy(key));
                 ids.extend(
@@ -311,8 +315,9 @@ pub(crate) fn part_ids(
 
 /// Returns the queue message ID for a part that refers to a stream entry.
 ///
-/// If the manifest does not declare the part's consumer group, this uses another group of the same
-/// stream. The entry belongs to the same message in every group.
+/// If the manifest does not declare the part's consumer group, the ID is built from a declared
+/// group of the same stream. That is safe, because the entry belongs to the same message in every
+/// group.
 fn entry_message_id(
     manifest: &Manifest,
     dependency: &DependencyName,
@@ -392,8 +397,8 @@ pub(crate) fn receives_from(name: &str, request: &RedisRequest) -> bool {
     })
 }
 
-/// Returns the queue message ID for a stream entry. It includes the queue name, because other
-/// streams and other consumer groups can use the same entry ID.
+/// Returns the queue message ID for a stream entry. The result includes the queue's name, because
+/// the same entry ID can occur in other streams and other consumer groups.
 pub(super) fn entry_id(queue: &str, entry: &[u8]) -> String {
     format!("{queue}/{}", String::from_utf8_lossy(entry))
 }

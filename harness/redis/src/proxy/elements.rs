@@ -4,11 +4,12 @@ use bytes::Bytes;
 
 use super::command::Command;
 
-/// One part of a command, or one element of a reply.
+/// A piece of a command or reply that belongs to at most one message, such as `a` in
+/// `LPUSH jobs a b`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Part {
     pub(crate) keys: Vec<Bytes>,
-    /// List elements, set members or plain arguments.
+    /// The values in this part, such as list elements or set members.
     pub(crate) texts: Vec<Bytes>,
     /// The fields of a hash or a stream entry.
     pub(crate) fields: Vec<(Bytes, Bytes)>,

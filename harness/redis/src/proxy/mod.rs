@@ -5,26 +5,27 @@
 //! client ◀── after? ◀── whole reply ◀────────── dependency
 //! ```
 //!
-//! `before?` and `after?` are the points at which the interceptor can hold a call or inject a
-//! fault. The *gate* blocks all traffic from a process that is being killed.
+//! `before?` and `after?` are the points at which the interceptor can pause a call or inject a
+//! fault. The *gate* is closed just before a process is killed, and then blocks all traffic from
+//! that process.
 //!
-//! **Calls.** A call is one command. A whole transaction is one call, which happens at its `EXEC`.
-//! The proxy forwards a pipeline one command at a time and waits for each reply. The server runs
-//! the commands in the same order either way. `MULTI`, queued commands and connection setup
-//! (`AUTH`, `HELLO`, `SELECT`, `CLIENT`, `COMMAND`) are forwarded but are not calls.
+//! **Calls.** A call is normally one command. A whole transaction also counts as one call, which is
+//! made when the client sends `EXEC`. The proxy forwards pipelined commands one at a time and waits
+//! for each reply. This does not change the order in which the server runs them. `MULTI`, the
+//! commands that it queues, and connection setup commands (`AUTH`, `HELLO`, `SELECT`, `CLIENT`,
+//! `COMMAND`) are forwarded but are not reported as calls.
 //!
 //! **Blocking commands.** A blocked `BLPOP` or `XREADGROUP` is a call that has been forwarded and
-//! is waiting for its reply. If the client disconnects, the proxy half-closes the upstream
-//! connection and waits for the server to close it. A reply that arrives in the meantime is
-//! recorded as undelivered.
+//! is waiting for its reply. If the client disconnects, the proxy stops sending and waits for the
+//! server to close the connection. A reply that arrives in the meantime is recorded as undelivered.
 //!
 //! **Pushes.** Pub/sub messages and RESP3 pushes are forwarded as they arrive.
 //!
-//! **Unsupported commands.** `MONITOR`, replication and `CLIENT REPLY` are rejected, because the
-//! proxy could no longer match replies to commands.
+//! **Unsupported commands.** `MONITOR`, `CLIENT REPLY` and the replication commands are rejected,
+//! because after any of them the proxy could no longer match replies to commands.
 //!
-//! **Scripts** are ordinary calls, identified by their key arguments. The `script` module queries
-//! the server to find out how a script changed the queues.
+//! **Scripts.** A Lua script is an ordinary call that is identified by its key arguments. The
+//! `script` module queries the server to find out how a script changed the queues.
 
 mod call;
 mod client;
@@ -67,8 +68,8 @@ pub async fn open(context: ProxyContext) -> io::Result<Proxy> {
     open_with_view(context, Arc::default(), None).await
 }
 
-/// Opens a proxy that tracks queue elements in `view`. If `password` is given, the proxy logs in on
-/// behalf of the run's own processes.
+/// Opens a proxy that tracks queue elements in `view`. If `password` is given, the proxy uses it to
+/// log in on behalf of each trusted client, such as a process that the harness started.
 ///
 /// # Errors
 /// Fails if no port can be bound.

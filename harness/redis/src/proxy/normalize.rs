@@ -1,4 +1,5 @@
-//! Normalizes commands by replacing the IDs in their keys, as in `HSET job:{}`.
+//! Normalizes commands by replacing the IDs in their keys with `{}`. For example,
+//! `HSET job:7 state new` becomes `HSET job:{}`.
 
 use rehearsal_core::normalized::commands::without_ids;
 

@@ -18,10 +18,12 @@ use super::value::{RespValue, Scanner};
 /// row per member. A row holds the key, the key's type, the member, and the member's score or
 /// value.
 const SNAPSHOT_SCRIPT: &str = include_str!("snapshot.lua");
-/// The number of replies to a wrapped script: `MULTI`, three queued commands and `EXEC`.
+/// The number of replies that a wrapped script produces: one for `MULTI`, one for each of the three
+/// queued commands, and one for `EXEC`.
 const REPLY_COUNT: usize = 5;
 
-/// One member of a Redis key. A string counts as a key with one empty member.
+/// One value that is stored in a Redis key, such as a list element or a hash field. A key of type
+/// `string` has one member, whose name is empty.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Member {
     pub(super) key: Bytes,
@@ -41,9 +43,10 @@ pub(super) struct Snapshots {
 /// A script that was sent between two snapshots.
 pub(super) struct Script {
     replies: Vec<(Bytes, RespValue)>,
-    /// `None` if the server rejected the snapshots.
+    /// The two snapshots, or `None` if the server refused to take them.
     pub(super) snapshots: Option<Snapshots>,
-    /// A lock that makes other scripts and replies wait until this script's changes are recorded.
+    /// A lock that is held until this script's changes are recorded. Until then, no other script is
+    /// sent and no other reply is processed.
     _guard: OwnedMutexGuard<()>,
 }
 
@@ -74,7 +77,7 @@ impl Script {
     pub(super) fn push_reply(&mut self, reply: (Bytes, RespValue)) -> Option<(Bytes, RespValue)> {
         self.replies.push(reply);
         let [opened, _, queued, _, executed] = self.replies.first_chunk::<REPLY_COUNT>()?;
-        // `MULTI` failed, so the script ran outside a transaction.
+        // If `MULTI` failed, the script ran immediately, and `queued` holds its result.
         if opened.1.error().is_some() {
             return Some(queued.clone());
         }

@@ -24,16 +24,17 @@ pub(crate) struct RedisService {
     address: SocketAddr,
     settings: ConnectionSettings,
     pub(crate) queues: IndexMap<String, RedisQueue>,
-    /// The tracked state of the queues' elements.
+    /// Tracks the state of each queue element.
     pub(crate) view: Arc<QueueView>,
     /// The local ports of the harness's own connections.
     ports: Mutex<BTreeSet<u16>>,
     client: tokio::sync::Mutex<Option<RedisClient>>,
-    /// Whether the database was claimed on an external server and must be emptied afterward.
+    /// Whether the database was reserved on an external server and must be emptied after the
+    /// rehearsal.
     claimed: bool,
 }
 
-/// A failure to claim a database on an external server.
+/// A failure to reserve a database on an external server.
 #[derive(Debug, thiserror::Error)]
 pub enum ClaimError {
     #[error(transparent)]
@@ -63,7 +64,7 @@ impl RedisService {
         }
     }
 
-    /// Claims an empty database on an external server.
+    /// Reserves an empty database on an external server by setting [`CLAIM_KEY`] in it.
     pub(crate) async fn claim(
         address: SocketAddr,
         settings: &ConnectionSettings,
@@ -89,7 +90,8 @@ impl RedisService {
             if claim.is_empty() {
                 continue;
             }
-            // Another client may have written between `DBSIZE` and `SET`.
+            // Check again, because another client may have written to the database between `DBSIZE`
+            // and `SET`.
             if !matches!(client.query(&[b"DBSIZE"]).await?, RespValue::Integer(1)) {
                 client.query(&[b"DEL", CLAIM_KEY]).await?;
                 continue;
@@ -101,7 +103,7 @@ impl RedisService {
         Err(ClaimError::NoneEmpty)
     }
 
-    /// Empties the database if it was claimed.
+    /// Empties the database if it was reserved with [`Self::claim`].
     pub(crate) async fn release(&self) -> Result<(), ClientError> {
         if self.claimed {
             self.query(&[b"FLUSHDB"]).await?;
@@ -163,9 +165,9 @@ impl RedisService {
         ports.extend(client.port());
     }
 
-    /// Handles a delivery whose consumer has died. If the consumer had popped the element, the
-    /// element is lost. Otherwise it becomes visible again, or stays where it is for the system to
-    /// recover.
+    /// Handles a delivery whose consumer has died. If the consumer had popped the element and not
+    /// stored it in another key, the element is lost. Otherwise the element is either made
+    /// available to other consumers, or left where it is for the system to recover.
     pub(crate) async fn expire(&self, receipt: &str) -> Result<Expiry, ClientError> {
         match self.view.handle_orphan(receipt) {
             OrphanAction::Leave => Ok(Expiry::Unchanged),

@@ -10,13 +10,14 @@ use super::value::RespValue;
 #[derive(Debug, PartialEq)]
 pub(super) enum Handling {
     Call(RedisRequest),
-    /// The command and its reply are forwarded. It is not reported as a call, because it has no
-    /// effect by itself.
+    /// The command and its reply are forwarded. The command is not reported as a call, because it
+    /// does not read or change any data by itself.
     PassThrough(Command),
-    /// The command is forwarded without waiting for a reply, because its replies arrive as pushes.
+    /// The command is forwarded without waiting for a reply, because the server confirms it in the
+    /// same way that it sends pub/sub messages.
     Subscription(Command),
-    /// The command is rejected with this message. Forwarding it would stop the proxy from matching
-    /// replies to commands.
+    /// The command is rejected with this error message. If it were forwarded, the proxy could no
+    /// longer match replies to commands.
     Rejected(&'static str),
 }
 
@@ -29,13 +30,14 @@ pub(super) struct Session {
     pub(super) is_watching: bool,
     /// The commands since `MULTI`, if a transaction is open.
     queued: Option<Vec<Command>>,
-    /// Whether a command failed to queue, which makes the whole transaction fail.
+    /// Whether the server refused to queue a command, which makes the whole transaction fail.
     aborted: bool,
     /// The raw bytes of `MULTI` and the queued commands.
     transaction_bytes: BytesMut,
     /// The number of replies to `MULTI` and the queued commands.
     transaction_replies: usize,
-    /// The number of subscribed channels, according to the last confirmation.
+    /// The number of subscribed channels, according to the server's latest subscription
+    /// confirmation.
     channels: i64,
     /// The number of subscription confirmations that are still expected.
     unconfirmed: usize,
@@ -133,7 +135,8 @@ impl Session {
         )
     }
 
-    /// Returns `true` if a frame is a push instead of a reply, and updates the subscription state.
+    /// Returns `true` if `frame` is a pub/sub message, a subscription confirmation or another push,
+    /// rather than an ordinary reply. Also updates the subscription state.
     pub(super) fn consume_push(&mut self, frame: &RespValue) -> bool {
         let subscribed = self.channels > 0 || self.unconfirmed > 0;
         let kind = match frame {

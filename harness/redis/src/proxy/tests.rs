@@ -205,7 +205,8 @@ async fn transaction_is_one_call_at_exec() {
         fixture.events(),
         ["before LPUSH jobs; SET k", "after 1; OK"]
     );
-    // A rejected transaction is discarded on the server.
+    // If the proxy injects an error in place of `EXEC`, it also discards the transaction on the
+    // server.
     fixture.decide_before(RequestAction::Respond(Reply::new(RedisReply::failed(
         "LOADING rehearsal injected error LOADING",
     ))));

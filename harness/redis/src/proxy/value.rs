@@ -57,7 +57,8 @@ pub enum MalformedResp {
     Tls,
 }
 
-/// Finds the end of a frame that arrives in pieces, without rescanning complete values.
+/// Finds the end of a frame that arrives in pieces. The scanner remembers its position, so that it
+/// does not scan the same values again when more data arrives.
 #[derive(Debug, Default)]
 pub(super) struct Scanner {
     at: usize,
@@ -67,7 +68,8 @@ pub(super) struct Scanner {
 #[derive(Debug)]
 struct Level {
     remaining: usize,
-    /// Whether this level is an attribute map, which precedes the value that it describes.
+    /// Whether this level is a RESP3 attribute map. Such a map holds metadata about the next value
+    /// and does not count as a value itself.
     attributes: bool,
 }
 
@@ -127,7 +129,8 @@ impl Scanner {
         }
     }
 
-    /// Records a completed value. Returns `true` if it also completes the frame.
+    /// Records that one value has been scanned. Returns `true` if that value was the last one in
+    /// the frame.
     fn complete_value(&mut self) -> bool {
         while let Some(level) = self.open.last_mut() {
             level.remaining -= 1;
@@ -142,7 +145,7 @@ impl Scanner {
     }
 }
 
-/// Returns the line that starts at `at`, without its CRLF, and the offset of the next byte.
+/// Returns the line that starts at `at`, without its CRLF, and the offset just past the CRLF.
 fn line(buffer: &[u8], at: usize) -> Result<Option<(&[u8], usize)>, MalformedResp> {
     let rest = &buffer[at..];
     match rest.windows(2).position(|pair| pair == b"\r\n") {

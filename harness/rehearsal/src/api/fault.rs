@@ -56,44 +56,49 @@ impl Fault {
         Self::new(Effect::Signal(Signal::SIGTERM), process, stage)
     }
 
-    /// Drops the stage's call before it reaches the dependency, and closes the connection.
+    /// Drops the call that defines `stage`, so that the dependency never receives it, and closes
+    /// the connection.
     pub fn drop_request(process: &str, stage: &str) -> Self {
         Self::new(Effect::LoseRequest, process, stage)
     }
 
-    /// Lets the stage's call take effect, then closes the connection without a reply.
+    /// Lets the call that defines `stage` take effect, then closes the connection without a reply.
     pub fn drop_reply(process: &str, stage: &str) -> Self {
         Self::new(Effect::LoseReply, process, stage)
     }
 
-    /// Rejects the stage's call with `error`: an HTTP status, an SQS error name or an SQLSTATE.
+    /// Rejects the call that defines `stage`. `error` is an HTTP status, an SQS error name or an
+    /// SQLSTATE.
     pub fn reject(process: &str, stage: &str, error: &str) -> Self {
         Self::new(Effect::ErrorReply(error.to_owned()), process, stage)
     }
 
-    /// Delays the stage's call. The delay must be above zero and below `limits.step`.
+    /// Delays the call that defines `stage`. `delay` must be greater than zero and less than
+    /// `limits.step` in the manifest.
     pub fn delay(process: &str, stage: &str, delay: Duration) -> Self {
         Self::new(Effect::Delay(delay), process, stage)
     }
 
-    /// Sends the stage's call to the dependency twice. Databases do not support this.
+    /// Sends the call that defines `stage` twice. Calls to a database cannot be duplicated.
     pub fn duplicate(process: &str, stage: &str) -> Self {
         Self::new(Effect::Duplicate, process, stage)
     }
 
-    /// Limits the fault to declared messages: `M1`, `M1 and M3` or `M1 to M5`.
+    /// Limits the fault to the given messages, such as `M1`, `M1 and M3` or `M1 to M5`. The
+    /// messages must already be declared.
     pub fn for_messages(mut self, messages: &str) -> Self {
         self.messages = Some(messages.to_owned());
         self
     }
 
-    /// Limits the fault to one instance of the process, counted from 1.
+    /// Limits the fault to one instance of the process. Instances are numbered from 1.
     pub fn on_instance(mut self, instance: u32) -> Self {
         self.instance = Some(instance);
         self
     }
 
-    /// Makes the fault trigger the first `count` times. `count` must be at least 1.
+    /// Makes the fault trigger the first `count` times that the stage is reached. `count` must be
+    /// at least 1.
     pub fn times(mut self, count: u32) -> Self {
         self.times = Times::First(count);
         self

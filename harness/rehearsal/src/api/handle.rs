@@ -1,8 +1,8 @@
 //! The handle through which the test author's code drives a scenario.
 //!
-//! The runner owns the scenario's state ([`ScenarioWorld`]), so that it can clean up no matter what
-//! the test does. The handle only sends requests, and [`serve`] applies them to that state. Harness
-//! errors therefore never pass through test code, which could ignore them or mistake them for a
+//! The scenario runner owns the scenario's state ([`ScenarioWorld`]), so it can clean up no matter
+//! what the test does. The handle only sends requests, and [`serve`] applies them to that state. As
+//! a result, test code never receives a harness error, and so cannot ignore one or mistake it for a
 //! failed assertion.
 
 use std::collections::BTreeSet;
@@ -37,8 +37,8 @@ enum Request {
 /// steps, store one in your `cucumber::World`: see
 /// [`Harness::run_features_with`](crate::Harness::run_features_with).
 ///
-/// The system starts when a method first needs it. Declare messages and change settings before
-/// then.
+/// The system starts when a method first needs it. Declare messages and change settings before the
+/// system starts.
 ///
 /// # Errors
 ///
@@ -117,8 +117,9 @@ impl Rehearsal {
             .await
     }
 
-    /// Waits until the system is idle and runs a `select` on a PostgreSQL dependency. Each row is a JSON
-    /// object with one member per column. Faults do not affect the query, and it is not recorded.
+    /// Waits until the system is idle and runs a `select` on a PostgreSQL dependency. Each row is
+    /// returned as a JSON object with one field per column. The query is not affected by faults and
+    /// does not appear in the history.
     ///
     /// ```no_run
     /// # async fn example(rehearsal: &mut rehearsal::Rehearsal) {
@@ -149,9 +150,10 @@ impl Rehearsal {
     pub async fn history(&mut self) -> Vec<HistoryEntry> {
         self.call(async |world| {
             let live = world.wait_until_idle().await?.history();
-            // Read the file, because the in-memory history may have dropped entries. The file has
-            // no final entry yet, so it is reported as truncated. Ignore that unless entries are
-            // really missing.
+            // Read the history file, because the in-memory history may have dropped entries. The
+            // scenario is still running, so the file lacks its closing entry and `read_partial`
+            // reports it as truncated. That is only an error if the file ends before the newest
+            // entry in memory.
             let last = live.last();
             let (entries, truncation) =
                 history::read_partial(live.path()).map_err(StepError::harness_error)?;
@@ -191,8 +193,8 @@ impl Rehearsal {
         .await;
     }
 
-    /// Runs `action` on the scenario's state. If the action fails, this function never returns:
-    /// [`serve`] drops the calling future and reports the error.
+    /// Runs `action` on the scenario's state. If the action fails, this function never returns.
+    /// Instead, [`serve`] cancels the test code and reports the error.
     async fn call<T: Send + 'static>(
         &mut self,
         action: impl AsyncFnOnce(&mut ScenarioWorld) -> StepResult<T> + Send + 'static,

@@ -59,7 +59,7 @@ impl Harness {
         self
     }
 
-    /// Sets the seed of all random choices. The default is 1.
+    /// Sets the seed for all random choices. The default is 1.
     pub fn seed(mut self, seed: u64) -> Self {
         self.target.seed = seed;
         self
@@ -75,9 +75,9 @@ impl Harness {
         self
     }
 
-    /// Runs each scenario under `features` as one test. Call this from the `main` function of a
-    /// test target with `harness = false`. It accepts libtest's arguments and returns the same exit
-    /// codes as `rehearse`.
+    /// Runs each scenario in the `features` directory as one test. Call this from the `main`
+    /// function of a test target that has `harness = false` in `Cargo.toml`. This method accepts
+    /// libtest's command-line arguments and returns the same exit codes as `rehearse`.
     ///
     /// ```no_run
     /// fn main() -> std::process::ExitCode {
@@ -92,8 +92,8 @@ impl Harness {
     /// Like [`Harness::run_features`], but adds the custom steps of the `cucumber::World` type `W`.
     ///
     /// Each scenario gets a new `W` before its first custom step. A step that panics or returns
-    /// `Err` fails the scenario. If a line in a feature file matches several steps, the run fails
-    /// before it starts.
+    /// `Err` fails the scenario. If a line in a feature file matches several step definitions, an
+    /// error is reported before any scenario runs.
     ///
     /// ```no_run
     /// use cucumber::then;
@@ -263,7 +263,8 @@ impl Harness {
     }
 }
 
-/// Returns the name for `cargo test --test NAME`. Cargo names the binary `NAME-HASH`.
+/// Returns the `NAME` in `cargo test --test NAME`. It is taken from the name of the current
+/// executable, which Cargo sets to `NAME-HASH`.
 fn target_name() -> String {
     let program = env::current_exe().unwrap_or_default();
     let file = program.file_name().unwrap_or_default().to_string_lossy();

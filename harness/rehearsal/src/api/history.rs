@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-/// One event that the harness observed or caused, as in a line of `history.jsonl`.
+/// One event that the harness observed or caused. It corresponds to one line of `history.jsonl`.
 ///
 /// ```no_run
 /// # async fn example(rehearsal: &mut rehearsal::Rehearsal) {
@@ -36,8 +36,8 @@ impl HistoryEntry {
         self.0["stage"].as_str()
     }
 
-    /// Returns the entry as JSON. `seq` is its one-based position in the history, and `at_us` is
-    /// the time in microseconds since the start.
+    /// Returns the entry as JSON. The `seq` field is the entry's one-based position in the history.
+    /// The `at_us` field is the number of microseconds since the rehearsal started.
     pub fn json(&self) -> &Value {
         &self.0
     }

@@ -39,7 +39,8 @@ impl Outcome {
                 .clone()
                 .any(|one| one.rule.as_deref() == Some(rule.id()))
         };
-        // A failed cleanup is an error even if the test expects a failure.
+        // Problems with the run as a whole, such as a failed cleanup, take precedence over the
+        // scenario's verdict. Otherwise a test that expects `Failed` could hide them.
         let run_verdict = result.evidence.iter().map(|one| one.verdict).max();
         Self {
             verdict: match run_verdict.unwrap_or(result.exit) {

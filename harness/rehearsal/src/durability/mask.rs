@@ -1,7 +1,7 @@
 //! Masks that select the parts of a row to compare.
 //!
-//! Some values differ between runs, such as timestamps and random IDs. A mask can check only that
-//! they are not null.
+//! Some values, such as timestamps and random IDs, differ between runs. For those values, a mask
+//! compares only whether they are null.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,8 +19,8 @@ pub enum Mask {
 }
 
 impl Mask {
-    /// Returns the strictest mask under which two runs have equal rows. Only the columns for which
-    /// `is_selected` is true are considered.
+    /// Returns the strictest mask that makes `one` and `other`, the rows from two runs, compare
+    /// equal. The mask includes only columns for which `is_selected` returns true.
     pub fn common(one: &[Value], other: &[Value], is_selected: &dyn Fn(&str) -> bool) -> Self {
         let names = names(one.iter().chain(other)).into_iter();
         let members = names.filter(|name| is_selected(name)).filter_map(|name| {
@@ -83,8 +83,9 @@ impl Mask {
     }
 }
 
-/// Replaces every value in a column with [`ANY`] if the column contains a secret. Otherwise the
-/// secret would be redacted, and the redacted text would never match in a later run.
+/// Finds the columns that contain a secret, and replaces all of their values with [`ANY`].
+/// Otherwise the expected rows would contain redacted text, which would never match the real value
+/// in a later run.
 pub fn without_secrets(lines: &[String], redactor: &Redactor) -> Vec<String> {
     let rows = lines.iter().filter_map(|it| serde_json::from_str(it).ok());
     let rows: Vec<Value> = rows.collect();

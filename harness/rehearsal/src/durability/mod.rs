@@ -12,7 +12,7 @@ use rehearsal_core::ids::MessageName;
 use rehearsal_engine::rehearsal::{DurableState, Row, Write};
 use rehearsal_manifest::Manifest;
 
-/// The table cell text that means "no rows or writes are expected".
+/// The word to write in a step's table when no rows or writes are expected.
 pub const NOTHING: &str = "nothing";
 
 /// The expected contents of one table, service or queue.
@@ -24,9 +24,9 @@ pub struct ExpectedState {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Store {
-    /// The rows that refer to a message, compared by these columns.
+    /// A table name and the columns to compare. Only rows that refer to a message are compared.
     Table(String, BTreeSet<String>),
-    /// All rows, compared by these columns.
+    /// A table name and the columns to compare. All rows are compared.
     WholeTable(String, BTreeSet<String>),
     Service(String),
     Queue(String),
@@ -37,7 +37,7 @@ impl ExpectedState {
     /// queue/jobs`.
     ///
     /// # Errors
-    /// Fails if the store is malformed or the line is not valid for it.
+    /// Fails if `store` is malformed, or if [`Self::add`] rejects `line`.
     pub fn new(store: &str, line: Option<&str>) -> Result<Self, String> {
         let store = match store.split_once(' ') {
             Some(("table", name)) => Store::Table(name.trim().to_owned(), BTreeSet::new()),

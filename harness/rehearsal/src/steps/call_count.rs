@@ -55,7 +55,8 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
     ]
 }
 
-/// Returns the dependencies whose calls a step counts, including calls that failed.
+/// If this step counts attempted calls (including failed ones), returns the dependencies that those
+/// calls go to.
 pub(super) fn counted_dependencies(
     manifest: &Manifest,
     expression: &str,
@@ -93,7 +94,8 @@ pub(super) fn counted_dependencies(
     attempted_dependencies(manifest, &stages)
 }
 
-/// Returns the dependencies whose calls a total counts, including calls that failed.
+/// If `total` counts attempted calls (including failed ones), returns the dependencies that those
+/// calls go to.
 pub(super) fn total_dependencies(manifest: &Manifest, total: &str) -> Vec<DependencyName> {
     attempted_dependencies(manifest, &stages_of_total(manifest, total))
 }

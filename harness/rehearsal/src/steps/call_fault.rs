@@ -13,7 +13,7 @@ use super::fault::{CHILD, KILL, PROCESS, arm, check_code, fault_step};
 use super::parameters::Frequency;
 use super::{Step, StepResult};
 
-/// Returns the faults that affect a process before or after a call.
+/// Returns the steps that affect a process, for example by killing it, just before or after a call.
 pub(super) fn process_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         definition(PROCESS, "is killed before")
@@ -46,8 +46,8 @@ pub(super) fn process_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
     ]
 }
 
-/// Returns the faults that affect the call itself. The type of fault determines whether it acts
-/// before or after the call.
+/// Returns the steps that affect the call itself, for example by dropping it. The type of fault
+/// determines whether it is injected before or after the call.
 pub(super) fn network_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         definition(PROCESS, "loses its request at")

@@ -1,4 +1,5 @@
-//! Client behavior: timeouts, retries, concurrent submissions and reused idempotency keys.
+//! Steps that control and check the client: timeouts, retries, concurrent submissions and reused
+//! idempotency keys.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

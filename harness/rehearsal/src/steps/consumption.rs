@@ -15,11 +15,12 @@ use super::count::Count;
 use super::parameters::Frequency;
 use super::{Messages, ScenarioWorld, Step, StepResult, ensure};
 
-/// The maximum number of messages in one barrier (`wait for each other`). A barrier needs a fault
-/// for each pair of messages.
+/// The maximum number of messages in one barrier (the step `wait for each other`). The size is
+/// limited because a barrier creates a fault for each pair of messages.
 const MAX_BARRIER_SIZE: usize = 100;
 
-/// Returns the steps for consumption modes and barriers.
+/// Returns the steps for barriers and for the consumption mode that the system reports, such as
+/// `paused` or `stopped`.
 pub(super) fn modes(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         StepDefinition::given("consumption is expected to stop")
@@ -195,8 +196,8 @@ fn check_barrier_size(messages: usize) -> StepResult {
     Err(StepError::invalid(message).with_help("use fewer messages"))
 }
 
-/// Holds `message` when it first reaches the stage `at`. Releases it once `other` has reached the
-/// stage `until`.
+/// Adds a fault that blocks the process when `message` first reaches the stage `at`. The process
+/// continues once the message `other` has reached the stage `until`.
 fn hold_until(
     world: &mut ScenarioWorld,
     message: &MessageName,
@@ -240,7 +241,7 @@ async fn check_percentage(
     })
 }
 
-/// Returns the sequence numbers at which `stage` was first and last reached.
+/// Returns the sequence numbers of the first and last history entries in which `stage` was reached.
 fn first_and_last(world: &ScenarioWorld, stage: &StageName) -> Result<(u64, u64), StepError> {
     let at = world.stage_hits(stage, None);
     let both = at.first().copied().zip(at.last().copied());

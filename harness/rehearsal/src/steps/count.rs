@@ -40,8 +40,9 @@ impl Count {
         ))
     }
 
-    /// Returns a row for the table of expected and actual values. If `actual` is within the
-    /// expected range, both columns show the range, so that the row counts as a match.
+    /// Returns a row for the table of expected and actual values. A row counts as a match only if
+    /// its two values are equal. So if `actual` is within the expected range, the range is used for
+    /// both values.
     pub(super) fn row(self, name: &str, actual: i64) -> Row {
         if (self.min..=self.max).contains(&actual) && self.min != self.max {
             return Row::new(format!("{name} (actual: {actual})"), self, self);

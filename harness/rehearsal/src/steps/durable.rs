@@ -1,4 +1,5 @@
-//! Steps that compare the final durable state. `rehearse explore` uses them in counterexamples.
+//! Steps that compare the final contents of tables, services and queues with expected values.
+//! `rehearse explore` uses these steps in counterexamples.
 
 use std::sync::Arc;
 

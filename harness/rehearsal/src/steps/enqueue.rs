@@ -1,5 +1,5 @@
-//! Steps that put messages directly on a queue, bypassing the system. These messages are tracked by
-//! their `MessageId`.
+//! Steps that put messages directly on a queue instead of submitting them to the system. The
+//! harness tracks these messages by the `MessageId` that the queue assigns.
 
 use rehearsal_core::ids::MessageName;
 use rehearsal_gherkin::{DocString, StepDefinition, StepError, StepKind};

@@ -1,4 +1,4 @@
-//! Steps that end a delay or a deduplication window early.
+//! Steps that make a message's delivery delay or deduplication window expire early.
 
 use rehearsal_core::ids::MessageName;
 use rehearsal_gherkin::StepDefinition;

@@ -189,8 +189,8 @@ fn definition(subject: &str, effect: &str) -> StepDefinition {
     fault_step(subject, effect, AT_STAGE)
 }
 
-/// Creates a fault step with three spellings. `{times}` can follow the location, precede it or be
-/// omitted.
+/// Creates a fault step that can be written in three ways: with `{times}` after `location`, with
+/// `{times}` before `location`, or without `{times}`.
 #[track_caller]
 pub(super) fn fault_step(subject: &str, effect: &str, location: &str) -> StepDefinition {
     let spellings = |effect: &str| {
@@ -236,7 +236,7 @@ fn at_stage<Param>(
     }
 }
 
-/// Returns the fault that holds the process, and the message that it waits for.
+/// Returns the fault that blocks the process, and the message that the process waits for.
 fn parse_hold(
     manifest: &Manifest,
     process: ProcessRef,
@@ -245,8 +245,9 @@ fn parse_hold(
     awaited: MessageName,
     stage: StageName,
 ) -> Result<(Fault, MessageName), StepError> {
-    // The held process may itself have reached the awaited stage with this message. That must not
-    // release it, so wait until another instance reaches the stage.
+    // If the process waits for its own message at one of its own stages, it may already have
+    // reached that stage itself. That earlier hit must not release the process, so only future hits
+    // count.
     let is_same_process =
         awaited == held_message && manifest.stages[&stage].roles.contains(&process.role);
     let effect = Effect::Hold(Some(HoldCondition {
@@ -314,7 +315,7 @@ fn check_has_stages(manifest: &Manifest, role: &RoleName) -> StepResult {
     Err(StepError::invalid(format!("the {role} has no stages")))
 }
 
-/// Checks that the fault's stage supports it, and returns the fault unchanged.
+/// Checks that the fault can be injected at its stage, and returns the fault unchanged.
 pub(crate) fn validate(manifest: &Manifest, fault: Fault) -> Result<Fault, StepError> {
     if let Point::Stage { stage, .. } = &fault.scope.point {
         check_effect(manifest, stage, &fault.effect)?;
@@ -364,7 +365,7 @@ pub(super) fn global_stage_error(stage: &StageName) -> StepError {
         .with_help("use `of any message`, or choose a stage that messages reach")
 }
 
-/// Checks that the stage's call supports the effect.
+/// Checks that `effect` can be applied to the call that defines `stage`.
 fn check_effect(manifest: &Manifest, stage: &StageName, effect: &Effect) -> StepResult {
     if effect.side().is_none() {
         return Ok(());

@@ -7,7 +7,8 @@ use rehearsal_checker::history::{Conclusion, Entry};
 use rehearsal_checker::timeline;
 use rehearsal_gherkin::{Evidence, Exit, ScenarioOutcome, Warning};
 
-/// Converts the verdict of the steps to the `Conclusion` that is recorded in the history.
+/// Converts the verdict from running a scenario's steps to the `Conclusion` that is recorded in the
+/// history.
 pub(super) fn conclusion(verdict: Exit) -> Conclusion {
     match verdict {
         Exit::Passed => Conclusion::Passed,
@@ -55,8 +56,8 @@ pub(super) fn collect_evidence(result: &CheckResult, outcome: &ScenarioOutcome) 
     };
     let errors = errors.map(|error| to_evidence(Exit::HarnessError, error));
     evidence.splice(0..0, errors);
-    // Report inconclusive findings, such as an unconfirmed fault, only if all steps passed. A
-    // scenario that stopped early is expected to have them.
+    // Report inconclusive findings, such as an unconfirmed fault, only if all steps passed. If the
+    // scenario stopped early, such findings are expected and would only add noise.
     if result.verdict == Verdict::Inconclusive && outcome.verdict == Exit::Passed {
         evidence.extend(
             result
@@ -83,7 +84,8 @@ pub(super) fn collect_warnings(result: &CheckResult) -> Vec<Warning> {
         .collect()
 }
 
-/// Merges findings that have the same message. The result keeps a count and all history entries.
+/// Merges findings that have the same verdict and text. A merged finding says how often it occurred
+/// and cites the history entries of every occurrence.
 fn merge_duplicates(evidence: Vec<Evidence>) -> Vec<Evidence> {
     let mut merged: IndexMap<(Exit, String), (Evidence, usize)> = IndexMap::new();
     for one in evidence {
@@ -104,7 +106,8 @@ fn merge_duplicates(evidence: Vec<Evidence>) -> Vec<Evidence> {
     labeled.collect()
 }
 
-/// Merges identical violations, keeping a count and all history entries.
+/// Merges identical violations and returns each with the number of times that it occurred. A merged
+/// violation cites the history entries of every occurrence.
 fn count_violations(violations: &[Violation]) -> Vec<(Violation, usize)> {
     let mut counts: IndexMap<(Rule, &str), (Violation, usize)> = IndexMap::new();
     for violation in violations {
@@ -124,7 +127,8 @@ fn count_violations(violations: &[Violation]) -> Vec<(Violation, usize)> {
 fn limit_per_rule(all: impl Iterator<Item = (Violation, usize)>) -> Vec<(Violation, usize)> {
     const MAX_PER_RULE: usize = 20;
     let mut kept = Vec::new();
-    // For each rule: the number of violations, and the index of the last one kept.
+    // Maps each rule to its number of violations and to the index in `kept` of its last reported
+    // violation.
     let mut per_rule: IndexMap<Rule, (usize, usize)> = IndexMap::new();
     for one in all {
         let (count, last) = per_rule.entry(one.0.rule).or_default();

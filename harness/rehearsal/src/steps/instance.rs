@@ -1,5 +1,5 @@
 //! Steps that send signals to all instances of a process, to a named instance, or to the instance
-//! that holds a message.
+//! that has a given message in flight.
 
 use nix::sys::signal::Signal;
 use rehearsal_core::ids::{Incarnation, MessageName};

@@ -120,7 +120,8 @@ async fn submit(
         "submitting {first} to {last}, {concurrency} at a time"
     ));
     submit_all(world, messages, concurrency).await?;
-    // Fail if the consumers stopped in the meantime. Sequential submission makes the same check.
+    // `running` fails if the system stopped consuming while the messages were being submitted. The
+    // sequential loop above makes this check before each message.
     world.running().await.map(drop)
 }
 

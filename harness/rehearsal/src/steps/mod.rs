@@ -78,8 +78,9 @@ pub(crate) fn step_library(
         })
 }
 
-/// Returns the built-in steps for use with custom Rust code. Static checks cannot see what that
-/// code does, so each step is checked just before it runs.
+/// Returns the built-in steps for scenarios that also run custom Rust code. That code may declare
+/// messages or add instances, so the scenario cannot be validated in advance. Instead, each step is
+/// validated just before it runs.
 pub(crate) fn checked_at_run_time(manifest: &Arc<Manifest>) -> StepLibrary<ScenarioWorld> {
     let steps = steps(manifest).map(|step| {
         step.with_precondition(|world, expression, arguments, table| {

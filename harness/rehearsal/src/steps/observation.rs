@@ -95,8 +95,8 @@ async fn poll(
     }
 }
 
-/// Reads the current value. Errors are expected while faults are active, so an error from the
-/// system is returned as the value.
+/// Reads the current value of an observation. If the system responds with an error, returns the
+/// error text as the value, because errors are expected while faults are active.
 async fn read_now(
     world: &mut ScenarioWorld,
     name: &str,

@@ -1,7 +1,7 @@
 //! Outages: periods during which a dependency fails some or all calls.
 //!
-//! An optional table below the step narrows the outage. Its keys are `only`, `of`, `for`, `one
-//! message in`, `from`, `until` and `optional`.
+//! An optional table below the step restricts which calls the outage affects and when. The table's
+//! keys are `only`, `of`, `for`, `one message in`, `from`, `until` and `optional`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +18,8 @@ use rehearsal_manifest::protocol::Capability;
 use super::total::check_total;
 use super::{ScenarioWorld, Step, StepResult};
 
-/// The steps that stop a server. A scenario that uses one gets a dedicated server.
+/// The steps that stop a dependency's server. A scenario with one of these steps gets its own
+/// server instead of sharing one with other scenarios.
 pub(super) const STOPS_SERVER: [&str; 3] = [
     "the {dependency} freezes",
     "the {dependency} crashes",
@@ -169,7 +170,8 @@ pub(super) fn server_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
             .example("When the database is restarted")
             .read_and_run(manifest, |manifest: &Manifest, dependency: DependencyName| {
                 let crash = unconditional_outage(manifest, dependency.clone(), Effect::Crash, false);
-                // The restart happens even if no call arrives while the server is down.
+                // Make the crash optional, so that the scenario can pass even if no call arrives
+                // while the server is down.
                 crash.map(|crash| (dependency, crash.with_optional(true)))
             }, restart),
         StepDefinition::given("the {dependency} has a dedicated server")
@@ -322,7 +324,8 @@ fn outage(
     }
     let lacks_trigger_stage = outage.calls.triggering_instance_only
         && !matches!(outage.from, Some(Trigger::StageReached { .. }));
-    // Skip this error if `from` is already reported as invalid.
+    // Report this only if there are no other errors, because `from` is also unset when its row is
+    // invalid.
     if lacks_trigger_stage && errors.is_empty() {
         let error =
             StepError::invalid("`triggering process` requires a `from` row that names a stage");

@@ -14,7 +14,7 @@ use rehearsal_manifest::Manifest;
 use super::count::Count;
 
 const TIMES: &str = r"(?:every time|each time|once|twice|(?:the first )?\d+ times?|the (?:first|second|third|\d+(?:st|nd|rd|th)) time)(?:, if reached)?";
-/// Suffix of `{times}` for a fault that does not have to trigger.
+/// The suffix of `{times}` that lets the scenario pass even if the fault never triggers.
 const OPTIONAL_SUFFIX: &str = ", if reached";
 const ONCE_OR_TWICE: &str = r"(?:at least |at most |exactly )?(?:once|twice)";
 const COUNT: &str = r"(?:at least \d+|at most \d+|exactly \d+|\d+ to \d+|\d+)";
@@ -163,7 +163,7 @@ impl Argument for CallText {
     }
 }
 
-/// Parses `{times}`. The empty string, for a step that omits the parameter, means once.
+/// Parses `{times}`. If a step omits the parameter, `text` is empty, which means `once`.
 fn parse_times(text: &str) -> Option<Times> {
     let count = |text: &str| text.parse::<u32>().ok().filter(|count| *count > 0);
     match text {

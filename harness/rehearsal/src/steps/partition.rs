@@ -40,7 +40,8 @@ pub(super) fn definitions() -> Vec<Step> {
     ]
 }
 
-/// Converts an engine error. A driver that cannot partition is a usage error, not a harness error.
+/// Converts an engine error to a step error. Requesting a partition with a driver that does not
+/// support partitions is a mistake in the scenario, not a harness error.
 fn to_step_error(error: RehearsalError) -> StepError {
     match error {
         RehearsalError::Process(ProcessError::Placement(placement)) if placement.is_host() => {

@@ -1,4 +1,4 @@
-//! Steps that stop, start and kill processes, and assertions on their exits.
+//! Steps that stop, start and kill processes, and that check how processes exited.
 
 use nix::sys::signal::Signal;
 use rehearsal_checker::history::{Event, ExitCause};
@@ -177,7 +177,8 @@ async fn check_exit_count(
                 && *cause == expected_cause
                 && (expected_cause != ExitCause::Requested || signal.is_some()))
     });
-    // Any exit before the final shutdown may explain a wrong count, so cite them all.
+    // If the count is wrong, cite every exit before the final shutdown, because any of them may
+    // explain the difference.
     let is_early_exit = |event: &Event| {
         matches!(event, Event::Exited { incarnation, cause, .. }
             if incarnation.role == *role && *cause != ExitCause::Shutdown)

@@ -132,14 +132,14 @@ fn check_captured(manifest: &Manifest, stage: &StageName, name: &str) -> StepRes
     )
 }
 
-/// The result of looking for a later stage after an earlier one.
+/// Whether a message reached one stage (`later`) after it reached another (`earlier`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum After {
     /// The message never reached the earlier stage.
     EarlierNotReached,
     /// The message did not reach the later stage afterwards.
     LaterNotReached,
-    /// The message reached the later stage at this sequence number.
+    /// The message reached the later stage. The value is the sequence number of that history entry.
     Reached(u64),
 }
 

@@ -1,4 +1,4 @@
-//! Tests of the wording of the built-in steps against the reference manifest.
+//! Tests which wordings the built-in steps accept, using the reference system's manifest.
 
 use std::path::Path;
 use std::sync::Arc;

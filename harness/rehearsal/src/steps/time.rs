@@ -1,4 +1,4 @@
-//! Assertions on the time between two stages of a message.
+//! Assertions on how long a message takes to get from one stage to another.
 
 use std::time::Duration;
 
@@ -116,8 +116,8 @@ struct Gap {
 /// The intervals between two stages for one message.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Intervals {
-    /// When the message last reached the earlier stage: the sequence number and the time in
-    /// microseconds.
+    /// The sequence number and time (in microseconds) of the history entry in which the message
+    /// last reached the earlier stage.
     earlier: Option<(u64, u64)>,
     gaps: Vec<Gap>,
 }

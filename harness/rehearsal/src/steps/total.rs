@@ -1,5 +1,5 @@
-//! Assertions on totals and per-message counts. They all use one snapshot, taken when the system is
-//! idle.
+//! Assertions on totals and per-message counts. Each assertion reads a snapshot that is taken when
+//! the system is idle.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -119,8 +119,8 @@ async fn check_per_message(
     Ok(())
 }
 
-/// Checks how often each message was delivered. This includes deliveries that were correlated only
-/// later.
+/// Checks how often each message was delivered. A delivery counts even if the harness only learned
+/// afterward which message it belonged to.
 async fn check_deliveries(
     world: &mut ScenarioWorld,
     messages: Messages,
@@ -143,9 +143,12 @@ async fn check_deliveries(
     Ok(())
 }
 
-/// Checks that a queue total can be measured. A manifest with `settle` may use a broker that has no
-/// proxy, so the total would wrongly be zero. A manifest with neither `settle` nor queues describes
-/// a system without a queue, so zero is correct.
+/// Checks that the harness can measure `total` if it counts queue messages.
+///
+/// A manifest that sets `background.settle` and defines no queues may describe a system whose
+/// broker has no proxy. The total would then be zero no matter what the broker contains, so this
+/// check fails. Without `settle`, a manifest with no queues describes a system that has none, so
+/// zero is correct.
 fn check_observable(world: &ScenarioWorld, total: &str) -> StepResult {
     let queue_totals = [
         built_in_totals::LEFT_IN_QUEUE,
@@ -164,7 +167,8 @@ pub(super) fn total_names(manifest: &Manifest, table: Option<&Table>) -> Vec<Str
     terms.map(|(total, _)| total).collect()
 }
 
-/// Checks that the total has an `observed` value. Only observed values can be split by message.
+/// Checks that the harness counts this total itself (`observed` in the manifest). A total that only
+/// the system reports cannot be broken down by message.
 fn check_observed(manifest: &Manifest, total: &str) -> StepResult {
     let is_observed = [
         built_in_totals::EXTERNAL_REQUESTS,
@@ -251,7 +255,7 @@ fn expected_total(manifest: &Manifest, name: &str, value: &str) -> Result<Expect
     })
 }
 
-/// Checks that the total and its label, if any, exist.
+/// Checks that `total` exists and, if `label` is given, that the total has that label.
 pub(super) fn check_total(manifest: &Manifest, total: &str, label: Option<&str>) -> StepResult {
     let built_in = built_in_totals::ALL.contains(&total);
     let definition = manifest.totals.get(total);

@@ -9,7 +9,8 @@ use rehearsal_gherkin::{StepDefinition, StepError, StepKind};
 
 use super::{Messages, ScenarioWorld, Step, StepResult, ensure};
 
-/// The polling interval for state that the harness cannot subscribe to.
+/// The polling interval for conditions that no event announces, such as the value of an
+/// observation.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) fn definitions() -> Vec<Step> {

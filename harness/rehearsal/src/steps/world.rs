@@ -1,6 +1,7 @@
 //! The state of one scenario, which Cucumber calls its `World`.
 //!
-//! Early steps build up a plan. The first step that needs the system starts it with that plan.
+//! The first steps of a scenario only record messages, settings and faults in a `Plan`. The first
+//! step that needs a running system starts the system from that plan.
 
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -44,9 +45,11 @@ pub struct ScenarioWorld {
     last_snapshot: Option<Snapshot>,
     last_command: Option<OperatorOutput>,
     client_responses: Vec<ClientResponse>,
-    /// The dependencies whose calls a step counts, including calls that failed.
+    /// The dependencies for which some step in this scenario counts attempted calls, including
+    /// failed ones.
     counted: BTreeSet<DependencyName>,
-    /// Dependencies that refused connections. No proxy saw those attempts.
+    /// The dependencies that had an outage of refused connections. The refused attempts are missing
+    /// from the history, because they never reached a proxy.
     refused_dependencies: BTreeSet<DependencyName>,
     /// Whether custom Rust code ran, in which case the scenario was not fully checked in advance.
     has_custom_code: bool,
@@ -118,9 +121,11 @@ impl ScenarioWorld {
         )))
     }
 
-    /// Checks that every attempt to call these dependencies was recorded. Refused connections are
-    /// not recorded, so the harness normally resets them instead when a later step counts calls. It
-    /// cannot do that for steps that run from Rust code, because those are not known in advance.
+    /// Checks that every attempt to call these dependencies was recorded.
+    ///
+    /// Refused connections are not recorded. So if a later step counts calls, the harness normally
+    /// resets connections instead of refusing them. This does not work when Rust code runs the
+    /// counting step, because the harness cannot see that step in advance.
     pub(super) fn check_attempts_recorded(
         &self,
         counted: &[DependencyName],
@@ -169,8 +174,9 @@ impl ScenarioWorld {
         }
     }
 
-    /// Checks that a per-message count is meaningful. If `expected` includes zero, the messages
-    /// must have been submitted. Otherwise the check would pass trivially.
+    /// Checks that the messages were declared and, if `expected` includes zero, that they were also
+    /// submitted. A count of zero would be trivially correct for a message that was never
+    /// submitted.
     pub(super) async fn check_countable(
         &mut self,
         messages: &[MessageName],
@@ -220,7 +226,8 @@ impl ScenarioWorld {
         let Some(name) = outage.outage().map(|calls| calls.dependency.clone()) else {
             return self.arm(outage);
         };
-        // The proxy cannot count connections that the kernel refuses, so reset them instead.
+        // A later step counts calls to this dependency, but the proxy never sees connections that
+        // the kernel refuses. Reset the connections instead, so that they can be counted.
         if outage.effect == Effect::Refuse && self.counted.contains(&name) {
             outage.effect = Effect::Reset;
         }
@@ -255,7 +262,7 @@ impl ScenarioWorld {
             );
             let rehearsal = started.await.map_err(StepError::harness_error)?;
             for warning in rehearsal.warnings() {
-                // A note has room for only one line.
+                // The live display has room for only one line.
                 let (problem, _) = rehearsal_core::warning::split(&warning);
                 self.notes.send(format!("warning: {problem}"));
             }
@@ -293,8 +300,8 @@ impl ScenarioWorld {
         self.running().await
     }
 
-    /// Returns the timeout for waiting on an event. It is shorter than the step timeout, so that
-    /// the error can name the missing event.
+    /// Returns how long a step may wait for an event. This is shorter than the step timeout, so
+    /// that the step can report which event was missing before the runner cancels it.
     pub(super) fn wait_timeout(&self) -> Duration {
         let limits = &self.manifest().limits;
         limits.idle.min(limits.step.mul_f64(0.75))
@@ -343,8 +350,8 @@ impl ScenarioWorld {
         })
     }
 
-    /// Returns the sequence numbers at which the stage was reached. If a message is given, only
-    /// that message counts.
+    /// Returns the sequence numbers of the history entries in which the stage `target` was reached.
+    /// If `subject` is given, returns only the entries for that message.
     pub(super) fn stage_hits(&self, target: &StageName, subject: Option<&MessageName>) -> Vec<u64> {
         self.find_entries(|event| {
             matches!(event, Event::Stage { stage, message, .. }
@@ -379,7 +386,8 @@ impl ScenarioWorld {
         }
     }
 
-    /// Writes the timeline data for the HTML report next to the history.
+    /// Writes the timeline data that the HTML report uses. The file goes in the same directory as
+    /// the history.
     fn write_record(
         &self,
         rehearsal: &Rehearsal,
@@ -415,7 +423,7 @@ impl ScenarioWorld {
             manifest: self.manifest(),
             entries: &entries,
         });
-        // The outcome already has the reason, so failing to write the timeline is harmless.
+        // Ignore write errors, because `outcome` already explains why the system failed to start.
         let compressed = record.to_gzip();
         let _ = compressed
             .and_then(|compressed| std::fs::write(self.directory.join(TIMELINE_FILE), compressed));
@@ -435,8 +443,8 @@ impl ScenarioWorld {
             let definition = self.manifest().totals.get(name);
             let always = definition.and_then(|definition| definition.always);
             for (label, value) in values {
-                // Omit totals that match their `always` value, because they add nothing to the
-                // report.
+                // Omit a total that has the constant value that the manifest requires (`always`),
+                // because it adds nothing to the report.
                 if always == Some(*value) {
                     continue;
                 }
@@ -475,11 +483,11 @@ impl ScenarioWorld {
     }
 }
 
-/// Converts a failure to become idle into a step error.
+/// Returns the step error for a system that did not become idle.
 ///
 /// The result is inconclusive if the scenario kept the system busy, for example by holding a call.
-/// It is a harness error if the system was still making progress. It is a failure if the system is
-/// stuck.
+/// It is a harness error if the time limit was too short or the manifest seems to be wrong. It is a
+/// failure if the system is stuck.
 fn not_idle_error(pending: &IdleError) -> StepError {
     match pending {
         IdleError::NotIdle(not_idle) => match not_idle.blame() {

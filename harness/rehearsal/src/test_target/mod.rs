@@ -1,5 +1,5 @@
-//! Runs scenarios under `cargo test` and `cargo nextest`, in a target with `harness = false`. Each
-//! scenario and each example row is one test.
+//! Runs scenarios under `cargo test` and `cargo nextest`, in a test target that has `harness =
+//! false`. Each scenario is one test, and so is each row of an `Examples` table.
 
 mod arguments;
 mod progress;
@@ -39,7 +39,7 @@ pub struct Target {
 }
 
 impl Target {
-    /// Creates a target that writes its reports to `reports`.
+    /// Creates a target with default settings. Reports go to a directory named `reports`.
     pub fn new(name: impl Into<String>, features: impl Into<PathBuf>) -> Self {
         Self {
             name: name.into(),
@@ -248,8 +248,8 @@ pub(crate) fn report_options(target: &Target, rerun: RerunCommand) -> ReportOpti
     }
 }
 
-/// Returns whether a scenario counts as an ignored test. Scenarios tagged `@containers` do, because
-/// a plain `cargo test` must not require a container engine.
+/// Returns whether a scenario counts as an ignored test. This includes scenarios tagged
+/// `@containers`, because a plain `cargo test` must not require a container engine.
 fn is_ignored(tags: &[String]) -> bool {
     tags.iter()
         .any(|tag| ["ignore", "ignored", "containers"].contains(&tag.as_str()))

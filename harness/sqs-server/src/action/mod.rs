@@ -26,7 +26,8 @@ pub(crate) struct Client {
     pub(crate) base: String,
     /// A probe that detects whether the client is still connected.
     pub(crate) probe: Arc<Probe>,
-    /// The request path, which can name the queue in the query protocol.
+    /// The request path. In the AWS query protocol, a client can name the queue in the path instead
+    /// of in `QueueUrl`.
     pub(crate) path: String,
 }
 
@@ -42,8 +43,8 @@ impl Client {
 pub(crate) struct ActionResponse {
     /// The JSON body.
     pub(crate) body: Vec<u8>,
-    /// A comma-separated list with the actual outcome of each deletion that `body` reports as
-    /// successful.
+    /// The actual outcome of each deletion that `body` reports as successful, separated by commas.
+    /// As in SQS, a deletion can be reported as successful without deleting anything.
     pub(crate) deletions: Option<String>,
 }
 
@@ -191,8 +192,8 @@ fn check_range(
         })
 }
 
-/// Returns one page of names and the token for the next page. As in SQS, a token is only returned
-/// if a page size is given.
+/// Returns one page of names and the token for the next page. As in SQS, the token is `None` unless
+/// the request specified a page size.
 fn page<'a>(
     names: impl Iterator<Item = &'a str>,
     size: Option<u32>,

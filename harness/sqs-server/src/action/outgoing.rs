@@ -136,8 +136,8 @@ impl SendResult {
 }
 
 impl MessageInput {
-    /// Estimates how many bytes count toward the batch size limit. This works before the message is
-    /// validated.
+    /// Estimates how many bytes this message counts toward the batch size limit. The message does
+    /// not have to be validated first.
     pub(super) fn estimated_size(&self) -> usize {
         let attributes = self.message_attributes.iter().flatten();
         let attributes: usize = attributes
@@ -265,7 +265,7 @@ pub(super) fn prepare_for_queue(
             ),
         ));
     }
-    // This is the exact text that AWS returns, including the grammar.
+    // The grammar mistake is intentional: this is the exact text that AWS returns.
     let wrong_queue_type = "The request include parameter that is not valid for this queue type.";
     let Some(fifo) = settings.fifo else {
         return match &outgoing.deduplication {

@@ -112,8 +112,9 @@ pub(super) struct ListSources {
     next_token: Option<String>,
 }
 
-/// The response to `ListDeadLetterSourceQueues`. Unlike in other responses, the list is included
-/// even if it is empty, and its name starts in lower case.
+/// The response to `ListDeadLetterSourceQueues`. It differs from other responses in two ways: the
+/// list is included even if it is empty, and the field name `queueUrls` starts with a lower-case
+/// letter.
 #[derive(Debug, Serialize)]
 pub(super) struct Sources {
     #[serde(rename = "queueUrls")]

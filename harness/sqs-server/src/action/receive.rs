@@ -24,7 +24,8 @@ pub(super) struct Receive {
     attribute_names: Option<Vec<String>>,
     message_system_attribute_names: Option<Vec<String>>,
     message_attribute_names: Option<Vec<String>>,
-    /// The attempt ID for FIFO queues. Standard queues ignore it.
+    /// An ID that lets a client retry a receive on a FIFO queue and get the same messages. Standard
+    /// queues ignore it.
     #[serde(rename = "ReceiveRequestAttemptId")]
     attempt: Option<String>,
 }
@@ -55,8 +56,8 @@ struct ReceivedMessage<'a> {
     message_attributes: BTreeMap<&'a str, Value>,
 }
 
-/// The system attributes that can be requested. The last three apply to FIFO queues. Standard
-/// queues also have `MessageGroupId` if the sender set it.
+/// The system attributes that a client can request. The last three are for FIFO queues, although a
+/// message in a standard queue also has `MessageGroupId` if the sender set it.
 const SYSTEM_ATTRIBUTES: [&str; 9] = [
     "AWSTraceHeader",
     "ApproximateFirstReceiveTimestamp",
@@ -88,7 +89,8 @@ pub(super) async fn receive(
         wait: check_range("WaitTimeSeconds", request.wait_time_seconds, 0..=20)?,
         attempt: request.attempt,
     };
-    // `AttributeNames` is deprecated but still supported, and a request may use both parameters.
+    // `AttributeNames` is the deprecated name for `MessageSystemAttributeNames`. A request may use
+    // both.
     let system: Vec<String> = [
         request.attribute_names,
         request.message_system_attribute_names,
@@ -151,8 +153,8 @@ fn render_message<'a>(
     }
 }
 
-/// Matches an attribute name. `All` and `.*` match every name, and `prefix.*` matches names that
-/// start with `prefix`.
+/// Returns whether an attribute name matches `pattern`. `All` and `.*` match every name, and
+/// `prefix.*` matches names that start with `prefix`.
 fn matches(pattern: &str, name: &str) -> bool {
     match pattern {
         "All" | ".*" => true,

@@ -1,5 +1,5 @@
-//! The legacy query protocol, with form requests and XML responses. Each form is converted to the
-//! equivalent JSON request.
+//! The legacy AWS query protocol, which uses form-encoded requests and XML responses. Each request
+//! is converted to the equivalent JSON request.
 
 mod xml;
 
@@ -20,7 +20,7 @@ pub(crate) struct Reply {
     pub(super) members: Value,
 }
 
-/// Performs the action in a form body or a query string.
+/// Performs the action that a form-encoded body or a query string describes.
 pub(crate) async fn handle(
     shared: &Shared,
     client: &Client,
@@ -50,7 +50,8 @@ pub(crate) async fn handle(
     Ok(Reply { action, members })
 }
 
-/// The parameters of a form, as a tree split at the dots in their names.
+/// The parameters of a form, stored as a tree. For example, `Tag.1.Key` is the path `Tag`, `1`,
+/// `Key`.
 #[derive(Debug, Default)]
 struct Form(Node);
 

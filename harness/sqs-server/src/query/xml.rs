@@ -101,7 +101,7 @@ fn write_text(xml: &mut String, name: &str, text: &str) {
             '<' => xml.push_str("&lt;"),
             '>' => xml.push_str("&gt;"),
             '"' => xml.push_str("&quot;"),
-            // A bare carriage return would be read as a line feed.
+            // XML parsers convert an unescaped carriage return to a line feed.
             '\r' => xml.push_str("&#xD;"),
             c => xml.push(c),
         }

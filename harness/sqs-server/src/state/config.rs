@@ -1,5 +1,5 @@
-//! The server configuration that the state machine depends on. The journal stores it, because a
-//! replay must use the same values.
+//! The server configuration that affects how queues behave. It is saved in the journal, because
+//! replaying the journal must use the same values.
 
 use serde::{Deserialize, Serialize};
 

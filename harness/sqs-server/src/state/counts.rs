@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The three counts that SQS calls approximate. Here they are exact.
+/// The number of messages in each state. SQS only reports approximate counts, but these are exact.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Counts {
     /// Messages that can be received now.
@@ -23,13 +23,14 @@ impl Counts {
 
 /// The totals since the queue was created.
 ///
-/// `sent + moved_in` always equals the three current counts plus `deleted + expired + purged +
-/// dead_lettered + moved_out`.
+/// `sent + moved_in` always equals the number of messages now in the queue plus `deleted + expired
+/// + purged + dead_lettered + moved_out`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LifetimeTotals {
     /// Messages that clients sent.
     pub(crate) sent: u64,
-    /// Messages that came from another queue, as dead letters or by a move task.
+    /// Messages that came from another queue, because they were dead-lettered or moved by a move
+    /// task.
     pub(crate) moved_in: u64,
     /// Deliveries. One message can be delivered several times.
     pub(crate) received: u64,

@@ -16,7 +16,8 @@ use super::super::time::Timestamp;
 /// How long a deduplication ID or a receive attempt ID is remembered.
 pub(super) const DEDUPLICATION_WINDOW: Duration = Duration::from_mins(5);
 
-/// The first sequence number. It has twenty digits, like those of AWS.
+/// The base value for sequence numbers. It has twenty digits, like the sequence numbers that AWS
+/// assigns.
 const FIRST_SEQUENCE: u128 = 18_849_496_460_467_696_128;
 
 /// The ordering and deduplication state of one queue.
@@ -27,7 +28,7 @@ pub(super) struct Fifo {
     numbered: u64,
     #[serde(skip)]
     groups: BTreeMap<String, Group>,
-    /// The open groups, keyed by their first message.
+    /// The names of the open groups, indexed by the queue's key for each group's first message.
     #[serde(skip)]
     open: BTreeMap<u64, String>,
 }
@@ -64,14 +65,14 @@ impl Fifo {
         self.sent.put(id, sent, now);
     }
 
-    /// Ends the deduplication window of a message early. Returns `false` if the message has no open
-    /// window.
+    /// Ends the deduplication window of a message early. Returns `false` if the message is not
+    /// being remembered for deduplication.
     pub(super) fn forget_sent(&mut self, message: Uuid) -> bool {
         self.sent.forget(|sent| sent.id == message)
     }
 
-    /// Returns the receipts of the receive that used this attempt ID during the last
-    /// [`DEDUPLICATION_WINDOW`].
+    /// If a receive used this attempt ID during the last [`DEDUPLICATION_WINDOW`], returns the
+    /// receipts that it issued.
     pub(super) fn attempt(&mut self, id: &str, now: Timestamp) -> Option<Vec<Receipt>> {
         self.attempts.get(id, now).cloned()
     }
@@ -130,13 +131,14 @@ impl Fifo {
         })
     }
 
-    /// Returns the next open group whose first message comes after `key`.
+    /// Returns the first open group whose first message has a key greater than `key`. The result is
+    /// that message's key and the group's name.
     pub(super) fn open_after(&self, key: u64) -> Option<(u64, &str)> {
         let mut following = self.open.range((Excluded(key), Unbounded));
         following.next().map(|(key, group)| (*key, group.as_str()))
     }
 
-    /// Returns the next message of a group after `key`.
+    /// Returns the key of the next message in `group` after the message `key`.
     pub(super) fn member_after(&self, group: &str, key: u64) -> Option<u64> {
         let members = &self.groups.get(group)?.members;
         members.range((Excluded(key), Unbounded)).next().copied()
@@ -147,8 +149,8 @@ impl Fifo {
 #[derive(Debug, Serialize, Deserialize)]
 struct ExpiringMap<T> {
     by_id: BTreeMap<String, (Timestamp, T)>,
-    /// The insertion times, oldest first. An entry is stale if its time differs from the one in
-    /// `by_id`.
+    /// The time and ID of each insertion, oldest first. If an ID was inserted again later, its
+    /// older entry has a different time than `by_id` and is ignored.
     ages: VecDeque<(Timestamp, String)>,
 }
 

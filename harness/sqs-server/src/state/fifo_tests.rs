@@ -323,8 +323,8 @@ mod order {
         ]
     }
 
-    /// The messages of each group, in order. An in-flight message also has the time at which its
-    /// visibility timeout ends.
+    /// The IDs of the messages in each group, in order. For an in-flight message, the timestamp is
+    /// when its visibility timeout ends.
     type Model = BTreeMap<String, Vec<(Uuid, Option<Timestamp>)>>;
 
     fn check(model: &mut Model, delivered: &[Delivery], until: Timestamp, now: Timestamp) {

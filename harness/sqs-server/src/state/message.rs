@@ -35,8 +35,8 @@ pub(crate) struct Message {
     pub(crate) sequence: Option<String>,
 }
 
-/// The delivery state of a message. A queue has a separate index for visible and for invisible
-/// messages.
+/// The delivery state of a message. `Queue` keeps one index for visible messages and another for
+/// invisible ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum MessageState {
     /// Cannot be received before this time.

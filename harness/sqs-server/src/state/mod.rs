@@ -1,9 +1,11 @@
-//! The queue state machine. It has no clock, sockets or files, and the caller passes in the current
-//! time. A test can therefore skip twelve hours instantly, and a journal can be replayed exactly.
+//! The queue state machine. It does not use a clock, sockets or files. Instead, the caller passes
+//! in the current time. A test can therefore skip twelve hours instantly, and a journal can be
+//! replayed exactly.
 //!
-//! Every operation first advances time. Events that became due in the meantime, such as the end of
-//! a visibility timeout, are applied in chronological order. The result does not depend on how
-//! often time is advanced, which keeps replays exact.
+//! Every operation first *advances* the state to the current time: it applies, in chronological
+//! order, the events that have become due, such as the end of a visibility timeout. Advancing in
+//! one large step gives the same result as advancing in many small steps, so replaying a journal
+//! reproduces the same state.
 //!
 //! Error messages imitate the wording of AWS.
 
@@ -58,7 +60,7 @@ pub(crate) struct QueueStore {
     deleted: BTreeMap<String, Timestamp>,
     transfers: Vec<MoveTask>,
     next_queue: u64,
-    /// The queues that operations have touched since the last `take_touched`.
+    /// The names of the queues that operations have accessed since the last call to `take_touched`.
     #[serde(skip)]
     touched: BTreeSet<String>,
 }
@@ -79,8 +81,8 @@ pub(crate) struct Outgoing {
 pub(crate) struct ReceiveRequest<'a> {
     pub(crate) max: usize,
     pub(crate) visibility: Option<u32>,
-    /// Whether this is a long poll. At the in-flight limit, a long poll gets an empty result
-    /// instead of an error.
+    /// Whether this is a long poll. If the queue already has the maximum number of messages in
+    /// flight, a long poll gets an empty result instead of an error.
     pub(crate) is_long_poll: bool,
     /// `ReceiveRequestAttemptId`. Standard queues ignore it.
     pub(crate) attempt: Option<&'a str>,
@@ -148,10 +150,10 @@ impl QueueStore {
             .map(|queue| queue.name.as_str())
     }
 
-    /// Advances time in one queue and in all move tasks.
+    /// Applies the events that are due by `now` in one queue and in all move tasks.
     pub(crate) fn advance(&mut self, name: &str, now: Timestamp) {
-        // Advance the move tasks first. Their moves happen at times before `now`, so they must be
-        // applied before the queue reaches `now`.
+        // Advance the move tasks first. A task may have moved messages at earlier times, and those
+        // moves must be applied before the queue is advanced to `now`.
         self.advance_move_tasks(now);
         if let Some(queue) = self.queues.get_mut(name) {
             queue.advance(now);
@@ -159,7 +161,7 @@ impl QueueStore {
         }
     }
 
-    /// Advances time in all queues and move tasks.
+    /// Applies the events that are due by `now` in all queues and move tasks.
     pub(crate) fn advance_all(&mut self, now: Timestamp) {
         self.advance_move_tasks(now);
         for (name, queue) in &mut self.queues {
@@ -182,7 +184,7 @@ impl QueueStore {
         self.transfers.iter().filter_map(MoveTask::next_due).min()
     }
 
-    /// Returns the queues that were touched since the last call.
+    /// Returns the queues that operations have accessed since this method was last called.
     pub(crate) fn take_touched(&mut self) -> Vec<Touched> {
         let touched = std::mem::take(&mut self.touched);
         let summarize = |name: String| {
@@ -238,7 +240,7 @@ impl QueueStore {
         Ok(true)
     }
 
-    /// Deletes a queue with all its messages, and returns its number.
+    /// Deletes a queue with all its messages, and returns the queue's unique number.
     pub(crate) fn delete_queue(&mut self, name: &str, now: Timestamp) -> Result<u64, ApiError> {
         let queue = self
             .queues
@@ -385,7 +387,8 @@ impl QueueStore {
             ));
         }
         if was_full && queue.in_flight() < limit {
-            // Wake a long poll that got nothing because of the in-flight limit.
+            // The queue is below the in-flight limit again, so wake a long poll that was waiting
+            // because of that limit.
             queue.newly_visible += 1;
         }
         Ok(deletion)
@@ -577,7 +580,7 @@ impl QueueStore {
             })
     }
 
-    /// Runs all steps of the running move tasks that are due by `now`.
+    /// Makes each running move task move the messages that are due by `now`.
     fn advance_move_tasks(&mut self, now: Timestamp) {
         if self
             .transfers
@@ -592,7 +595,7 @@ impl QueueStore {
                 self.step(task, now);
             }
         }
-        // Keep only the most recent finished tasks of each source.
+        // For each source queue, keep only the most recent finished tasks.
         let mut kept = std::collections::BTreeMap::<String, usize>::new();
         let mut keep: Vec<bool> = transfers
             .iter()
@@ -634,7 +637,7 @@ impl QueueStore {
             .get_mut(&task.source)
             .and_then(Queue::take_front);
         if let (Some(message), Some(queue)) = (taken, self.queues.get_mut(&destination)) {
-            // A moved message counts as new, with its own ID and send time.
+            // A moved message is treated as a new message, with a new ID and send time.
             let id = derive_id(task.id, message.id);
             queue.advance(due);
             let deduplication = message.deduplication;
@@ -660,7 +663,8 @@ impl QueueStore {
             .then(|| (name.to_owned(), redrive.max_receive_count))
     }
 
-    /// Adds messages to a dead-letter queue and records their source.
+    /// Adds messages to the dead-letter queue `target`, and records that they came from the queue
+    /// with the ARN `source`.
     fn dead_letter(&mut self, target: &str, source: &str, dead: Vec<Message>, now: Timestamp) {
         let Some(queue) = self.queues.get_mut(target) else {
             return;
@@ -728,7 +732,7 @@ impl QueueStore {
     }
 }
 
-/// A queue that an operation touched.
+/// A summary of a queue that an operation accessed. The broker uses it to wake long polls.
 #[derive(Debug)]
 pub(crate) struct Touched {
     pub(crate) number: u64,
@@ -744,7 +748,7 @@ fn touch(touched: &mut BTreeSet<String>, name: &str) {
     }
 }
 
-/// The maximum number of finished move tasks to keep per source.
+/// The maximum number of finished move tasks to keep for each source queue.
 const MAX_FINISHED_TASKS: usize = 10;
 
 fn fail(task: &mut MoveTask, reason: &str) {

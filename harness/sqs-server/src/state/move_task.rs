@@ -1,5 +1,6 @@
-//! Message move tasks. A task moves messages from a dead-letter queue to their source queues or to
-//! one destination, optionally at a limited rate.
+//! Message move tasks. A task moves messages out of a dead-letter queue, optionally at a limited
+//! rate. The messages either return to the queues that they came from, or all go to one given
+//! queue.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use crate::time::Timestamp;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct MoveTask {
     pub(crate) id: Uuid,
-    /// The dead-letter queue.
+    /// The name of the dead-letter queue that messages are moved out of.
     pub(crate) source: String,
     /// The destination for all messages. If `None`, each message returns to the queue that it came
     /// from.

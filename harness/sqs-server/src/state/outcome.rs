@@ -18,9 +18,11 @@ pub(crate) enum Deletion {
     Gone,
     /// The message is now in another queue, usually a dead-letter queue. SQS reports success.
     Moved,
-    /// The handle is not the latest one. SQS reports success.
+    /// The message has been received again since this receipt handle was issued. SQS reports
+    /// success.
     Stale,
-    /// The handle's visibility timeout has ended. A FIFO queue reports an error.
+    /// The visibility timeout of this delivery has ended. Only FIFO queues have this outcome, and
+    /// they report an error.
     Expired,
 }
 

@@ -1,5 +1,5 @@
-//! Property tests over random sequences of calls: no message is lost, no message is in flight
-//! twice, and a replay reaches the same state.
+//! Property tests that run random sequences of calls. They check that no message is lost, that no
+//! message is delivered while it is already in flight, and that a replay reaches the same state.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -75,7 +75,8 @@ fn initial_state() -> QueueStore {
     state
 }
 
-/// Runs the steps. If `with_reads` is `false`, skips the read steps, as replaying a journal does.
+/// Runs the steps. If `with_reads` is `false`, skips every `Step::Read`. This imitates replaying a
+/// journal, which does not record reads.
 fn run(steps: &[Step], with_reads: bool) -> QueueStore {
     let mut state = initial_state();
     let mut now = at(0);

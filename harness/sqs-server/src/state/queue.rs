@@ -128,7 +128,8 @@ impl Queue {
         self.timers.first().map(|(due, _)| *due)
     }
 
-    /// Advances time. Delays, visibility timeouts and retention periods end in chronological order.
+    /// Ends the delays, visibility timeouts and retention periods that are due by `now`, in
+    /// chronological order.
     pub(super) fn advance(&mut self, now: Timestamp) {
         let retention = self.settings.retention();
         loop {
@@ -154,8 +155,8 @@ impl Queue {
         }
     }
 
-    /// Adds a message and returns its identifiers. A FIFO queue drops a duplicate and returns the
-    /// identifiers of the original.
+    /// Adds a message and returns its identifiers. If the message is a duplicate, a FIFO queue
+    /// drops it and returns the identifiers of the original message.
     pub(super) fn send(&mut self, outgoing: &Outgoing, now: Timestamp) -> Sent {
         let mut message = Message::new(outgoing.id, Arc::clone(&outgoing.content), now);
         if let Some(fifo) = &mut self.fifo {
@@ -225,7 +226,8 @@ impl Queue {
                 self.deliver(key, timeout, now, &mut batch);
             }
         }
-        // Make these messages visible only now, so that one receive never returns a message twice.
+        // Messages with a visibility timeout of zero become visible only after the loop, so that
+        // one receive never returns a message twice.
         for key in batch.visible_again {
             self.make_visible(key);
         }
@@ -381,7 +383,7 @@ impl Queue {
         Some(message)
     }
 
-    /// Removes a message from the index for its current state.
+    /// Removes a message from `visible` or `timers`, depending on its current state.
     fn unindex(&mut self, key: u64) {
         let Some(message) = self.messages.get(&key) else {
             return;
@@ -444,8 +446,8 @@ impl Queue {
 
     /// Returns the next FIFO message to deliver.
     ///
-    /// Stays with the current group as long as possible, and then moves to the unblocked group that
-    /// has waited longest.
+    /// Takes messages from the current group for as long as possible. Then switches to the
+    /// unblocked group that has the oldest first message.
     pub(super) fn next_in_order(&self, batch: &mut ReceiveBatch) -> Option<u64> {
         loop {
             let fifo = self.fifo.as_ref()?;
@@ -531,8 +533,8 @@ impl Queue {
         }
     }
 
-    /// Ends the deduplication window of a message. Returns `false` if the message has no open
-    /// window.
+    /// Ends the deduplication window of a message. Returns `false` if the message is not being
+    /// remembered for deduplication.
     pub(super) fn forget_sent(&mut self, message: Uuid) -> bool {
         let fifo = self.fifo.as_mut();
         fifo.is_some_and(|fifo| fifo.forget_sent(message))
@@ -546,11 +548,12 @@ pub(super) struct ReceiveBatch {
     pub(super) dead: Vec<Message>,
     /// Messages that were delivered with a visibility timeout of zero.
     pub(super) visible_again: Vec<u64>,
-    /// The current group and the last message taken from it.
+    /// The group that messages are being taken from, and the key of the last message taken.
     current_group: Option<(String, u64)>,
     /// The groups that this receive has already visited.
     visited: BTreeSet<String>,
-    /// The first message of the most recently visited group.
+    /// The key of the first message in the most recently visited group. The search for the next
+    /// group starts after this key.
     after: u64,
 }
 

@@ -17,7 +17,7 @@ pub struct SqsRequest {
     /// The name of the queue that the action refers to, if any. This is the last segment of the
     /// queue URL.
     pub queue: Option<String>,
-    /// The JSON body, with the server-side queue URL.
+    /// The JSON body. Its queue URL has already been rewritten for the server.
     pub body: Value,
     /// `amz-sdk-invocation-id`, which is the same for every retry of one SDK call.
     pub invocation: Option<String>,
@@ -32,9 +32,10 @@ pub struct SqsReply {
     pub status: u16,
     /// The short name of the error, such as `QueueDoesNotExist`.
     pub error: Option<String>,
-    /// The JSON body, with server-side queue URLs.
+    /// The JSON body as the server sent it, before queue URLs are rewritten for the system.
     pub body: Value,
-    /// The actual outcome of each successful deletion, if the server reports it.
+    /// The actual outcome of each deletion that the reply lists as successful. Empty if the server
+    /// does not provide this information.
     pub deletions: Vec<Deletion>,
 }
 
@@ -50,7 +51,7 @@ pub enum Deletion {
     Gone,
 }
 
-/// Returns `true` for error codes that SQS attributes to the server.
+/// Returns `true` for SQS error codes that indicate a server error instead of a client error.
 pub(super) fn is_server_error(code: &str) -> bool {
     ["InternalError", "InternalFailure", "ServiceUnavailable"].contains(&code)
 }
@@ -99,8 +100,8 @@ impl ProtocolRequest for SqsRequest {
         self.action == filter || self.action.strip_suffix("Batch") == Some(filter)
     }
 
-    /// Builds an error reply. A numeric `code` is an HTTP status, which is mapped to the matching
-    /// SQS error.
+    /// Builds an error reply. `code` is either an SQS error name or an HTTP status. A status of 500
+    /// or above becomes `InternalFailure`, and any other status becomes `RequestThrottled`.
     fn error_reply(&self, code: &str) -> Result<Reply, String> {
         let (status, error) = match (code.parse::<u16>(), code) {
             (Ok(status), _) if status >= 500 => (status, "InternalFailure"),

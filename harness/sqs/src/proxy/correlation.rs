@@ -188,15 +188,15 @@ fn subjects(
         }
     };
     if is_receive {
-        // The messages of a receive are only known from its reply.
+        // The request does not say which messages will be received, so read them from the reply.
         return reply
             .and_then(|body| body.get("Messages"))
             .and_then(Value::as_array)
             .map(|messages| messages.iter().map(subject).collect())
             .unwrap_or_default();
     }
-    // Count only the batch entries that the reply confirms. If a fault removed an entry, that entry
-    // never reached the server.
+    // Count only the batch entries that the reply lists as successful. An entry that a fault
+    // removed from the batch never reached the server.
     let confirmed = reply
         .filter(|_| request.body.get("Entries").is_some())
         .map(|body| confirmed_entries(body));

@@ -1,5 +1,5 @@
-//! Derives from an SQS reply what happened to each message: sent, delivered, deleted or made
-//! invisible. Failed batch entries are ignored.
+//! Uses an SQS reply to determine which messages were sent, delivered or deleted, or had their
+//! visibility timeout changed. Failed batch entries are ignored.
 
 use rehearsal_proxy::call::{ConfirmedEffect, IdCandidate};
 use serde_json::Value;
@@ -85,7 +85,8 @@ fn was_kept(reply: &SqsReply, index: usize) -> Option<bool> {
     match reply.deletions.get(index)? {
         Deletion::Deleted => Some(false),
         Deletion::Kept => Some(true),
-        // The message may have been deleted by an earlier call whose reply was lost.
+        // The outcome is unknown, because an earlier call whose reply was lost may have deleted the
+        // message.
         Deletion::Gone => None,
     }
 }

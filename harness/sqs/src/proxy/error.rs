@@ -53,7 +53,8 @@ const LEGACY_CODES: [(&str, &str); 12] = [
     ("KmsThrottled", "KMS.ThrottlingException"),
 ];
 
-/// Returns the short name of an error, from `__type` in the body or else from the legacy header.
+/// Returns the short name of an error. The name comes from `__type` in the body, or else from the
+/// `x-amzn-query-error` header.
 pub(super) fn name(message: &ResponseMessage, body: &Value) -> Option<String> {
     if message.status < 400 {
         return None;
@@ -91,7 +92,8 @@ pub(super) fn body_and_header(name: &str, reply: &SqsReply) -> (String, Option<S
     )
 }
 
-/// Rejects a request in the query protocol, with an error in that protocol.
+/// Rejects a request that uses the legacy query protocol. The error is formatted as XML, so that
+/// the client can parse it.
 pub(super) fn query_protocol() -> Rejection {
     let text = "the proxy only supports the SQS JSON protocol; use an SDK from 2024 or later";
     let body = format!(

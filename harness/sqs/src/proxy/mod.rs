@@ -1,12 +1,16 @@
 //! The SQS proxy: the HTTP proxy with support for the SQS JSON protocol.
 //!
-//! Each HTTP attempt is one call. The call includes the SDK's invocation ID, so that a retry can be
-//! distinguished from a new call.
+//! Each HTTP request is recorded as one call, even if it is a retry. The call includes the SDK's
+//! invocation ID, which stays the same across retries, so a retry can be distinguished from a new
+//! request.
 //!
 //! Queue URLs, names and ARNs are rewritten in both directions. Clients see the proxy's address and
-//! their own queue names. The server sees its own address and the scenario's [`QueueNames`]. All
-//! other values are unchanged, so the checksums that SDKs verify stay valid. The proxy removes the
-//! header in which the embedded server reports the outcome of deletions.
+//! the queue names that they chose. The server sees its own address and queue names with a
+//! per-scenario prefix (see [`QueueNames`]). All other values are unchanged, so the checksums that
+//! SDKs verify stay valid.
+//!
+//! The embedded server reports the actual outcome of deletions in an extra response header. The
+//! proxy reads that header and does not pass it on to the client.
 //!
 //! Requests in the legacy query protocol are rejected with an explanation. Requests that are not
 //! SQS actions, such as health checks, are forwarded as plain HTTP calls.
@@ -157,15 +161,16 @@ impl Dialect for SqsDialect {
     }
 
     fn sign(&self, message: &mut RequestMessage) {
-        // Sign only SQS actions. Other requests are not rewritten, so they could reach queues
-        // outside this run.
+        // Sign only SQS actions. The proxy does not rewrite queue names in other requests, so a
+        // signature would let those requests access queues that do not belong to this run.
         if let (Some(signer), Some(_)) = (&self.signer, message.headers.get("x-amz-target")) {
             signer.sign(message);
         }
     }
 
     fn parse_reply(&self, call: &Call, message: &mut ResponseMessage) -> Reply {
-        // When AWS rejects a signature, it echoes the request, including the credentials.
+        // When AWS rejects a signature, its response echoes the request, including the real
+        // credentials. Redact them before the system sees the response.
         if self.signer.is_some() && message.status >= 300 {
             message.body = redactor().content(&message.body).into_owned().into();
         }

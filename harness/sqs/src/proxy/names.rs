@@ -1,10 +1,10 @@
-//! Maps queue names between the system and the server.
+//! Translates between the queue names that the system under test uses and the names on the server.
 //!
-//! Parallel scenarios share a server, so each scenario gets its own prefix. A queue that the system
-//! calls `jobs` is `RUN-7-jobs` on the server. The system therefore cannot reach another scenario's
-//! queues, even if it creates or looks up queues by name.
+//! Parallel scenarios share a server, so each scenario's queue names get a different prefix. For
+//! example, a queue that the system calls `jobs` might be `RUN-7-jobs` on the server. The system
+//! therefore cannot reach another scenario's queues, even if it creates or looks up queues by name.
 //!
-//! The system only sees its own names. The history records the server-side names.
+//! The system never sees the prefix. The history records the server-side names, which include it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

@@ -48,7 +48,7 @@ impl Origin {
 /// matches both `QueueUrl` and `queueUrls`.
 const MARKERS: [&str; 3] = ["ueueUrl", "QueueName", "arn:"];
 
-/// The attribute that holds the source queue of a dead letter.
+/// The message attribute that holds the ARN of the queue that a dead-lettered message came from.
 const SOURCE_ARN_ATTRIBUTE: &str = "DeadLetterQueueSourceArn";
 
 /// The way a JSON field refers to queues.
@@ -115,7 +115,7 @@ impl Rewriter<'_> {
         self.rewrite_any_request(action, body)
     }
 
-    /// The slow path of `rewrite_request`, which handles any body by parsing it twice.
+    /// The slow path of `rewrite_request`. It works for any body, but parses the body twice.
     fn rewrite_any_request(&self, action: &str, body: &mut Bytes) -> serde_json::Result<Value> {
         if let Some(new) = self.rewrite(action, body) {
             *body = new;
@@ -209,8 +209,8 @@ impl Rewriter<'_> {
         (new != url).then_some(new)
     }
 
-    /// Rewrites every queue ARN in raw JSON. This is safe because ARNs contain no characters that
-    /// need escaping.
+    /// Rewrites every queue ARN in raw JSON text. Editing the text directly is safe, because ARNs
+    /// contain no characters that JSON escapes.
     fn arns(&self, value: &RawValue) -> Option<Box<RawValue>> {
         let mut new = String::new();
         let mut rest = value.get();

@@ -78,7 +78,8 @@ impl Signer {
         for name in SIGNATURE_HEADERS {
             request.headers.remove(name);
         }
-        // Reset the path, because it could name a queue outside this run.
+        // Replace the request path with `/`, because the original path could name a queue that does
+        // not belong to this run.
         "/".clone_into(&mut request.target);
         // If signing fails, the request is sent unsigned and AWS rejects it.
         for (name, value) in self.signature(request).unwrap_or_default() {

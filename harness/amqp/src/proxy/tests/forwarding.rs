@@ -21,7 +21,7 @@ use crate::proxy::{BrokerView, open_with_view};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Returns a recorder that lets one request or reply through per permit.
+/// Returns a `Recorder` that makes each request and each reply wait for one of the `permits`.
 fn permit_recorder(permits: &Arc<Semaphore>) -> Arc<Recorder> {
     async fn pass<T>(permits: Arc<Semaphore>, decision: T) -> T {
         permits.acquire().await.unwrap().forget();
@@ -183,7 +183,8 @@ async fn order_lock_blocks_deliveries_but_not_confirms() {
     });
     let content = frame::content(1, &AmqpMessage::json("a"));
     it.broker.send(&[&deliver, &content]).await;
-    // The lock is fair, so new readers fail once the delivery is waiting for the write lock.
+    // The lock is fair, so `try_read` fails as soon as the proxy is waiting for the write lock to
+    // process the delivery.
     let writer_is_waiting = async {
         while it.view.order.try_read().is_ok() {
             tokio::task::yield_now().await;

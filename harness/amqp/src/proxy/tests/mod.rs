@@ -1,4 +1,4 @@
-//! Tests for the parser and the proxy that need no broker. The acceptance tests use a real one.
+//! Tests the parser and the proxy without a broker. The acceptance tests use a real broker.
 
 mod fanout;
 mod forwarding;

@@ -8,14 +8,16 @@ use super::super::frame::{self, AmqpCommand, CommandParser, HEARTBEAT, Malformed
 use super::super::message::AmqpMessage;
 use super::super::method::id;
 
-/// Returns the number of test cases. `PROPTEST_CASES` overrides it, as for the other parsers.
+/// Returns the number of test cases. The environment variable `PROPTEST_CASES` overrides the
+/// default.
 fn case_count() -> usize {
     let configured = std::env::var("PROPTEST_CASES").ok();
     configured.map_or(100_000, |it| it.parse().unwrap())
 }
 
 fn noise(random: &mut StdRng, max_len: usize) -> Vec<u8> {
-    // Small bytes produce plausible lengths, so that the parser gets further into the input.
+    // Use mostly small byte values. The parser reads them as short lengths, so it gets further into
+    // the input before it fails.
     let likely = b"\0\0\0\0\0\0\x01\x02\x05AFSVtl\xCE";
     let mut bytes = vec![0_u8; random.random_range(0..max_len)];
     random.fill(&mut bytes[..]);

@@ -16,7 +16,8 @@ use super::super::message::AmqpMessage;
 pub(super) enum MessageState {
     Fresh,
     Requeued,
-    /// Delivered with this receipt and not yet acknowledged.
+    /// The message was delivered and is not acknowledged yet. The string is the harness's ID for
+    /// that delivery.
     InFlight(String),
     Gone,
 }
@@ -37,7 +38,8 @@ impl MessageState {
 pub(super) struct QueuedMessage {
     /// The queue's name in the manifest.
     pub(super) queue: String,
-    /// The message. A UTF-8 body is dropped once the message is gone and confirmed.
+    /// The message. To save memory, its body is dropped if the body is valid UTF-8, `state` is
+    /// `Gone` and `unconfirmed` is `false`.
     pub(super) message: Arc<AmqpMessage>,
     pub(super) state: MessageState,
     /// Whether the publisher is still waiting for the broker's confirm.
@@ -59,9 +61,11 @@ pub(super) struct QueueTotals {
 pub(super) struct MessageTable {
     messages: Vec<QueuedMessage>,
     counts: IndexMap<String, QueueTotals>,
-    /// A sorted index of `(fingerprint, position of the queue in counts, state, message index)`.
+    /// An index for `first_per_state`. Each tuple contains a message's fingerprint, the position of
+    /// its queue in `counts`, its `MessageState::kind` and its position in `messages`.
     sorted: BTreeSet<(u64, usize, u8, usize)>,
-    /// The first message with each body, keyed by the hash of the body as text.
+    /// Maps the hash of a body to the first message that had this body. The body is converted to
+    /// text before it is hashed.
     first_with_body: FxHashMap<u64, usize>,
 }
 
@@ -103,14 +107,14 @@ impl MessageTable {
         index
     }
 
-    /// Updates a message and its index entries. A replacement message must have the same
-    /// fingerprint.
+    /// Modifies a message with `apply` and updates the indexes. If `apply` replaces the `message`
+    /// field, the new value must have the same fingerprint.
     pub(super) fn update(&mut self, index: usize, apply: impl FnOnce(&mut QueuedMessage)) {
         self.update_indexes(index, false);
         let queued = &mut self.messages[index];
         apply(queued);
-        // Drop the body to save memory. `find_by_body` can restore a text body from its argument,
-        // so only binary bodies are kept.
+        // Drop the body to save memory. `find_by_body` takes the body as a `&str`, so it can put a
+        // text body back. It cannot restore a binary body, so those are kept.
         if queued.state == MessageState::Gone
             && !queued.unconfirmed
             && str::from_utf8(&queued.message.body).is_ok()

@@ -18,9 +18,9 @@ pub(super) fn ambiguities(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Findin
     ambiguities
 }
 
-/// Detects that the system probably uses other job IDs internally than it returns to clients. There
-/// are two signs: the returned IDs never appear in the system's calls, and some queue messages
-/// match no job.
+/// Detects a system that probably returns one job ID to the client but uses a different ID
+/// internally. This is reported if none of the returned IDs appears in the system's calls and some
+/// queue messages could not be matched to a job.
 fn unused_job_ids(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let is_unattributed = |event: &Event| {
         matches!(
@@ -113,7 +113,8 @@ fn writes_without_job(ledger: &Ledger) -> Option<Finding> {
     })
 }
 
-/// The times that a role reached one stage for messages that the role never received.
+/// The occasions on which a role reached a given stage for a message that was never delivered to
+/// that role.
 struct UndeliveredHits<'e> {
     dependency: &'e DependencyName,
     seqs: Vec<u64>,
@@ -133,8 +134,9 @@ impl<'e> UndeliveredHits<'e> {
 /// Detects a role that reached a stage for a message that the role never received. Roles that
 /// received no messages at all are ignored.
 ///
-/// This check applies only to databases without selectors. There, the harness compares every value
-/// with the known job IDs, so an unrelated value can match by accident.
+/// This check applies only to databases that have no selectors under `messages.correlate`. For such
+/// a database, the harness compares every value in a call with the known job IDs, so an unrelated
+/// value can match by accident.
 fn stages_without_delivery(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let manifest = evidence.manifest;
     let dependency_without_selector =

@@ -55,8 +55,9 @@ impl<'e> StageHits<'e> {
     }
 }
 
-/// Detects a terminal stage that was reached for an unknown message. This matters only if a known
-/// message is unfinished, because the two may be the same message.
+/// Detects that a terminal stage was reached but the harness could not tell for which message. This
+/// is reported only if some message looks unfinished, because the stage may have been reached for
+/// that message.
 fn unattributed_terminal_hits(
     evidence: Evidence<'_>,
     ledger: &Ledger,
@@ -141,7 +142,8 @@ fn unobserved_totals(evidence: Evidence<'_>, stages: &StageHits<'_>) -> Vec<Find
 /// Detects a terminal stage that is missing from the manifest.
 ///
 /// For example, the system reports five finished messages, the harness observed three, and exactly
-/// two messages look unfinished. Those two were probably finished by a call that has no stage.
+/// two messages look unfinished. Those two were probably finished by a call for which the manifest
+/// defines no stage.
 fn undeclared_terminal_calls(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let unsettled = ledger.unsettled(None);
     let snapshot = last_snapshot(evidence);
@@ -209,8 +211,9 @@ fn describe_stage(evidence: Evidence<'_>, name: &StageName) -> String {
     }
 }
 
-/// Detects a terminal stage whose call pattern is probably wrong. The stage was never reached, but
-/// a similar call wrote data for an unfinished message and matched no stage.
+/// Detects a terminal stage whose call pattern is probably wrong. This is reported if the stage was
+/// never reached, but a call that resembles the pattern wrote data for an unfinished message. Calls
+/// that match another stage are ignored.
 fn unmatched_terminal_stages(
     evidence: Evidence<'_>,
     ledger: &Ledger,
@@ -218,8 +221,8 @@ fn unmatched_terminal_stages(
 ) -> Vec<Finding> {
     let unsettled = BTreeSet::from_iter(ledger.unsettled(None));
     let terminal = &evidence.manifest.terminal;
-    // Check each subscriber separately. One subscriber's pattern can be wrong even if the others
-    // match.
+    // Check each subscriber separately. The call pattern of one subscriber's terminal stage can be
+    // wrong even if other subscribers reached their terminal stages.
     let is_unreached = |state: &&Terminal| {
         let all = terminal.values();
         let mut same_subscriber =
@@ -281,7 +284,8 @@ fn unmatched_terminal_stages(
         .collect()
 }
 
-/// Returns the terminal stages whose pattern almost matches this call.
+/// Returns the stages in `terminals` whose pattern almost matches the call that `caller`,
+/// `dependency` and `actions` describe.
 fn similar_stages<'e>(
     evidence: Evidence<'_>,
     terminals: &[&'e StageName],
@@ -314,20 +318,21 @@ fn similar_stages<'e>(
 /// The Jaro-Winkler similarity at or above which two words count as a possible typo.
 const TYPO_SIMILARITY: f64 = 0.85;
 
-/// Returns whether `pattern` was probably meant to match a call with these `actions`. An HTTP
-/// method or a queue action must be equal. A SQL statement or a Redis key must differ only by a
-/// typo.
+/// Returns whether `pattern` was probably meant to match a call with these `actions`. For HTTP and
+/// queue calls, the pattern must have the same method or action as the call. For SQL and Redis, the
+/// pattern's statement or key must look like a misspelling of the one in the call.
 fn is_similar(pattern: &Pattern, actions: &[String]) -> bool {
     let expected = match pattern {
         Pattern::Statement(text) | Pattern::Transaction(text) => text.to_lowercase(),
         Pattern::Action { action, .. } => return actions.contains(action),
         Pattern::Request { method, .. } => return actions.contains(method),
-        // A row pattern has no call text that could be misspelled.
+        // A row pattern contains no statement or command that could be misspelled.
         Pattern::Row { .. } => return false,
         Pattern::Command { command, key } => {
             return actions.iter().any(|action| {
                 let (name, actual) = action.split_once(' ').unwrap_or((action, ""));
-                // If the key matches exactly, the pattern is right and the call had no effect.
+                // If the key matches exactly, there is no typo. The stage was not reached because
+                // the call had no effect.
                 let is_similar_key = |key: &KeyPattern| {
                     key.matches(actual).is_none()
                         && strsim::jaro_winkler(&key.to_string(), actual) >= TYPO_SIMILARITY
@@ -337,7 +342,8 @@ fn is_similar(pattern: &Pattern, actions: &[String]) -> bool {
         }
     };
     let is_typo = |action: &String| {
-        // If the spelling matches, the pattern is right and the call made no durable change.
+        // If the statement matches exactly, there is no typo. The stage was not reached because the
+        // call made no durable change.
         if action.starts_with(&expected) {
             return false;
         }
@@ -374,7 +380,7 @@ pub(super) fn misspelled_stages(evidence: Evidence<'_>) -> Vec<Finding> {
         }
     }
     let manifest = evidence.manifest;
-    // A misspelled terminal stage leaves messages unfinished, which is reported separately.
+    // Skip terminal stages, because `unmatched_terminal_stages` checks those.
     let unreached = manifest
         .stages
         .iter()
@@ -399,7 +405,8 @@ pub(super) fn misspelled_stages(evidence: Evidence<'_>) -> Vec<Finding> {
             .filter(|((_, normalized), _)| suggestion.matches(normalized))
             .map(|(_, first)| *first)
             .collect();
-        // If the similar call has its own stage, the difference is intentional.
+        // If the manifest has another stage for the suggested spelling, the two calls are really
+        // different and there is no typo.
         let has_own_stage = |other: &Stage| match &other.trigger {
             StageTrigger::Call {
                 side: at, pattern, ..

@@ -1,8 +1,9 @@
-//! Finds jobs that were sent to several queues when the manifest does not say which terminal state
-//! belongs to which queue. Such a job is called a *fork*.
+//! Finds *forks*. A fork is a job that was sent to several queues, although the manifest does not
+//! say which terminal state belongs to which queue.
 //!
-//! The checker cannot give a verdict on a fork. It would miss a loss in one of the queues, and it
-//! could wrongly report that a consumer deleted its message early.
+//! The checker cannot give a verdict on a fork. If one consumer finished the job, the checker would
+//! not notice that another queue had lost its copy. The checker could also wrongly report that a
+//! consumer deleted its queue message before the job was finished.
 
 use rehearsal_core::ids::{MessageName, RoleName};
 use rehearsal_manifest::{Level, Manifest};
@@ -49,7 +50,8 @@ fn ambiguous_subscriber(
     ))
 }
 
-/// Reports the first job that has a subscriber without a terminal state.
+/// Reports the first job that was sent to several queues, one of which has no terminal state in the
+/// manifest.
 fn undeclared_subscriber(evidence: Evidence<'_>, ledger: &Ledger) -> Option<Finding> {
     let manifest = evidence.manifest;
     let mut accounts = ledger.accounts.iter();
@@ -59,8 +61,9 @@ fn undeclared_subscriber(evidence: Evidence<'_>, ledger: &Ledger) -> Option<Find
     let hops = Hops::new(evidence, ledger);
     let (message, fork) = ledger.accounts.keys().find_map(|message| {
         let fork = Fork::find(evidence, ledger, &hops, message)?;
-        // With `early_delete: off`, one terminal state may cover all queues. A job that reaches
-        // several terminal states is still ambiguous.
+        // If the manifest sets `early_delete: off`, all queues are allowed to share one terminal
+        // state. Report the fork anyway if it could be the reason why the job finished more than
+        // once.
         let is_allowed = manifest.findings.early_delete == Level::Off
             && !fork.explains(ledger.subscriber_accounts_of(message).next()?.account);
         (!is_allowed).then_some((message, fork))
@@ -95,10 +98,11 @@ fn may_have_forks(manifest: &Manifest) -> bool {
 /// A job that was sent to several queues in parallel. At least one of the queues has no declared
 /// subscriber.
 pub(in crate::check) struct Fork<'h> {
-    /// Two parallel sends. The first send went to a queue without a subscriber, and that queue
-    /// message was deleted.
+    /// Two sends for which [`Job::are_parallel`] is true. The first one went to a queue that has no
+    /// declared subscriber, and its queue message was later deleted.
     sends: [&'h SendRecord<'h>; 2],
-    /// Whether the job can finish through more than one of the queues. See [`Job::can_finish`].
+    /// Whether more than one of the queues has a consumer that could finish the job. See
+    /// [`Job::can_finish`].
     several_can_finish: bool,
 }
 
@@ -142,11 +146,12 @@ impl<'h> Fork<'h> {
         })
     }
 
-    /// Returns whether the job may have reached several terminal states only because each queue's
-    /// consumer finished the job once.
+    /// Returns whether the job finished more than once and this fork could be the reason. That is
+    /// possible if the consumers of several queues can each finish the job.
     ///
-    /// This does not compare the number of terminal states with the number of queues. A consumer
-    /// that repeats its terminal write can be counted twice if another write happens in between.
+    /// The job may have finished more times than there are queues, and this method does not check
+    /// for that. If a consumer repeats its final write and another write happens in between, that
+    /// one consumer can be counted as finishing twice.
     pub(in crate::check) fn explains(&self, account: &Account) -> bool {
         let mut generation = 0..account.generations.len().max(1);
         self.several_can_finish
@@ -164,9 +169,9 @@ struct Job<'h> {
 }
 
 impl Job<'_> {
-    /// Returns whether two sends fan the job out to different queues. That is true if one call made
-    /// both sends. It is also true if one process made both sends and did not receive the job in
-    /// between.
+    /// Returns whether two sends distribute the job to different queues in parallel. They do if one
+    /// call made both sends. They also do if one process made both sends and did not receive the
+    /// job in between.
     fn are_parallel(&self, one: &SendRecord<'_>, other: &SendRecord<'_>) -> bool {
         let is_consecutive = || {
             let between = one.at.min(other.at)..one.at.max(other.at);
@@ -194,8 +199,8 @@ impl Job<'_> {
     /// Returns whether the queue that received `own` needs a separate terminal state from the queue
     /// that received `other`.
     ///
-    /// Sends in separate calls could also be consecutive steps of a pipeline, so the conditions are
-    /// stricter in that case.
+    /// If different calls made the two sends, the queues could instead be consecutive steps of a
+    /// pipeline. This method therefore requires more evidence in that case.
     fn needs_terminal_state(
         &self,
         own: &SendRecord<'_>,
@@ -238,8 +243,8 @@ impl Job<'_> {
         receives.filter_map(|it| Some(&it.receiver.incarnation()?.role))
     }
 
-    /// Returns whether the job can finish through `send`. A role that received the queue message
-    /// must either have a terminal stage or have forwarded the job.
+    /// Returns whether the consumer of the queue message from `send` could finish the job. This is
+    /// true if the consumer's role has a terminal stage, or if that role later forwarded the job.
     fn can_finish(&self, send: &SendRecord<'_>) -> bool {
         let manifest = self.evidence.manifest;
         self.receivers(send).any(|role| {

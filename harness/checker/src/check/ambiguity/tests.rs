@@ -7,7 +7,8 @@ use crate::check::story::{HistoryBuilder, packer};
 use crate::check::{Finding, FindingKind, Verdict};
 use crate::history::{Attribution, CountSource, Event, Shared, Text};
 
-/// Builds a history in which M1 is received and attempted but reaches no terminal stage.
+/// Builds a history in which a process receives M1 and starts an attempt, but M1 reaches no
+/// terminal stage.
 fn received() -> HistoryBuilder {
     HistoryBuilder::new()
         .accepted("M1")
@@ -34,7 +35,7 @@ fn assert_ambiguous(history: &HistoryBuilder, kind: FindingKind) -> String {
     texts.join("\n")
 }
 
-/// Appends a write for M1 that matches no stage.
+/// Appends a call that writes data for M1. The call matches no stage.
 fn with_unstaged_write(history: HistoryBuilder, actions: &[&str]) -> HistoryBuilder {
     let called = history.called(&packer(1), "");
     let call = called.last_call();
@@ -105,8 +106,8 @@ fn reported_total_without_stage_hits_is_ambiguous() {
         .counted("shipments", None, CountSource::Observed, 0)
         .counted("shipments", None, CountSource::Reported, 0);
     assert_eq!(none.check().verdict, Verdict::Failed);
-    // The harness observed the stage, so the stage's pattern is right and the mismatch is a
-    // violation.
+    // The harness saw the stage once, so the stage's call pattern is right. The difference between
+    // the two totals is therefore a violation.
     let seen = HistoryBuilder::new()
         .shipped("M1")
         .idle()
@@ -188,7 +189,7 @@ fn observed_violation_overrides_ambiguity() {
     assert_eq!(history.check().verdict, Verdict::Failed);
 }
 
-/// Builds a history in which the packer receives M1 but reaches a stage for M2.
+/// Builds a history in which the `packer` process receives M1 but reaches a stage for M2.
 fn stage_for_other_message() -> HistoryBuilder {
     HistoryBuilder::new()
         .accepted("M2")
@@ -230,7 +231,7 @@ fn stage_without_delivery_is_ambiguous_without_selector() {
     assert_eq!(count_findings(&received, false), 0);
 }
 
-/// Builds a history in which the packer runs `statement` and then finishes its message.
+/// Builds a history in which the `packer` process runs `statement` and then finishes M1.
 fn shipped_after(statement: &str) -> HistoryBuilder {
     let called = HistoryBuilder::new().called(&packer(1), "");
     let mut events = called.events().to_vec();

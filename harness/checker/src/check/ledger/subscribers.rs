@@ -4,9 +4,9 @@
 //! A queue message belongs to the subscriber that owns the queue. A terminal state belongs to the
 //! subscriber named by its `subscriber` key.
 //!
-//! For any other send or stage, look at the queue message that the calling process had received.
-//! The event belongs to the same subscriber as that message. Retries, forwarded messages and dead
-//! letters therefore stay with their original subscriber.
+//! Other sends and stages do not identify a subscriber. Such an event gets the subscriber of the
+//! queue message that the calling process had received earlier. Retries, forwarded messages and
+//! dead letters therefore stay with their original subscriber.
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::{CallId, DependencyName, Incarnation, MessageName};
@@ -23,19 +23,20 @@ use crate::model::{Deliveries, DeliveryRecord};
 pub(super) struct Subscribers {
     /// The subscriber names, in manifest order.
     names: Vec<String>,
-    /// The subscriber of each queue, by the queue's name on the server.
+    /// Maps a queue to the index of its subscriber in `names`. The key contains the queue's name on
+    /// the server, which can differ from its name in the manifest.
     queues: FxHashMap<(Option<DependencyName>, Text), Option<usize>>,
-    /// The origin of each queue message, by the queue's message ID.
+    /// The origin of each queue message. The key is the ID of the queue message.
     origins: FxHashMap<Text, Origin>,
     /// The entries at which each job reached a terminal state or was parked.
     stage_hits: FxHashMap<MessageName, Vec<u64>>,
-    /// The jobs whose account has changed since it was last split.
+    /// The jobs whose account has changed since `split_changed` last ran.
     changed: FxHashSet<MessageName>,
-    /// The split accounts of the jobs that reached at least one subscriber.
+    /// The result of `split_account` for each job that reached at least one subscriber.
     splits: FxHashMap<MessageName, Split>,
 }
 
-/// The origin of a queue message.
+/// The information that determines which subscriber a queue message belongs to.
 #[derive(Clone, Debug, Default)]
 struct Origin {
     /// The first subscriber whose queue held the message.
@@ -154,8 +155,8 @@ impl Subscribers {
 
 #[derive(Clone, Debug)]
 struct Split {
-    /// The events that belong to no subscriber, such as those before the job was sent to the
-    /// subscribers.
+    /// The events that belong to no subscriber, such as events that happened before the job was
+    /// sent to the subscribers.
     shared: Account,
     is_fanned_out: bool,
     /// The account of each subscriber, with the subscriber's index.
@@ -209,8 +210,8 @@ fn split_account(
         .chain(delivered)
         .chain(stage_hits)
         .collect();
-    // If the harness missed the send, the send gets the sequence number of the first delivery. The
-    // stable sort keeps the send first.
+    // If the harness did not see a send, that send has the same sequence number as the first
+    // delivery of its queue message. The sort is stable, so the send stays before the delivery.
     steps.sort_by_key(|(at, _)| *at);
     let mut splitter = Splitter {
         evidence,
@@ -333,18 +334,26 @@ impl<'a> Splitter<'a> {
             account.parked_at = Some(at);
         }
         if let Some((terminal, _)) = terminal {
-            // `repeats` says that an identical write happened earlier, but another subscriber may
-            // have made that write. So always count a subscriber's first terminal state.
+            // If `repeats` is true, an identical write happened earlier, and this one would
+            // normally be ignored. But another subscriber may have made the earlier write, so never
+            // ignore a subscriber's first terminal state.
             let repeats = *repeats && !account.terminals.is_empty();
             account.record_terminal((at, *call), terminal, repeats);
         }
     }
 
-    /// Returns the subscriber that a call belongs to, based on the messages that the calling
-    /// process received.
+    /// Returns the subscriber that `call` belongs to. This is the subscriber of a queue message
+    /// that `process` received earlier.
     ///
-    /// The messages are considered in this order: messages that this call deletes, in-flight
-    /// messages, unfinished messages, and all others.
+    /// If the process received several queue messages, the first non-empty group below is used:
+    ///
+    /// 1. Queue messages that `call` deletes.
+    /// 2. Queue messages that the process has not deleted.
+    /// 3. Deleted queue messages whose subscriber has not finished the job.
+    /// 4. All other queue messages.
+    ///
+    /// If that group has messages of different subscribers, the entry `at` is ambiguous and the
+    /// result is `None`.
     fn subscriber_of_call(
         &mut self,
         at: u64,
@@ -383,7 +392,8 @@ impl<'a> Splitter<'a> {
         };
         for (_, account) in &mut self.split.parts {
             self.split.is_fanned_out |= has_part_in(account, job.current_generation());
-            // A replay for one subscriber does not start a new generation for the others.
+            // If the job is replayed for only one subscriber, the other subscribers do not start a
+            // new generation.
             let all = job.generations.iter().enumerate();
             let own_generations =
                 all.filter(|(generation, _)| *generation == 0 || has_part_in(account, *generation));
@@ -398,12 +408,13 @@ impl<'a> Splitter<'a> {
         self.split
     }
 
-    /// Returns whether it is acceptable that a subscriber never got the job. There are two such
+    /// Returns whether it is acceptable that a subscriber never got the job. This depends on the
+    /// *sender*, the process that distributes the job to the subscribers. There are two acceptable
     /// cases:
     ///
     /// - The sender finished the job itself after it had started sending to the subscribers.
-    /// - The sender has not deleted its own queue message, so it can still send to the remaining
-    ///   subscribers.
+    /// - The sender has not deleted the queue message in which it received the job, so it can
+    ///   still send the job to the remaining subscribers.
     fn may_skip_subscribers(&self) -> bool {
         let (shared, job) = (&self.split.shared, self.job);
         let parts = self.split.parts.iter();

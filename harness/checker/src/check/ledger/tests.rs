@@ -1,5 +1,5 @@
-//! Tests for the ledger. They also verify that incremental updates match a full read, and that
-//! checking takes linear time.
+//! Tests for [`Ledger`]. They also verify that reading a history one entry at a time gives the same
+//! ledger as reading it all at once, and that checking a history takes linear time.
 
 use super::*;
 use crate::check::check_history;
@@ -22,7 +22,8 @@ fn describe(ledger: &Ledger) -> String {
     )
 }
 
-/// Builds a ledger one entry at a time, and compares it with a full read after each entry.
+/// Builds a ledger one entry at a time. After each entry, asserts that the ledger equals a new
+/// ledger that reads the same entries all at once.
 fn build_incrementally(entries: &[Entry]) -> Ledger {
     let mut ledger = Ledger::default();
     for end in 1..=entries.len() {
@@ -37,8 +38,9 @@ fn build_incrementally(entries: &[Entry]) -> Ledger {
     ledger
 }
 
-/// Rewrites a history so that the clients get their job IDs at the very end. Until then, no event
-/// names its message.
+/// Moves the `Accepted` events, which give the clients their job IDs, to the end of a history. Also
+/// clears the `message` field of sends, deliveries, deletes and external writes, because the
+/// harness would not know the message yet.
 fn with_late_attribution(history: &HistoryBuilder) -> HistoryBuilder {
     let events = history.events().iter().cloned();
     let mut accepted = Vec::new();
@@ -131,8 +133,8 @@ fn conflicting_id_resolves_to_last_message() {
     );
 }
 
-/// Builds a history in which every message exhausts its two attempts, and the system records that
-/// correctly.
+/// Builds a history in which every message uses up its two attempts, and the system stores a
+/// correct record of each failed job.
 fn exhausted_history(messages: usize) -> Vec<Entry> {
     let mut history = HistoryBuilder::new();
     for number in 0..messages {
@@ -188,7 +190,8 @@ fn catch_up_reads_each_entry_once() {
     assert_eq!(read, entries.len());
 }
 
-/// Builds a history in which M1 is received twice, and returns it with the first receipt.
+/// Builds a history in which M1 is received twice. Also returns the receipt handle of the first
+/// delivery.
 fn received_twice() -> (HistoryBuilder, String) {
     let first = HistoryBuilder::new()
         .accepted("M1")
@@ -222,7 +225,8 @@ fn delete_with_outcome(
 
 #[test]
 fn kept_flag_decides_deletion() {
-    // The receipt is current, but the message has moved to the dead-letter queue.
+    // The receipt handle is from the latest delivery, but the queue kept the message, for example
+    // because the message had already moved to the dead-letter queue.
     let received = HistoryBuilder::new()
         .accepted("M1")
         .sent("M1", "copy")
@@ -231,7 +235,7 @@ fn kept_flag_decides_deletion() {
     let kept = build_incrementally(&delete_with_outcome(received, &receipt, Some(true)).entries());
     assert_eq!(kept.remaining_queue_messages(), (1, 1));
     assert!(account(&kept, "M1").deletions.is_empty());
-    // The receipt is stale, but the queue deleted the message anyway.
+    // The receipt handle is from an earlier delivery, but the queue deleted the message anyway.
     let (history, stale) = received_twice();
     let deleted = build_incrementally(&delete_with_outcome(history, &stale, Some(false)).entries());
     assert_eq!(deleted.remaining_queue_messages(), (0, 0));
@@ -260,8 +264,8 @@ fn redelivery_undoes_deletion() {
     assert_eq!(account(&ledger, "M1").undeleted().len(), 1);
 }
 
-/// Builds a history in which one queue message carries M1 and M2. The send happens before M2's
-/// client receives its job ID.
+/// Builds a history in which one queue message contains the job IDs of M1 and M2. The queue message
+/// is sent before the client receives the job ID of M2.
 fn multi_job_message() -> HistoryBuilder {
     let sending = HistoryBuilder::new()
         .accepted("M1")

@@ -1,7 +1,8 @@
-//! Rule `activity-after-idle`: reports activity for a finished job during the observation period.
+//! Rule `activity-after-idle`: reports work that happens after the system became idle. Every
+//! external write counts. Reaching a stage or sending a queue message counts only if the job had
+//! already finished.
 //!
-//! This catches a leftover thread, periodic task or child process that still writes or reaches
-//! stages.
+//! This rule catches a leftover thread, periodic task or child process that keeps working.
 
 use rehearsal_core::ids::RoleName;
 
@@ -17,8 +18,9 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         return Vec::new();
     };
     let since = entries[observing].seq;
-    // An event is a violation if every subscriber has finished the job. It is also a violation if
-    // the subscribers involved in the event have finished the job.
+    // A job counts as finished if all of its subscribers finished it before the observation period.
+    // It is also enough that the subscribers involved in the event had finished it. `concerns`
+    // selects those subscribers.
     let is_finished = |message: &Option<_>, concerns: &dyn Fn(&Account) -> bool| {
         let all_finished = |filter: &dyn Fn(&SubscriberAccount<'_>) -> bool| {
             let views = message

@@ -26,7 +26,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             .and_then(|it| it.receiver.incarnation());
         receiver.is_some_and(|receiver| roles.contains(&receiver.role))
     };
-    // The attempt starts. Sorting them by account index groups them by message.
+    // Collect the entries at which an attempt started. The first tuple field is the message's index
+    // in `ledger.accounts`, so sorting puts the attempts of each message together.
     let mut starts: Vec<(Option<usize>, &MessageName, u64)> = Vec::new();
     for entry in evidence.entries {
         if let Event::Stage {
@@ -90,7 +91,7 @@ mod tests {
     fn rejects_two_attempts_for_one_receive() {
         let history = received().reached("tried", "M1");
         assert_eq!(history.violated_rules(), [Rule::AttemptWithoutReceive]);
-        // Each message is reported only once.
+        // A third attempt does not add a second violation for the same message.
         assert_eq!(
             history.reached("tried", "M1").violated_rules(),
             [Rule::AttemptWithoutReceive]

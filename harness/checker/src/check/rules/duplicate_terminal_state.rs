@@ -15,8 +15,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         .filter(|it| it.account.terminals.len() > 1)
     {
         let account = view.account;
-        // If the extra terminal states may belong to undeclared subscribers, the checker reports an
-        // ambiguity instead of a violation.
+        // A job may finish several times because it has subscribers that the manifest does not
+        // declare. In that case, the checker reports an ambiguity instead of a violation.
         let is_ambiguous = || {
             view.subscriber.is_none()
                 && account.sent.len() > 1

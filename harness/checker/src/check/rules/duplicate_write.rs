@@ -44,7 +44,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         violations.extend(missing_writes(evidence, (message, account), &routes));
     }
     for (at, job) in &ledger.unattributed_writes {
-        // A write without any job ID is a gap in the harness's observations, not a violation.
+        // If the harness found no job ID in the request, it cannot tell whether the write is a
+        // duplicate.
         let Some(job) = job else { continue };
         violations.push(Violation {
             rule: Rule::DuplicateWrite,
@@ -58,8 +59,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     violations
 }
 
-/// Reports terminal states that lack a required write. A replayed job does not have to repeat a
-/// write that it made before the replay.
+/// Reports a job that reached a terminal state without first making an external write that the
+/// state requires. A replayed job does not have to repeat a write that it made before the replay.
 fn missing_writes(
     evidence: Evidence<'_>,
     (message, account): (&MessageName, &Account),
@@ -94,7 +95,8 @@ fn missing_writes(
     violations
 }
 
-/// Reports a write that a group of jobs shares and that was performed more than once.
+/// Reports an external write that should happen once for a whole group of jobs, but was performed
+/// more than once.
 fn duplicate_group_writes(evidence: Evidence<'_>) -> Vec<Violation> {
     let mut writes: BTreeMap<(&str, &str), Vec<u64>> = BTreeMap::new();
     for entry in evidence.entries {

@@ -15,7 +15,9 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
         return Vec::new();
     }
     let hops = LazyCell::new(|| Hops::new(evidence, ledger));
-    // If the queue message belongs to no subscriber, a send to any subscriber counts as forwarding.
+    // Returns the account in which to look for a send that forwarded the job. If the deleted queue
+    // message belongs to no subscriber, a send to any subscriber counts, so use the account of the
+    // whole job.
     let forwarding_account = |view: &SubscriberAccount<'l>| match view.subscriber {
         Some(_) => view.account,
         None => &ledger.accounts[view.message],
@@ -36,7 +38,7 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
     let is_forwarded_late = |view: &SubscriberAccount<'l>, deletion: &Deletion| {
         hops.is_forwarded_late(view.message, forwarding_account(view), deletion)
     };
-    // If terminal states cannot be assigned to subscribers, the checker reports an ambiguity
+    // If the checker cannot tell which subscriber an event belongs to, it reports an ambiguity
     // instead of a violation.
     let is_ambiguous = |view: &SubscriberAccount<'l>| {
         ledger.ambiguous_entry(view.message).is_some()
@@ -49,8 +51,9 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
     };
     let mut views: Vec<SubscriberAccount<'l>> =
         ledger.subscriber_accounts().filter(has_early).collect();
-    // If an early delete actually lost a message, do not also report the messages that were only
-    // forwarded late. Both have the same cause, and the lost message is the clearer evidence.
+    // If an early delete actually lost a job, do not also report the jobs that were forwarded after
+    // the delete and so survived. The same bug causes all of these violations, and the lost job
+    // shows it most clearly.
     let is_lost =
         |view: &SubscriberAccount<'_>| view.is_unsettled() && view.account.undeleted().is_empty();
     if views.iter().any(is_lost) {
@@ -83,7 +86,8 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
 /// Returns whether the job was finished or parked before the deletion. Finishing in the same
 /// transaction as the deletion also counts.
 ///
-/// If a replay sent the queue message, a terminal state from before that replay does not count.
+/// If the deleted queue message was sent after a replay, a terminal state from before that replay
+/// does not count.
 fn has_finished(account: &Account, deletion: &Deletion) -> bool {
     if account.terminal_calls.contains(&deletion.call) {
         return true;

@@ -1,8 +1,8 @@
-//! Rule `finished-dead-letter`: reports a dead letter whose job has already finished. An operator
-//! who finds that dead letter might run the job again.
+//! Rule `finished-dead-letter`: reports a message that is in a dead-letter queue although its job
+//! has finished. An operator who finds that message might run the job again.
 //!
 //! A queue reports how many messages it holds, but not which ones. The rule therefore reports a
-//! violation only if unfinished jobs cannot explain all the dead letters.
+//! violation only if there are more dead letters than undeleted queue messages of unfinished jobs.
 
 use rehearsal_core::text::plural;
 use rehearsal_manifest::built_in_totals::DEAD_LETTERS;
@@ -110,7 +110,8 @@ mod tests {
             .clone()
             .counted(DEAD_LETTERS, None, CountSource::Reported, 1);
         insta::assert_snapshot!(violation_texts(&dead_letters).join("\n"), @"M1 finished but ended up in a dead-letter queue; delete messages once their job is done");
-        // The message is still in its source queue, which this rule does not cover.
+        // The dead-letter queue is empty, so the undeleted message is still in its original queue.
+        // This rule allows that.
         assert!(
             violation_texts(&history.counted(DEAD_LETTERS, None, CountSource::Reported, 0))
                 .is_empty()

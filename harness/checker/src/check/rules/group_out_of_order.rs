@@ -49,8 +49,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             let Some(receive) = table.latest_before(later.message_id, *finished_at) else {
                 continue;
             };
-            // Only messages in the same batch can finish out of order. Avoid scanning the whole
-            // group, which may have thousands of messages.
+            // Compare `later` only with the messages in its own batch. Scanning the whole group
+            // would be slow, because a group may have thousands of messages.
             let same_batch = batches[&receive.call]
                 .iter()
                 .filter_map(|id| numbers.get(id));
@@ -63,8 +63,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                             .get(seq)
                             .is_some_and(|call| calls.get(finished_at) == Some(call))
                 });
-                // A deleted message is no longer in the group. If the message never finished,
-                // another rule reports it.
+                // If `earlier` was deleted before `later` finished, it was no longer ahead in the
+                // group. Another rule reports a message that was deleted without finishing.
                 let account = ledger.accounts.get(earlier.message);
                 let deleted = account.and_then(|account| account.deleted.get(earlier.message_id));
                 let gone = deleted.is_some_and(|seq| seq < finished_at);
@@ -121,7 +121,8 @@ fn groups(evidence: Evidence<'_>) -> BTreeMap<(&str, &str), Vec<GroupPosition<'_
     let mut groups: BTreeMap<(&str, &str), Vec<GroupPosition<'_>>> = BTreeMap::new();
     let mut seen = BTreeSet::new();
     for (queue, group, id, sequence) in sequenced {
-        // If a message is sent again within the deduplication window, it keeps its ID and position.
+        // A FIFO queue ignores a message that is sent again within the deduplication window, and
+        // returns the original ID. `seen` makes sure that each ID is added only once.
         if let Some(message) = messages.get(id.as_str())
             && let Ok(sequence) = sequence.parse()
             && seen.insert((queue, id))

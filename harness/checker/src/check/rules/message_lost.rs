@@ -43,8 +43,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         } else if !account.is_sent() && accepted < cutoffs.idle {
             let mut cited = vec![accepted];
             if view.subscriber.is_some() {
-                // Also cite the sends to the other subscribers and the deletion of the original
-                // message.
+                // Add two more things to the evidence: the sends to the other subscribers, and the
+                // deletion of the queue message that should have been forwarded to this subscriber.
                 let mut views = ledger.subscriber_accounts_of(view.message);
                 let original_deletions = views
                     .next()
@@ -86,7 +86,7 @@ fn describe_unsent(evidence: Evidence<'_>, ledger: &Ledger, view: SubscriberAcco
     }
 }
 
-/// The history entries that show when nothing can still be working on a job.
+/// The sequence numbers of events after which a process can no longer be working on a job.
 struct Cutoffs<'e> {
     /// The entry at which the system was last idle.
     idle: u64,
@@ -117,8 +117,9 @@ impl<'e> Cutoffs<'e> {
     /// Returns whether it is too late for a job to finish, given that all its queue messages were
     /// deleted.
     ///
-    /// A process that deleted a message early may still be working on the job. So it is too late
-    /// only once the system is idle, or all processes that deleted the messages have exited.
+    /// A process that deleted a queue message early may still be working on the job. So this
+    /// returns true only if the system became idle after the last deletion, or if every process
+    /// that deleted one of the job's queue messages has exited.
     fn is_final_for(&self, account: &Account) -> bool {
         let last = account.deletions.iter().map(|deletion| deletion.at).max();
         let all_exited = account.deletions.iter().all(|deletion| {

@@ -1,8 +1,8 @@
 //! The rules that every history must satisfy, regardless of its scenario.
 //!
-//! Each rule is a pure function in a file that is named after the rule's ID. To add one, write the
-//! file, declare its module, and add a row to `rules!` below. A test then requires you to describe
-//! the rule in `docs/rules/`.
+//! Each rule is a pure function in a file that is named after the rule's ID. To add a rule, write
+//! the file, declare its module, and add a row to `rules!` below. Also describe the rule in
+//! `docs/rules/`, or a test will fail.
 
 mod activity_after_idle;
 mod attempt_without_receive;
@@ -55,8 +55,8 @@ enum CheckMode {
     Always(Check),
     /// The manifest's `findings` section sets the rule's severity.
     Configured(fn(&Findings) -> Level, Check),
-    /// The rule has no check function in this table. Either another rule's function reports it, or
-    /// it is checked separately because it needs more input.
+    /// The `check` function in this file does not run the rule directly. Either another rule's
+    /// function reports the violations, or the rule needs extra input and is run by other code.
     Elsewhere,
 }
 
@@ -79,8 +79,8 @@ macro_rules! rules {
                 }
             }
 
-            /// Returns whether the rule reports an event as missing. Such a violation can be wrong
-            /// if the harness failed to observe the event.
+            /// Returns whether the rule reports that an expected event did not happen. Such a
+            /// report can be wrong, because the harness may have failed to observe the event.
             pub(super) fn rests_on_absence(self) -> bool {
                 match self {
                     $(Self::$rule => Basis::$basis == Basis::Absence,)*
@@ -132,7 +132,7 @@ impl fmt::Display for Rule {
     }
 }
 
-/// Runs the checks that have the given severity in this manifest.
+/// Checks the rules whose severity is `level`, and returns their violations.
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger, level: Level) -> Vec<Violation> {
     let findings = &evidence.manifest.findings;
     Rule::ALL

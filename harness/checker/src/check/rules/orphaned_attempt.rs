@@ -1,5 +1,5 @@
-//! Rule `orphaned-attempt`: reports an attempt that is still open when the system is idle, although
-//! no live process owns the attempt.
+//! Rule `orphaned-attempt`: reports an attempt that is still unfinished when the system is idle,
+//! and that no running process owns.
 
 use rehearsal_core::text::plural;
 

@@ -1,14 +1,15 @@
-//! Rule `redelivery`: reports a message that was delivered again while it was still in flight. This
-//! means that the work takes longer than the visibility timeout. Redeliveries that a fault explains
-//! are ignored.
+//! Rule `redelivery`: reports a message that was delivered again while it was still in flight. Such
+//! a redelivery means that the work takes longer than the visibility timeout. The rule ignores
+//! redeliveries that a fault may have caused.
 //!
 //! Many consumers retry a message by letting the timeout expire, which is not a violation. The rule
 //! assumes that the receiving process (the *owner*) gave up on the message in two cases:
 //!
-//! - The owner polled again and has not used the message since.
+//! - The owner polled again, and has not made a call or reached a stage for the message since then.
 //! - The owner's last action on the message was to set the visibility timeout.
 //!
-//! If the owner later uses the old receipt, it was still working, so the rule reports a violation.
+//! If the owner later uses the receipt handle of its delivery, it had not given up after all, and
+//! the rule reports a violation.
 
 use std::time::Duration;
 
@@ -20,17 +21,18 @@ use crate::check::{Evidence, Ledger, Rule, Violation};
 use crate::history::{Entry, Event};
 use crate::model::{Deliveries, DeliveryRecord};
 
-/// A delivery, and when its owner last used the message.
+/// A delivery of a queue message, and what the receiving process (`owner`) last did with the
+/// message.
 struct Hold<'e> {
     delivery: &'e DeliveryRecord,
     owner: &'e Incarnation,
     at_us: u64,
     /// The entry at which the receive call started.
     polled_at: u64,
-    /// The entry at which the owner last used the message.
+    /// The entry at which the owner last made a call or reached a stage for the message.
     last_used: u64,
-    /// Whether the owner's last action was to set the visibility timeout, either to extend it or to
-    /// release the message.
+    /// Whether the owner's last action was to set the visibility timeout. A process does that to
+    /// get more time or to release the message.
     timeout_set: bool,
 }
 
@@ -48,7 +50,7 @@ struct Redelivered<'e> {
     earlier: (u64, &'e Incarnation),
     later: (u64, &'e Incarnation),
     elapsed: Duration,
-    /// Whether the first owner appeared to have abandoned the message.
+    /// Whether the first receiver appeared to have given up on the message.
     abandoned: bool,
 }
 
@@ -74,17 +76,17 @@ impl Redelivered<'_> {
 struct Tracker<'e> {
     /// Maps the sequence number of each delivery to the name of the delivered message.
     message_names: FxHashMap<u64, &'e str>,
-    /// The state of all deliveries at the current entry. A release is ignored unless it comes from
-    /// the owner.
+    /// The state of all deliveries at the current entry. A change to a message's visibility timeout
+    /// is not applied here if a process other than the owner made it.
     table: Deliveries,
     /// The latest delivery of each queue message. `table` says whether the delivery is still in
     /// flight.
     holds: FxHashMap<&'e str, Hold<'e>>,
-    /// The redeliveries, by the receipt of the earlier delivery.
+    /// The redeliveries so far. Each key is the receipt handle of the earlier delivery.
     redelivered: FxHashMap<&'e str, Redelivered<'e>>,
     callers: FxHashMap<CallId, (u64, &'e Incarnation)>,
-    /// Maps each message name to its keys in `holds`. This index avoids scanning thousands of
-    /// entries.
+    /// Maps each message name, such as M1, to the IDs of its queue messages. The IDs are keys of
+    /// `holds`, which may be too large to scan.
     ids_by_message: FxHashMap<&'e str, Vec<&'e str>>,
     /// The entry of each owner's latest poll.
     last_polls: FxHashMap<&'e Incarnation, u64>,
@@ -133,7 +135,8 @@ impl<'e> Tracker<'e> {
                 self.last_polls.insert(incarnation, entry.seq);
             }
             Event::VisibilityChanged { call, receipt, .. } => {
-                // If another process releases the message, its owner may still be working on it.
+                // Ignore a visibility change by a process other than the owner, because the owner
+                // may still be working on the message.
                 let process = self.callers.get(call).map(|(_, process)| *process);
                 let owner = self.table.get(receipt).map(|delivery| &delivery.owner);
                 if process.is_some() && process != owner {
@@ -159,7 +162,8 @@ impl<'e> Tracker<'e> {
         };
         self.callers.insert(*call, (entry.seq, process));
         for receipt in receipts {
-            // The owner used the old receipt, so it had not abandoned the message.
+            // If this receipt handle is from before a redelivery, its owner had not given up on the
+            // message after all.
             if let Some(late) = self.redelivered.remove(receipt.as_str())
                 && late.abandoned
             {
@@ -218,7 +222,8 @@ impl<'e> Tracker<'e> {
             && earlier.delivery.queue == delivery.queue
             && !self.disturbance.has_occurred_since(earlier.polled_at)
         {
-            // If the same process receives the message again, it must have polled again.
+            // If the owner itself receives the message again, it must have polled again, which
+            // counts as giving up on the earlier delivery.
             let last_poll = self.last_polls.get(earlier.owner);
             let abandoned = earlier.owner == owner
                 || earlier.timeout_set

@@ -23,8 +23,8 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
             .filter(|order| order.stage == *stage)
         {
             let count = |stage| counts.get(stage).copied().unwrap_or_default();
-            // If the message is unknown, only the counts can be compared. The earlier stage must
-            // have been reached at least as often as this stage.
+            // If the message is unknown, compare how often the two stages were reached for all
+            // messages. `order.after` must have been reached at least as often as `stage`.
             let is_in_order = match message {
                 Some(message) => reached.contains(&(&order.after, message)),
                 None => count(stage) <= count(&order.after),

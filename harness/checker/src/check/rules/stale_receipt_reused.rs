@@ -1,7 +1,8 @@
-//! Rule `stale-receipt-reused`: reports a process that keeps using a receipt after the message was
-//! deleted or released. Calls that the queue rejects count too.
+//! Rule `stale-receipt-reused`: reports a process that keeps using a receipt handle after the
+//! message was deleted or released. A use counts even if the queue rejects the call.
 //!
-//! This typically catches a heartbeat that keeps running after the work is done.
+//! The usual cause is a background task that keeps extending the visibility timeout after the work
+//! is done.
 
 use std::collections::BTreeSet;
 
@@ -11,14 +12,15 @@ use rustc_hash::FxHashMap;
 use crate::check::{Evidence, Ledger, Rule, Violation};
 use crate::history::Event;
 
-/// The number of late calls to tolerate. A single call may race with the delete or release.
+/// How often a receipt handle may be used after its message was deleted or released. One call may
+/// already have been under way at that moment.
 const MAX_RACING_CALLS: usize = 1;
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let lost_replies = lost_replies(evidence);
     let table = ledger.deliveries();
-    // For each receipt: the entry at which the message was deleted or released, and the later calls
-    // that used the receipt.
+    // Maps each receipt handle to a pair of values. The first is the entry at which the message was
+    // deleted or released. The second lists the later calls that used the handle.
     let mut late_uses: FxHashMap<&str, (u64, Vec<u64>)> = FxHashMap::default();
     for entry in evidence.entries {
         let Event::Called {
@@ -58,8 +60,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     violations
 }
 
-/// Returns the calls whose reply never reached the caller. The caller is right to retry these
-/// calls.
+/// Returns the calls for which the caller never received the dependency's reply. The caller cannot
+/// know whether such a call succeeded, so it may retry.
 fn lost_replies(evidence: Evidence<'_>) -> BTreeSet<CallId> {
     let entries = evidence.entries.iter();
     entries

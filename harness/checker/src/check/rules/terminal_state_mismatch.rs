@@ -1,8 +1,9 @@
-//! Rule `terminal-state-mismatch`: reports a message whose stored state disagrees with the terminal
-//! stage that the message reached.
+//! Rule `terminal-state-mismatch`: reports a job that reached a terminal state, although the system
+//! has stored a different state for the job.
 //!
-//! Reaching the stage does not prove that the state was stored. The call may have changed another
-//! message's row, or the change may have been undone.
+//! The harness considers a job finished when it sees a call that matches the terminal state's
+//! stage. That call does not prove that the state was stored. It may have changed another job's
+//! row, or the change may have been undone.
 
 use crate::check::{Evidence, Ledger, Rule, Violation};
 use crate::history::Event;

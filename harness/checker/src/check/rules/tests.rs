@@ -1,4 +1,4 @@
-//! Tests the core rules with histories that they must accept and reject.
+//! Tests the core rules with valid and invalid histories.
 
 use rehearsal_manifest::Submit;
 
@@ -13,7 +13,8 @@ fn rejects(history: &HistoryBuilder, rule: Rule) {
     assert!(history.violated_rules().contains(&rule), "{history:#?}");
 }
 
-/// Builds a history in which M1 is put aside, replayed and sent again as `second`.
+/// Builds a history in which M1 finishes as `put-aside` and is then replayed. The replay sends a
+/// queue message with the ID `second`.
 fn replayed() -> HistoryBuilder {
     HistoryBuilder::new()
         .accepted("M1")
@@ -356,7 +357,8 @@ mod job_ids {
         })
     }
 
-    /// Appends an event in which `message` reaches a stage that captures its job ID.
+    /// Appends an event in which `message` reaches a stage, and the harness reads the job ID from
+    /// the matching call.
     fn created(history: HistoryBuilder, message: &str) -> HistoryBuilder {
         history.reached_with("tried", message, "job", &job(message))
     }
@@ -417,7 +419,8 @@ mod job_ids {
         let open = HistoryBuilder::new().reached_unattributed("tried");
         let open = with_job_id(open, "M1", job("M1")).reached("tried", "M1");
         assert_eq!(violations(&open).len(), 0);
-        // The reply to the commit may have been lost.
+        // The harness never saw the commit succeed. That is no violation, because the database's
+        // reply may have been lost.
         let unseen = with_job_id(HistoryBuilder::new(), "M1", job("M1"));
         assert_eq!(violations(&unseen).len(), 0);
     }

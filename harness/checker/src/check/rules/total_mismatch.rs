@@ -7,10 +7,12 @@ use crate::check::totals::last_snapshot;
 use crate::check::{Evidence, QUEUE_MESSAGES, Rule, Violation};
 use crate::history::CountSource;
 
-/// Returns the mismatches that the violations in `earlier` do not already explain.
+/// Returns the mismatches between observed and reported totals. `earlier` holds the violations of
+/// other rules, so that the same problem is not reported twice.
 pub(in crate::check) fn check(evidence: Evidence<'_>, earlier: &[Violation]) -> Vec<Violation> {
     let mut violations = Vec::new();
-    // Skip missing queue messages if `message-lost` has already reported them.
+    // If queue messages have disappeared, `message-lost` may already have reported that. Its
+    // evidence then includes the entry `at`, which holds the number of messages in the queues.
     let is_explained = |total: &str, at: u64| {
         total == QUEUE_MESSAGES
             && earlier

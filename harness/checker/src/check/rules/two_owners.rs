@@ -111,7 +111,8 @@ fn ownerships<'e>(
                 Some(call_info) => *call_info,
                 None => continue,
             },
-            // An attempt that was undone does not count as work.
+            // This stage takes back an attempt, so forget the work that the process has done on the
+            // job.
             Event::Stage {
                 stage,
                 incarnation,
@@ -143,8 +144,8 @@ fn ownerships<'e>(
     ownerships
 }
 
-/// Returns the last period in which `process` owned `message`. Only periods that started before the
-/// entry `seq` count.
+/// Returns the last period in which `process` owned `message`, among the periods that started
+/// before the entry `seq`.
 fn latest<'t, 'e>(
     ownerships: &'t mut FxHashMap<&'e MessageName, Vec<Ownership<'e>>>,
     message: &MessageName,
@@ -158,8 +159,8 @@ fn latest<'t, 'e>(
         .rfind(|one| one.owner == process)
 }
 
-/// Returns the calls that send, receive, delete or extend messages. Such calls do not count as
-/// work.
+/// Returns the calls that send, receive or delete a queue message, or change its visibility
+/// timeout. Such calls do not count as work on a job.
 fn queue_calls(evidence: Evidence<'_>) -> FxHashSet<CallId> {
     let entries = evidence.entries.iter();
     entries
@@ -173,9 +174,9 @@ fn queue_calls(evidence: Evidence<'_>) -> FxHashSet<CallId> {
         .collect()
 }
 
-/// Decides which events count as work on a job. If the manifest has an `attempts` section, only
-/// attempt starts, checkpoints, external writes and terminal states count. Otherwise every write
-/// counts.
+/// Decides which events count as work on a job. If the manifest has an `attempts` section, work
+/// means starting an attempt, reporting a checkpoint, making an external write or reaching a
+/// terminal state. Otherwise, writes to any dependency count too.
 struct Work<'e> {
     manifest: &'e Manifest,
     attempts: Option<&'e StageCount>,
@@ -247,7 +248,8 @@ mod tests {
         }
     }
 
-    /// Builds a history in which the first packer attempts M1 and the second one then receives it.
+    /// Builds a history in which one packer starts an attempt on M1, and a second packer then
+    /// receives M1.
     fn received_twice() -> HistoryBuilder {
         let history = HistoryBuilder::new()
             .accepted("M1")

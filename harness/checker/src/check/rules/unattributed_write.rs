@@ -1,8 +1,9 @@
 //! Rule `unattributed-write`: reports an external write that belongs to no job.
 //!
-//! The rule applies to an empty request on a route where other requests do contain a job ID. No
-//! selector could find an ID in an empty request, so the system is at fault. If the request has
-//! data but no recognizable ID, the checker reports an ambiguity instead.
+//! The rule reports an empty request to an HTTP route if other requests to that route contain a job
+//! ID. No selector could find an ID in an empty request, so the bug is in the system and not in the
+//! manifest. If the request has data but no recognizable ID, the checker reports an ambiguity
+//! instead.
 
 use std::collections::BTreeSet;
 
@@ -53,7 +54,8 @@ mod tests {
     use super::*;
     use crate::check::story::{HistoryBuilder, MANIFEST};
 
-    /// Counts the violations for one write with a job and one without.
+    /// Counts the violations in a history with two external writes, of which only the first has a
+    /// job ID. `is_bare` says whether the second request is empty.
     fn violation_count(is_bare: bool) -> usize {
         let mut entries = HistoryBuilder::new().wrote("M1").wrote("M1").entries();
         if let Some(entry) = entries.last_mut()

@@ -1,12 +1,13 @@
 //! Rule `unexpected-exit`: reports a process exit that the scenario did not cause or expect.
 //!
-//! Two cases are errors instead of violations:
+//! In two cases, the exit leads to the verdict `error` instead of `failed`:
 //!
 //! - The process never made a call, so it probably failed to start.
-//! - The process held a message that the harness could not identify. The scenario may have expected
-//!   that message to crash the process.
+//! - The process had received a message that the harness could not identify. That message may be
+//!   one that the scenario expects to crash the process.
 //!
-//! Identical exits of one instance are reported together.
+//! If a process instance is restarted and exits in the same way again, the exits are reported
+//! together.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,15 +32,15 @@ enum Exemption {
     None,
     /// The process never made a call.
     NeverCalled,
-    /// The process held an unidentified message, and the manifest has messages that are expected to
-    /// crash this role.
+    /// The process had received a message that the harness could not identify, and the manifest
+    /// defines a kind of message that is expected to crash processes of this role.
     MayBeExpected,
 }
 
 /// The key by which exits are grouped: the instance, the exemption and the exit status.
 type GroupKey<'a> = ((&'a RoleName, u32), Exemption, String);
 
-/// Identical exits of one instance.
+/// The exits that have the same [`GroupKey`].
 #[derive(Default)]
 struct Group<'a> {
     incarnations: Vec<&'a Incarnation>,

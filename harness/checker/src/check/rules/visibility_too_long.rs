@@ -1,8 +1,9 @@
 //! Rule `visibility-too-long`: reports a message that stays invisible for too long after the
-//! process that received it exits. The limit is the queue's visibility timeout.
+//! process that received it exits. The limit is the queue's visibility timeout, or the manifest's
+//! `limits.visibility` if that is longer.
 //!
-//! To save time, the harness makes such messages visible immediately. This rule computes how long
-//! they would otherwise have stayed invisible.
+//! When a process exits, the harness makes its in-flight messages visible immediately to save time.
+//! This rule computes how long those messages would otherwise have stayed invisible.
 
 use std::time::Duration;
 
@@ -14,11 +15,12 @@ use crate::history::Event;
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let deliveries = ledger.deliveries();
-    // `receives` has the visibility timeout that each receive call requested. `extended` has the
-    // timeouts that faults set instead.
+    // `receives` maps each receive call to the visibility timeout that it requested. If a fault
+    // replaced the timeout in a call, `extended` maps that call to the replacement.
     let mut receives: FxHashMap<CallId, u64> = FxHashMap::default();
     let mut extended: FxHashMap<CallId, u64> = FxHashMap::default();
-    // For each receipt: the time at which the timeout was set, and the timeout in seconds.
+    // Maps each receipt handle to the time at which its visibility timeout was set (in
+    // microseconds) and the length of that timeout (in seconds).
     let mut timeouts: FxHashMap<&str, (u64, u64)> = FxHashMap::default();
     let mut violations = Vec::new();
     for entry in evidence.entries {
@@ -137,7 +139,8 @@ mod tests {
         let mut events = history.events().to_vec();
         events.insert(events.len() - 1, killed.clone());
         assert!(history.then(killed).violated_rules().is_empty());
-        // A later exit must not hide the earlier kill.
+        // The child was killed before the timeout expired. The rule must still see that if the
+        // parent exits afterwards.
         let history = HistoryBuilder::from_events(events).exited(ExitCause::Requested, &["M1"]);
         assert_eq!(history.violated_rules(), [Rule::VisibilityTooLong]);
     }

@@ -1,9 +1,10 @@
 //! Rule `wrong-exhaustion-record`: checks the record that the system stores when a job runs out of
 //! attempts.
 //!
-//! The recorded count must equal the attempt limit, and the harness must have observed at least
-//! that many attempts. The record must preserve the message's content byte for byte and name the
-//! last stage. The rule also applies to messages in a dead-letter queue.
+//! The number of attempts in the record must equal the attempt limit, and the harness must have
+//! observed at least that many attempts. The record must also contain an exact copy of the
+//! message's content, and name the last stage that the job reached. The rule also applies to
+//! messages in a dead-letter queue.
 
 use rehearsal_core::ids::MessageName;
 use rustc_hash::FxHashMap;
@@ -105,7 +106,8 @@ mod tests {
     use rehearsal_core::call::Extent;
     use rehearsal_core::ids::{CallId, Caller, ConnectionId};
 
-    /// Builds a history in which M1 is put aside after `tries` attempts. The limit is two.
+    /// Builds a history in which M1 finishes as `put-aside` after `tries` attempts. The attempt
+    /// limit is two.
     fn put_aside(tries: usize, label: &str) -> HistoryBuilder {
         let mut history = HistoryBuilder::new().accepted("M1").sent("M1", "copy");
         for _ in 0..tries {
@@ -303,7 +305,7 @@ mod tests {
             .idle();
         insta::assert_snapshot!(violation(&again.clone().then(correct_record())), @"M1 exhausted its attempts (limit: 2), but the harness observed only 1");
         let history = put_aside(2, "worn out").reached("tried-again", "M1");
-        // This record is from before the replay.
+        // The record is wrong, but it describes the run before the replay, so the rule ignores it.
         assert_eq!(
             violation_texts(&history.then(record_event(Some(0), None, None))),
             Vec::<String>::new()

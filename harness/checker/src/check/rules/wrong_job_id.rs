@@ -61,12 +61,14 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
 
 /// The entries at which jobs became durable, according to the manifest's `durable` stage.
 ///
-/// A job that never reaches the stage does not violate this rule. The commit may have succeeded
-/// even though its reply was lost. If the job was never stored, `message-lost` reports it.
+/// A job that never reaches that stage does not violate this rule. The database may have committed
+/// the job even though the harness saw no reply to the commit. If the job was never stored,
+/// `message-lost` reports it.
 struct Durable<'e> {
     by_message: FxHashMap<&'e MessageName, u64>,
-    /// The first entry at which the stage was reached for an unknown message. That could be any
-    /// message, because the harness may not know a job ID until a client receives it.
+    /// The first entry at which the `durable` stage was reached for an unknown message. The entry
+    /// could belong to any message, because the harness may not know a job ID until a client
+    /// receives it.
     unattributed: Option<u64>,
 }
 
@@ -103,8 +105,8 @@ impl<'e> Durable<'e> {
     }
 }
 
-/// Maps each job ID to the messages that the job was created for. Only stages that capture a job ID
-/// provide this information.
+/// Maps each job ID to the messages that the job was created for. The IDs come from `Stage` events
+/// that captured a job ID from their call.
 fn created_jobs(evidence: Evidence<'_>) -> FxHashMap<&str, Vec<&MessageName>> {
     let mut created: FxHashMap<&str, Vec<&MessageName>> = FxHashMap::default();
     for entry in evidence.entries {

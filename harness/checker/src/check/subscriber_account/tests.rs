@@ -53,8 +53,9 @@ fn process(role: &str) -> Incarnation {
     }
 }
 
-/// Helpers for events about M1. A queue message's ID is the name of its first queue, optionally
-/// followed by a space and a suffix.
+/// Helpers that append events about M1. In these tests, the ID of a queue message starts with the
+/// name of the queue that it is sent to. For example, `audit` and `audit 2` are two messages in the
+/// queue `audit`.
 impl HistoryBuilder {
     fn sends(self, role: &str, message_ids: &[&str]) -> Self {
         let with_call = self.called(&process(role), "SendMessage");
@@ -148,7 +149,8 @@ fn fanned_out_in_two_calls() -> HistoryBuilder {
     first.sends("shop", &["audit"])
 }
 
-/// Checks the history. Also asserts that an incrementally built ledger matches a full read.
+/// Checks the history. Also asserts that reading it one entry at a time gives the same ledger as
+/// reading it all at once.
 fn check_story(edits: Edits<'_>, history: &HistoryBuilder) -> CheckResult {
     let (manifest, entries) = (manifest(edits).unwrap(), history.entries());
     let up_to = |end: usize| Evidence {
@@ -165,7 +167,8 @@ fn check_story(edits: Edits<'_>, history: &HistoryBuilder) -> CheckResult {
     check_history(up_to(entries.len()))
 }
 
-/// Returns the IDs of all violations, warnings and errors once the system is idle.
+/// Appends an `Idle` event, checks the history, and returns the IDs of all violations, warnings and
+/// errors.
 fn ids(edits: Edits<'_>, history: HistoryBuilder) -> Vec<&'static str> {
     let result = check_story(edits, &history.idle());
     let found = result.violations.iter().chain(&result.warnings);
@@ -199,7 +202,8 @@ fn assert_ambiguous(edits: Edits<'_>, history: HistoryBuilder, kind: FindingKind
     result.ambiguities.remove(0)
 }
 
-/// Returns the queue that the checker reports as having no declared subscriber.
+/// Asserts that the checker reports an undeclared subscriber, and returns the name of that
+/// subscriber's queue.
 #[track_caller]
 fn undeclared(edits: Edits<'_>, history: HistoryBuilder) -> String {
     let entries = history.entries();
@@ -211,8 +215,8 @@ fn undeclared(edits: Edits<'_>, history: HistoryBuilder) -> String {
     message_id.to_string()
 }
 
-/// Asserts that the history has the same findings as when the auditor deletes its message without
-/// finishing the job.
+/// Asserts that the checker reports that the auditor deleted its queue message without finishing
+/// the job, and reports nothing else.
 #[track_caller]
 fn assert_audit_lost(history: HistoryBuilder) {
     let dropped = fanned_out_in_one_call().packs().drops("auditor", "audit");
@@ -505,8 +509,8 @@ fn warns_about_subscriber_queue_not_consumed() {
     ");
 }
 
-/// Builds a history in which the shop has received the job from a queue but has not forwarded it to
-/// the subscribers yet.
+/// Builds a history in which the `shop` process has received the job from the `intake` queue, but
+/// has not forwarded the job to the subscribers yet.
 fn received() -> HistoryBuilder {
     let sent = accepted().sent_by(&process("gateway"), "intake", "M1", "intake");
     sent.receives("shop", "intake")
@@ -549,7 +553,7 @@ fn relay_may_skip_subscriber_only_by_finishing_midway() {
     assert_eq!(lost.rule, Rule::MessageLost);
     insta::assert_snapshot!(lost.text, @"M1 was sent to another subscriber but never to `queue/audit`; if this subscriber gets only \
      some jobs, set `every_job: false`");
-    // The submission, the send to the other subscriber, and the deletion.
+    // The evidence is the submission, the send to `orders`, and the deletion from `intake`.
     assert_eq!(lost.evidence.len(), 3);
 }
 

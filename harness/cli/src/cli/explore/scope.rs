@@ -94,8 +94,9 @@ impl ScopeArguments {
         Ok(selected)
     }
 
-    /// Returns the options that were saved in `run`. Fails if `self` sets different options, except
-    /// that `--for` may differ.
+    /// Returns the options that were saved in the directory `run`, for use with `--resume`. Fails
+    /// unless `self` matches either the saved options or the defaults. `--for` is exempt from this
+    /// check, and a new value for it replaces the saved one.
     pub(super) fn merge_with_saved(&self, run: &Path) -> Result<Self, CommandError> {
         let earlier = Self::read(run)?;
         let no_args = Self::augment_args(Command::new("explore")).get_matches_from(["explore"]);
@@ -119,7 +120,7 @@ impl ScopeArguments {
     }
 }
 
-/// Validates the options and builds the request.
+/// Validates the options and converts them into a `Request` for the exploration.
 pub(super) fn build_request(
     arguments: &ExploreArguments,
     scope: &ScopeArguments,

@@ -20,12 +20,14 @@ pub(super) struct Call {
     durable: bool,
     /// Whether the call is part of processing the target message.
     is_processing: bool,
-    /// Whether the call was repeated, which distinguishes a poll from a startup call.
+    /// Whether the process made this call more than once. A poll is repeated, but a startup call is
+    /// not.
     is_repeated: bool,
 }
 
-/// Returns a process's calls in order. Includes every call that processes the `target` message.
-/// Calls that belong to no message, such as polls, are included only once each.
+/// Returns the calls that `role` made, in order. Includes every call that processes the `target`
+/// message. A call that belongs to no message, such as a poll, is included only the first time that
+/// it occurs.
 pub(super) fn process_calls(
     role: &RoleName,
     survey: &[SurveyedCall],
@@ -86,9 +88,9 @@ pub(super) fn process_calls(
 
 /// Returns the indexes of the calls that process the `target` message.
 ///
-/// These are the calls that contain the message's ID, plus calls without an ID that the same
-/// incarnation makes in between. Periodic background calls are excluded, because they would make
-/// the plan differ between runs.
+/// These are the calls that belong to `target`. A call that belongs to no message, such as `BEGIN`,
+/// also counts if the same incarnation makes it between two calls that belong to `target`. Periodic
+/// background calls never count, because their timing would make the plan differ between runs.
 fn processing_calls(surveyed_calls: &[&SurveyedCall], target: &MessageName) -> BTreeSet<usize> {
     let mut spans: BTreeMap<&Incarnation, (usize, usize)> = BTreeMap::new();
     for (index, surveyed) in surveyed_calls.iter().enumerate() {
@@ -118,7 +120,8 @@ fn processing_calls(surveyed_calls: &[&SurveyedCall], target: &MessageName) -> B
         .collect()
 }
 
-/// Returns the shortest pattern that matches this call and no other call of the process.
+/// Returns the shortest pattern that matches `normalized` and no different call in
+/// `surveyed_calls`.
 fn shortest_pattern(normalized: &NormalizedCall, surveyed_calls: &[&SurveyedCall]) -> String {
     let names = normalized.names();
     let full_name = names.last().cloned().unwrap_or_default();
@@ -133,8 +136,8 @@ fn shortest_pattern(normalized: &NormalizedCall, surveyed_calls: &[&SurveyedCall
     names.into_iter().find(is_unique).unwrap_or(full_name)
 }
 
-/// Returns the crash point before or after the call at `index`. Its `nth` field counts calls in the
-/// same way as the fault injector.
+/// Returns the crash point before or after the call at `index`. This function must count matching
+/// calls exactly as the engine does when it injects a fault, so that `nth` selects the same call.
 fn crash_point(
     role: &RoleName,
     side: Side,
@@ -178,8 +181,8 @@ fn crash_point(
     })
 }
 
-/// Returns whether the process also makes calls that match `name` while it is not processing the
-/// message.
+/// Returns whether any call that matches `name` is made while the process is not working on the
+/// target message. Such a call is treated as a poll.
 fn is_poll(name: &str, surveyed_calls: &[&SurveyedCall], target_calls: &BTreeSet<usize>) -> bool {
     let Ok(pattern) = CallPattern::parse(name) else {
         return false;
@@ -199,9 +202,9 @@ pub(super) fn unmerged_groups(calls: &[Call]) -> Vec<CrashPointGroup> {
         .collect()
 }
 
-/// Returns the crash points for faults that do not stop the process. For a poll, the fault targets
-/// the second call. The first call happens during startup, when a process may reasonably exit on an
-/// error.
+/// Returns the crash points for faults that do not stop the process. If a call is a poll, its
+/// second occurrence is used. The first poll is part of startup, and it is reasonable for a process
+/// to exit on an error during startup.
 pub(super) fn for_nonfatal_faults(calls: &[Call]) -> Vec<CrashPointGroup> {
     let mut groups = Vec::new();
     for call in calls
@@ -219,13 +222,14 @@ pub(super) fn for_nonfatal_faults(calls: &[Call]) -> Vec<CrashPointGroup> {
     groups
 }
 
-/// Returns the crash points at which the message has been received but not yet deleted or released.
+/// Returns the crash points at which the target message has been received but not yet deleted or
+/// released.
 pub(super) fn in_flight_groups(calls: &[Call], queue: &QueueCalls) -> Vec<CrashPointGroup> {
     let mut groups = Vec::new();
     let mut is_in_flight = false;
     for call in calls.iter().filter(|call| call.is_processing) {
-        // Skip reads. A read may contain no message ID, and then the fault could affect either of
-        // the two instances.
+        // These tests run two instances. If a call contains no message ID, the fault could hit the
+        // instance that does not hold the message. Reads may contain no ID, so use only writes.
         if is_in_flight && call.durable {
             let known = call.before.iter().filter(|one| one.message.is_some());
             groups.extend(known.cloned().map(single_group));
@@ -268,8 +272,8 @@ pub(super) fn merged_groups(calls: &[Call]) -> Vec<CrashPointGroup> {
     groups
 }
 
-/// Builds a group of equivalent crash points. The test uses the first crash point that belongs to a
-/// message.
+/// Builds a group from equivalent crash points. The one that will be tested is the first that
+/// belongs to a message, or the first in the list if none does.
 fn to_group(mut group: Vec<CrashPoint>) -> Option<CrashPointGroup> {
     if group.is_empty() {
         return None;

@@ -1,4 +1,4 @@
-//! Helpers that give each driver test its own run.
+//! Helpers for the driver tests.
 
 #![allow(dead_code, reason = "each test target uses only some of the helpers")]
 
@@ -14,7 +14,8 @@ use rehearsal_process::{
 /// Timeout for a single wait. It only guards against hangs.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Returns a command that runs the test executable as the watchdog. See [`watchdog_process`].
+/// Returns a command that runs the test executable as the watchdog, the process that cleans up if
+/// the harness dies. See [`watchdog_process`].
 pub(crate) fn watchdog() -> WatchdogCommand {
     WatchdogCommand {
         program: std::env::current_exe().unwrap(),

@@ -13,7 +13,8 @@ use rehearsal_process::{RunError, RunGuard};
 
 use super::{EventLog, ToyProject};
 
-/// An application that loads the toy project for any existing manifest path.
+/// An application that always loads the toy project. The manifest must exist, but its content is
+/// ignored.
 #[derive(Default)]
 pub struct ToyApplication {
     pub log: Arc<EventLog>,

@@ -22,7 +22,8 @@ use rehearsal_gherkin::{
     StepLibrary, Table, World,
 };
 
-/// A log of lifecycle events that all scenarios of a run share. It can also be written to a file.
+/// A log of events such as opening and closing a scenario. All scenarios in a run share one log. If
+/// `file` is set, each line is also appended to that file.
 #[derive(Default)]
 pub struct EventLog {
     pub lines: Mutex<Vec<String>>,

@@ -1,4 +1,4 @@
-//! The checkpoint endpoint: holding, releasing, discarding and rejecting requests.
+//! Tests how the checkpoint endpoint holds, releases, discards and rejects requests.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! HTTP/1.1 framing: bodies, lengths, versions and malformed input.
+//! Tests how the proxy finds the end of each HTTP message, and how it handles malformed input.
 
 use crate::proxy_http::support::{HttpRecorderExt, Peer};
 use crate::proxy_http::{Fixture, GET, REPLY};

@@ -31,7 +31,7 @@ async fn held_request_of_killed_process_is_dropped() {
     fixture.gate.close().await;
     // Simulate the process's exit by closing its socket.
     drop(client);
-    // The interceptor's decision may arrive after the exit.
+    // The decision to disconnect can arrive after the process has exited, so this send may fail.
     let _ = release.send(RequestAction::Disconnect(CloseMode::Reset));
     peer.assert_closed().await;
     drop(peer);
@@ -56,7 +56,8 @@ async fn request_released_after_gate_closes_is_not_forwarded() {
     release.send(RequestAction::Forward).unwrap();
     fixture.recorder.wait_for("forwarded Nothing").await;
     peer.assert_closed().await;
-    // A process that is about to be killed must not notice anything.
+    // The client's connection stays open, because a process that is about to be killed must not get
+    // a chance to react.
     assert!(client.is_silent());
     drop((client, peer));
     fixture.recorder.wait_for("disconnected").await;
@@ -75,7 +76,8 @@ async fn interrupted_write_is_recorded_as_partial() {
     client.send(vec![b'x'; length]).await;
     let peer = fixture.dependency.accept().await;
     fixture.recorder.wait_for("before").await;
-    // The start of the request has reached the dependency, which leaves it unread.
+    // Wait until the first bytes reach the dependency. It never reads them, so the proxy cannot
+    // finish writing.
     with_timeout(peer.stream.peek(&mut [0; 1])).await.unwrap();
     fixture.gate.close().await;
     fixture.recorder.wait_for("forwarded Partial").await;

@@ -1,4 +1,5 @@
-//! The order of interceptor events, and the actions available before and after a call.
+//! Tests the order in which the proxy reports events to its `Interceptor`, and each action that the
+//! interceptor can take on a request or a reply.
 
 use bytes::Bytes;
 use rehearsal_proxy::http::HttpReply;

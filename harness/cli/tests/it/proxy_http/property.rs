@@ -1,5 +1,5 @@
-//! Property tests for the HTTP proxy. It must see the same calls however the bytes are split into
-//! packets, and no input may make it hang or panic.
+//! Property tests for the HTTP proxy. It must record the same calls no matter how the bytes are
+//! split into packets, and no input may make it hang or panic.
 
 use proptest::collection::vec;
 use proptest::prelude::*;

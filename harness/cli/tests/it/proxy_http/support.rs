@@ -1,4 +1,5 @@
-//! Plain-socket clients and dependencies, and HTTP accessors for `Recorder`.
+//! Fake clients and dependencies that use plain TCP sockets. Also extends `Recorder` with methods
+//! that return HTTP data.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -93,7 +94,7 @@ impl Dependency {
         }
     }
 
-    /// Returns whether no connection has arrived since the last accept.
+    /// Returns whether no new connection is waiting to be accepted.
     pub(crate) fn has_no_connection(&self) -> bool {
         futures::FutureExt::now_or_never(self.listener.accept()).is_none()
     }

@@ -1,4 +1,4 @@
-//! `COPY` in both directions, with any number of rows.
+//! Tests `COPY FROM STDIN` and `COPY TO STDOUT` with small and large amounts of data.
 
 use super::fixture::Fixture;
 use super::raw;
@@ -23,7 +23,8 @@ async fn copies_rows_in_and_out() {
         out.try_collect::<Vec<_>>().await.unwrap().concat()
     };
     assert_eq!(out, b"1\n2\n");
-    // In the extended protocol, the server ignores a Sync that comes before the rows.
+    // In the extended query protocol, the server ignores a `Sync` message that arrives before the
+    // `COPY` data.
     let mut raw = fixture.raw().await;
     let copy = "COPY t (id) FROM STDIN";
     raw.send(
@@ -44,7 +45,8 @@ async fn copies_rows_in_and_out() {
     assert_eq!(fixture.rows().await, [1, 2, 7]);
 }
 
-/// A size in bytes that exceeds both the proxy's pipelining buffer and its read size.
+/// A size in bytes that is more than the proxy buffers for pipelined requests, and more than it
+/// reads at once.
 const LARGE_COPY_LEN: usize = 24 << 20;
 
 /// Builds rows of `width` bytes, then splits the data into frames of `length` bytes. A frame can

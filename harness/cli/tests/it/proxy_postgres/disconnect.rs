@@ -112,12 +112,13 @@ async fn forwards_fatal_error_before_closing() {
     assert_eq!(raw::sqlstate(&raw.next().await.unwrap()), "57P01");
     assert_eq!(raw.next().await, None);
     drop(raw);
-    // The first words name the side that closed. The rest depends on how it closed the socket.
+    // Compare only the first two words of the reason, which say who closed the connection. The
+    // remaining words depend on how the socket was closed.
     let reason = fixture.recorder.wait_for_disconnect().await;
     let side: Vec<&str> = reason.split(' ').take(2).collect();
     assert_wording("side_that_closed_after_fatal_error", &side.join(" "));
 
-    // If a call is in progress, the interceptor is told that the reply was cut short.
+    // If the connection closes during a call, the proxy reports `Reply::Broken`.
     fixture.recorder.clear();
     let mut raw = fixture.raw().await;
     raw.send(&raw::query("SELECT pg_sleep(600)")).await;

@@ -1,5 +1,5 @@
-//! Cases in which the server's command tag, such as `INSERT 0 1`, does not show which writes were
-//! committed.
+//! Tests that the proxy knows which writes were committed, even when the server's command tag (such
+//! as `INSERT 0 1`) does not show it.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use super::fixture::Fixture;
 use super::raw::{self, RawClient};
 use super::recorder::PgRecorder;
 
-/// Returns all statements that became durable.
+/// Returns all statements that the proxy reported as committed.
 fn durable(recorder: &PgRecorder) -> Vec<Statement> {
     let replies = recorder.replies().into_iter();
     replies.flat_map(|reply| reply.durable).collect()

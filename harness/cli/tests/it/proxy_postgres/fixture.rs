@@ -23,7 +23,8 @@ pub struct Fixture {
     pub database: String,
 }
 
-/// Opens a proxy to the server at `upstream`, without naming a specific database.
+/// Opens a proxy to the server at `upstream`. The proxy does not check which database a client
+/// connects to.
 pub async fn open_proxy(
     upstream: SocketAddr,
     recorder: &Arc<PgRecorder>,

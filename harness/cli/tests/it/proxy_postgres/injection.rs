@@ -1,4 +1,4 @@
-//! Injected errors, fake replies and discarded calls.
+//! Tests how the proxy injects errors, fakes replies and discards calls.
 
 use futures::FutureExt;
 use rehearsal_postgres::proxy::{PgError, PgReply, TransactionStatus};

@@ -1,5 +1,5 @@
-//! Tests holding calls, blocking a client's traffic with the `Gate`, and the order of interceptor
-//! events.
+//! Tests how the proxy holds calls, how the `Gate` blocks a client's traffic, and the order in
+//! which the proxy reports events to its `Interceptor`.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -149,7 +149,8 @@ async fn disconnect_abandons_held_reply() {
     assert_eq!(fixture.rows().await, [1]);
 }
 
-/// Uses a fake server, because a real one replies too quickly to test this order of events.
+/// The reply must arrive after the client has disconnected. A real server replies too quickly for
+/// that, so this test uses a fake one.
 #[tokio::test]
 async fn reply_after_disconnect_is_undeliverable() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
@@ -284,7 +285,8 @@ async fn streams_large_result() {
     .await;
     let mut rows = 0;
     assert_eq!(raw.next().await.unwrap().0, b'T');
-    // The end of the reply is held, so the last rows and the command tag have not arrived yet.
+    // The proxy holds back only the end of the reply, so the first rows arrive before `release` is
+    // set.
     while rows < 800 {
         assert_eq!(raw.next().await.unwrap().0, b'D');
         rows += 1;

@@ -1,5 +1,5 @@
-//! Protocol mutations, in which the proxy makes the database appear to misbehave. Each test
-//! compares the client's reply with the database's contents.
+//! Tests protocol mutations, in which the proxy makes the database appear to misbehave. Each test
+//! compares the reply that the client receives with what the database really stored.
 
 use std::time::Duration;
 
@@ -135,7 +135,7 @@ async fn early_acknowledgment_still_commits() {
         fixture.recorder.durable().is_empty(),
         "the client should get its reply before the commit is durable"
     );
-    // The next call waits for the commit.
+    // The proxy delays the next call until the commit has really finished.
     proxied.ping().await.unwrap();
     assert_eq!(fixture.rows().await, [1]);
     assert_eq!(fixture.recorder.durable().len(), 1);

@@ -98,7 +98,7 @@ impl PgRecorder {
             .collect()
     }
 
-    /// Returns the SQL of the statements that became durable.
+    /// Returns the SQL of the statements that the proxy reported as committed.
     pub fn durable(&self) -> Vec<String> {
         let durable = self.replies().into_iter().flat_map(|reply| reply.durable);
         durable.map(|statement| statement.sql.to_string()).collect()

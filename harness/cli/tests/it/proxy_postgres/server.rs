@@ -25,8 +25,8 @@ pub struct Server {
     pub address: SocketAddr,
 }
 
-/// Returns the server shared by all running tests, starting it if needed. Reports a skip and
-/// returns `None` if PostgreSQL is not installed.
+/// Returns the server that all running tests share, starting it if needed. If PostgreSQL is not
+/// installed, reports the test as skipped and returns `None`.
 pub fn server() -> Option<Arc<Server>> {
     static SHARED: Mutex<Weak<Server>> = Mutex::new(Weak::new());
     let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
@@ -49,7 +49,7 @@ pub fn find() -> Option<PathBuf> {
     if let Ok(versions) = fs::read_dir("/usr/lib/postgresql") {
         directories.extend(versions.flatten().map(|version| version.path().join("bin")));
     }
-    // A directory in `PATH` may have symlinks to only some of the binaries. Follow the symlink to
+    // A directory in `PATH` may have symlinks to only some of the binaries. Resolve `initdb` to
     // find the directory that has all of them.
     let resolved = directories
         .iter()
@@ -116,7 +116,7 @@ impl Server {
                       host all md5 127.0.0.1/32 md5\n\
                       host all all 127.0.0.1/32 scram-sha-256\n";
         fs::write(data.join("pg_hba.conf"), access).unwrap();
-        // Another process may take the free port before the server does.
+        // Retry, because another process may take the chosen port before the server binds to it.
         for attempt in 0..5 {
             let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
             server.address = free.local_addr().unwrap();

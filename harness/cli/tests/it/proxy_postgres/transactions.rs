@@ -156,7 +156,8 @@ async fn deferred_constraint_failure_leaves_nothing_durable() {
     let reply = fixture.recorder.replies().pop().unwrap();
     assert_eq!(reply.error.unwrap().code, "23505");
     assert!(fixture.recorder.durable().is_empty());
-    // Without `BEGIN`, the server sends the command tag first and checks the constraint at Sync.
+    // Without `BEGIN`, the server first reports that the `INSERT` succeeded. It checks the deferred
+    // constraint only when it handles the `Sync` message.
     sqlx::query("INSERT INTO d VALUES (2), (2)")
         .execute(&mut proxied)
         .await
@@ -332,7 +333,8 @@ async fn statement_name_resolves_to_accepted_sql() {
     raw.send(&[raw::parse("s", "select 1"), raw::sync()].concat())
         .await;
     raw.until(b'Z').await;
-    // The server rejects this because a prepared statement named `s` already exists.
+    // The server rejects this `Parse` message, because a prepared statement named `s` already
+    // exists.
     raw.send(&[raw::parse("s", "select 2"), raw::sync()].concat())
         .await;
     raw.until(b'Z').await;

@@ -84,7 +84,8 @@ async fn message_bodies_are_unchanged() {
     client.read_message().await;
     assert_eq!(fixture.queue.received.lock().unwrap()[0].1, body.as_bytes());
 
-    // The SDK verifies the checksum of each received message.
+    // The SDK verifies the checksum of each message, so this call would fail if the proxy rewrote
+    // the URL in the message body.
     let received = fixture
         .sdk()
         .receive_message()
@@ -236,7 +237,8 @@ async fn reports_message_received_by_disconnected_poll() {
     let mut peer = dependency.accept().await;
     peer.read_message().await;
     drop(client);
-    // The queue sees the disconnect, but it has already delivered a message.
+    // The queue server sees the disconnect, but replies with a message anyway. A real server does
+    // this if it chose the message just before the disconnect.
     peer.assert_closed().await;
     let delivered = r#"{"Messages":[{"ReceiptHandle":"r-1"}]}"#;
     peer.send(format!(

@@ -44,7 +44,8 @@ async fn expired_receipt_wakes_long_poll() {
         .unwrap()
         .unwrap();
     assert_eq!(second.messages()[0].message_id, first.message_id);
-    // A stale receipt handle does not affect the later delivery.
+    // The message has been delivered again, so the first receipt handle can no longer change its
+    // visibility.
     expire().await.unwrap_err();
     assert_eq!(counts(&client, &url).await, (0, 1, 0));
     server.stop().await;

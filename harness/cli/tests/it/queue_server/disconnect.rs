@@ -18,8 +18,8 @@ fn poll(address: std::net::SocketAddr, url: &str) -> TcpStream {
     stream
 }
 
-/// A message must stay visible if it is sent after the polling client disconnects, even if only
-/// microseconds later.
+/// The server must not deliver a message to a long poll whose client has disconnected, even if the
+/// message is sent only microseconds after the disconnect.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn send_after_aborted_poll_stays_visible() {
     let server = server().await;
@@ -52,8 +52,8 @@ async fn send_after_aborted_poll_stays_visible() {
     server.stop().await;
 }
 
-/// Aborts polls while messages are being sent. If the server has already replied to an aborted
-/// poll, the message becomes visible again after its visibility timeout.
+/// Aborts polls while messages are being sent. If the server replies just before a poll is aborted,
+/// the message is not lost: it stays in flight until its visibility timeout expires.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_aborts_lose_no_messages() {
     let server = server().await;
@@ -123,7 +123,7 @@ async fn aborted_poll_passes_message_to_next_poll() {
     let client = sdk(&server.endpoint());
     let url = queue(&client, "jobs").await;
     for round in 0..50 {
-        // This client polls first, so the server wakes it first.
+        // This client polls first, so the server offers the next message to it first.
         let aborted = poll(server.address(), &url);
         let waiting = client
             .receive_message()

@@ -1,5 +1,5 @@
-//! Tests the server's journal. Once the server has replied to a call, the change must survive a
-//! crash.
+//! Tests the journal, the file from which the queue server restores its state. Once the server has
+//! replied to a call, the call's effect must survive a crash.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -69,7 +69,8 @@ async fn acknowledged_calls_survive_kill() {
         let worker = {
             let (client, url) = (client.clone(), url.clone());
             tokio::spawn(async move {
-                // A delete that was not acknowledged may or may not have taken effect.
+                // `unknown` holds messages whose delete request got no reply. They may or may not
+                // have been deleted.
                 let (mut accepted, mut deleted, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
                 loop {
                     let send = client.send_message().queue_url(&url).message_body("x");
@@ -121,7 +122,8 @@ async fn acknowledged_calls_survive_kill() {
         &server.address().to_string(),
     );
     let (visible, in_flight, delayed) = counts(&client, &url).await;
-    // Each round can add one unacknowledged send and one unacknowledged delete.
+    // In each of the three rounds, one send and one delete may have got no reply. Each of them can
+    // leave an extra message in the queue.
     let found = usize::try_from(visible + in_flight).unwrap();
     assert!(
         (alive.len()..=alive.len() + 6).contains(&found),

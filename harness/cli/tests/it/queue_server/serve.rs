@@ -44,7 +44,7 @@ async fn prints_address_and_serves_until_stopped() {
     assert!(sdk(endpoint).list_queues().send().await.is_err());
 }
 
-/// Starts a server with a shell command in which `$0` is the `rehearse` binary.
+/// Starts a server by running the shell command `line`, in which `$0` is the `rehearse` binary.
 async fn spawn_server(line: &str) -> (Child, SocketAddr) {
     let mut child = Program::new("sh")
         .args(["-c", line, env!("CARGO_BIN_EXE_rehearse")])
@@ -88,7 +88,8 @@ async fn delete_and_purge_free_memory() {
     }
 }
 
-/// The server starts with a low soft limit on open files, so it has to raise the limit.
+/// The server starts with a soft limit of 256 open files. It must raise that limit to accept all
+/// the connections.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn handles_thousand_idle_long_polls() {
     const POLLS: usize = 1_000;

@@ -40,7 +40,7 @@ impl CallRecorder {
         }
     }
 
-    /// Registers the external services that are not stubs. Panics if it is called twice.
+    /// Registers the external services that are not stubs. Panics if this method is called twice.
     pub(crate) fn set_observed_services(
         &self,
         services: BTreeMap<DependencyName, ObservedService>,
@@ -109,7 +109,8 @@ impl CallRecorder {
         messages
     }
 
-    /// Returns the messages that a call is known to belong to so far, and how they were identified.
+    /// Returns the messages that `call` can be attributed to so far, and the method that identified
+    /// those messages.
     fn correlate(&self, call: &Call) -> (BTreeSet<MessageName>, Attribution) {
         let ids = call.ids(self.shared.manifest());
         let mut state = self.shared.state();
@@ -142,8 +143,8 @@ impl CallRecorder {
         let (ok, wrote) = (reply.is_success(), call.wrote(reply));
         let transaction = {
             let mut state = self.shared.state();
-            // Mark the caller as working before recording the reply, or it would briefly appear
-            // idle.
+            // Mark the calling process as working before recording the reply. Otherwise the process
+            // would briefly appear idle.
             state.activity.record_work(call);
             let before = state
                 .journal
@@ -185,7 +186,9 @@ impl CallRecorder {
         orphans
     }
 
-    /// Records the action of a real (not stubbed) external service, based on its reply.
+    /// Records that a real external service has handled a request. Unlike a stub, a real service
+    /// does not report what it did, so the outcome is inferred from the request and the reply's
+    /// status.
     fn record_external_action(&self, call: &Call, reply: &Reply) {
         let services = self.observed_services.get();
         let service = services.and_then(|services| services.get(&call.dependency));

@@ -1,8 +1,8 @@
 //! Kills one child of a process, as the kernel does when memory runs out.
 //!
-//! The killed child is the one that made the call. First, the proxies stop forwarding that child's
-//! traffic. Then the child is killed, and its call is dropped after it has exited. The other
-//! children keep running.
+//! When a call triggers this fault, the harness finds the child that made the call. First, the
+//! proxies stop forwarding that child's traffic. Then the child is killed. After the child has
+//! exited, its call is dropped. The other children keep running.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,8 +43,8 @@ impl ChildKiller {
         }
     }
 
-    /// Kills the child that made a call. On success, returns the first fault that requested the
-    /// kill.
+    /// Kills the child that made `call`, and records the outcome for each of `faults`. Returns the
+    /// first of `faults` if the child was killed.
     pub(super) async fn kill_child(&self, call: &Call, faults: Vec<FaultId>) -> Option<FaultId> {
         let first = *faults.first()?;
         let (killer, call) = (self.clone(), call.clone());
@@ -92,11 +92,12 @@ impl ChildKiller {
         Ok(evidence)
     }
 
-    /// Waits for the killed child's connections to close, then returns its in-flight messages to
-    /// their queue. The parent keeps its own messages.
+    /// Waits for the killed child's connections to close, then requeues the messages that the child
+    /// had in flight. Messages that the parent process received stay in flight.
     async fn clean_up_child(self, call: Call, owner: Incarnation, connections: Vec<ConnectionId>) {
-        // A child that receives messages may hand them to other children. If it was killed during a
-        // receive, requeue only the messages from that receive.
+        // A child that receives messages may pass them on to other children, which are still
+        // running. If the child was killed while receiving, requeue only the messages that `call`
+        // delivered.
         let is_receive = self.shared.state().activity.is_receive(&call);
         self.outages.wait_until_all_usable().await;
         let closed = self.shared.wait_until(|| {

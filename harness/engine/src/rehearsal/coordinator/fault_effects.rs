@@ -1,15 +1,16 @@
 //! Applies the faults that a call has triggered.
 //!
-//! If several faults trigger at the same point, they always act in this order:
+//! If one call triggers several faults at the same moment, they are always applied in this order:
 //!
 //! ```text
 //! redelivery ─▶ pause ─▶ signals (SIGKILL last) ─▶ delay ─▶ hold ─▶ disposition of the call
 //! ```
 //!
 //! The *disposition* is what finally happens to the call: it is dropped, answered by the harness,
-//! duplicated or modified. A call can have only one disposition, so the fault that was added first
-//! wins. Later faults are confirmed only if they ask for the same disposition. A fault also stays
-//! unconfirmed if the call ends before the fault can act.
+//! duplicated or modified. A call can have only one disposition. If several faults request one, the
+//! fault that the scenario added first decides. The other faults are confirmed only if they request
+//! the same disposition. A fault also stays unconfirmed if the caller exits or disconnects before
+//! the fault is applied.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -87,7 +88,8 @@ impl FaultEffects {
         }
         if let Some(kill_fault) = kill_fault {
             for entry in grouped.dispositions {
-                // The kill loses the request or its reply too, so these faults count as confirmed.
+                // Killing the process also drops the request or its reply, so `LoseRequest` and
+                // `LoseReply` count as confirmed.
                 if matches!(entry.effect, Effect::LoseRequest | Effect::LoseReply) {
                     pending.remove(entry.fault);
                     self.log.confirm(
@@ -115,7 +117,7 @@ impl FaultEffects {
         disposition
     }
 
-    /// Waits until a process of a role is held at a stage.
+    /// Waits until a process with the given role is held at a stage.
     pub(crate) async fn wait_until_held(&self, role: &RoleName) {
         self.shared
             .wait_until(|| {
@@ -128,13 +130,14 @@ impl FaultEffects {
             .await;
     }
 
-    /// Releases every held process of a role.
+    /// Releases every process with the given role that is held at a stage.
     pub(crate) fn release(&self, role: &RoleName) {
         self.shared.state().interventions.release_role(role);
         self.shared.history().wake_watchers();
     }
 
-    /// Delays a call. Each delay is a minimum, so waiting for the longest one satisfies them all.
+    /// Delays a call by the longest of `delays`. Each fault asks only for a minimum delay, so the
+    /// delays are not added up.
     async fn delay(
         &self,
         call: &Call,
@@ -142,7 +145,8 @@ impl FaultEffects {
         pending: &mut PendingFaults<'_>,
     ) {
         for (fault, delay) in delays {
-            // Confirm before sleeping: the request still arrives if the caller disconnects.
+            // Confirm the fault before sleeping. Even if the caller disconnects during the delay,
+            // the request still reaches the dependency.
             pending.remove(*fault);
             self.log.confirm(
                 *fault,
@@ -156,7 +160,8 @@ impl FaultEffects {
         }
     }
 
-    /// Waits until every hold condition is met, or the process is released or exits.
+    /// Holds `call` until the conditions of all `holds` are met. Returns earlier if the calling
+    /// process exits or a scenario step releases it.
     async fn wait_at_stage(
         &self,
         call: &Call,
@@ -217,14 +222,16 @@ impl FaultEffects {
         }
     }
 
-    /// Applies one fault to a call. `disposition` holds the decision of any earlier fault.
+    /// Applies one fault to `call` and stores the result in `disposition`. If an earlier fault has
+    /// already chosen a disposition, `disposition` contains that choice on entry.
     fn decide(&self, call: &Call, entry: TriggeredFault, disposition: &mut Option<Disposition>) {
         let TriggeredFault { fault, effect, .. } = &entry;
         let decision = disposition
             .as_ref()
             .map(|disposition| &disposition.injection.decision);
         let injected = match (effect, decision) {
-            // The harness sends the repeated request itself, whatever happens to the original call.
+            // The harness sends the request again separately from the original call, so this effect
+            // does not conflict with any disposition.
             (Effect::Replay(delay), _)
                 if call.request.inner().replayer() == Some(Replayer::Engine) =>
             {
@@ -323,7 +330,8 @@ impl FaultEffects {
         Ok(RequestAction::ForwardWithBody(body))
     }
 
-    /// Adds the rejected batch entries to a reply as failures.
+    /// Returns a copy of `reply` that reports the entries removed by [`Effect::RejectEntry`] as
+    /// failed. Returns `None` if no entries were removed.
     pub(super) fn with_rejected_entries(&self, call: &Call, reply: &Reply) -> Option<Reply> {
         let rejected = self
             .shared
@@ -334,7 +342,7 @@ impl FaultEffects {
     }
 }
 
-/// A fault that has triggered but not acted yet.
+/// A fault that has been triggered but not applied yet.
 pub(super) struct TriggeredFault {
     pub(super) fault: FaultId,
     pub(super) effect: Effect,
@@ -343,7 +351,7 @@ pub(super) struct TriggeredFault {
     pub(super) targeted: Option<String>,
     /// The deliveries of the message that were in flight when the fault triggered.
     in_flight: Vec<Delivery>,
-    /// Set if the fault is a kill.
+    /// The kill to carry out, if the fault kills the process.
     pub(super) pending_kill: Option<PendingKill>,
 }
 
@@ -365,7 +373,7 @@ impl TriggeredFault {
     }
 }
 
-/// A fault's decision to drop, answer, duplicate or modify a call.
+/// The way in which a fault drops, answers, duplicates or modifies a call.
 pub(super) struct Disposition {
     pub(super) fault: FaultId,
     effect: Effect,
@@ -386,7 +394,7 @@ impl Disposition {
     }
 }
 
-/// The triggered faults of a call, grouped by effect.
+/// The faults that one call has triggered, grouped by effect.
 #[derive(Default)]
 struct GroupedFaults {
     redeliveries: Vec<TriggeredFault>,
@@ -396,7 +404,8 @@ struct GroupedFaults {
     delays: Vec<(FaultId, Duration)>,
     pauses: Vec<(FaultId, Duration)>,
     holds: Vec<(FaultId, Option<HoldCondition>)>,
-    /// The faults that compete for the disposition of the call.
+    /// The faults that drop, answer, duplicate or modify the call. Only one disposition can be
+    /// applied.
     dispositions: Vec<TriggeredFault>,
 }
 
@@ -407,7 +416,8 @@ impl GroupedFaults {
             grouped.pending_kills.extend(entry.pending_kill.take());
             match &entry.effect {
                 Effect::Redeliver => grouped.redeliveries.push(entry),
-                // A call with several messages can trigger several faults. Send each signal once.
+                // A call that belongs to several messages can trigger several faults with the same
+                // signal. Group them, so that each signal is sent once.
                 Effect::Signal(signal) => {
                     grouped
                         .signals
@@ -419,7 +429,8 @@ impl GroupedFaults {
                 Effect::Delay(delay) => grouped.delays.push((entry.fault, *delay)),
                 Effect::Pause(pause) => grouped.pauses.push((entry.fault, *pause)),
                 Effect::Hold(until) => grouped.holds.push((entry.fault, until.clone())),
-                // `ForcedReceives` handles this effect, which makes a new call.
+                // This effect makes a new call instead of changing the current one.
+                // `ForcedReceives` applies it.
                 Effect::KeepPolling => {}
                 _ => grouped.dispositions.push(entry),
             }
@@ -428,8 +439,8 @@ impl GroupedFaults {
     }
 }
 
-/// The triggered faults that have not acted yet. If the caller exits or disconnects, this guard is
-/// dropped and marks them as unconfirmed.
+/// A guard for the faults that have been triggered but not applied yet. If the calling process
+/// exits or disconnects, the guard is dropped and records the remaining faults as unconfirmed.
 struct PendingFaults<'b> {
     log: &'b FaultLog,
     faults: Vec<FaultId>,

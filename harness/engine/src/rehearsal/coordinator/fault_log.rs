@@ -14,7 +14,8 @@ use super::shared::Shared;
 use crate::fault::Point;
 use crate::fault::inject::Confirmation;
 
-/// Records fault triggers and confirmations, and reports each fault's progress.
+/// Records when each fault is triggered and confirmed, and reports which faults are still waiting
+/// for either.
 #[derive(Clone)]
 pub(crate) struct FaultLog {
     shared: Arc<Shared>,
@@ -39,7 +40,8 @@ impl FaultLog {
         });
     }
 
-    /// Records the observed effect of a fault, or the reason why there was none.
+    /// Confirms a fault if `result` is `Ok`. Otherwise records the reason why the fault had no
+    /// effect.
     pub(super) fn record_outcome(&self, fault: FaultId, result: Result<String, String>) {
         match result {
             Ok(evidence) => self.confirm(fault, evidence),
@@ -59,7 +61,8 @@ impl FaultLog {
     }
 
     pub(super) fn confirm(&self, fault: FaultId, evidence: String) {
-        // Hold the lock while appending, because two calls can confirm one outage at once.
+        // Hold the lock until the event is appended. Otherwise two concurrent calls could both
+        // confirm the same outage.
         let state = self.shared.state();
         let progress = state.journal.fault_counts(fault);
         if progress.confirmed < progress.triggered {
@@ -77,7 +80,7 @@ impl FaultLog {
             .append(Event::Unconfirmed { fault, reason });
     }
 
-    /// Confirms a fault now, or when the proxy reports its effect.
+    /// Confirms a fault now, or arranges to confirm it later, as `confirmation` specifies.
     pub(super) fn expect_confirmation(
         &self,
         call: &Call,
@@ -101,7 +104,8 @@ impl FaultLog {
         }
     }
 
-    /// Records that one copy of a duplicated call got a reply or lost its connection.
+    /// Records the outcome of one of the two requests that are sent for a duplicated call. The
+    /// request either got a reply or lost its connection.
     pub(super) fn record_duplicate_reply(&self, call: &Call, reply: &Reply) {
         let broken = reply.response().is_none();
         let Some(faults) = self
@@ -141,7 +145,8 @@ impl FaultLog {
         stages.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// Returns whether at least one fault is unconfirmed and all unconfirmed faults are optional.
+    /// Returns whether at least one fault has never been confirmed and all such faults are
+    /// optional. Outages and partitions are ignored.
     pub(crate) fn has_only_optional_unconfirmed(&self) -> bool {
         let state = self.shared.state();
         let missing = state.per_hit_faults();
@@ -162,7 +167,8 @@ impl FaultLog {
             .any(|(_, it)| it.pending > 0)
     }
 
-    /// Returns whether a fault targets a submission. Messages must then be submitted one at a time.
+    /// Returns whether an active fault targets the submission of a message. If so, messages must be
+    /// submitted one at a time.
     pub(crate) fn has_submission_fault(&self) -> bool {
         let mut state = self.shared.state();
         let mut faults = state.faults.waiting_for_hits();

@@ -1,11 +1,12 @@
 //! Arms, activates and ends faults.
 //!
-//! *Arming* a fault registers it. The fault becomes active when its trigger fires. It ends when its
-//! `until` condition is met, when a step ends it, or when the rehearsal ends.
+//! *Arming* a fault registers it. The fault becomes active when its trigger fires. The fault ends
+//! when one of its `until` conditions is met, when a scenario step ends it, or when the rehearsal
+//! ends.
 //!
-//! Time-based triggers normally start counting once the system is ready. However, a fault can
-//! prevent the system from becoming ready. Its timer therefore also starts as soon as the fault
-//! affects a call.
+//! The timer for a time-based trigger normally starts once the system is ready. However, an outage
+//! can prevent the system from becoming ready, and would then never end. To avoid this deadlock,
+//! the timer starts early if the outage affects a call before the system is ready.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -52,7 +53,8 @@ impl FaultSchedule {
         })
     }
 
-    /// Arms a fault without starting an outage or partition. See [`Self::inject`].
+    /// Registers a fault. Unlike [`Self::inject`], this method does not start an outage or a
+    /// partition.
     pub(crate) fn arm(&self, fault: Fault) -> FaultId {
         if matches!(fault.scope.point, Point::Call { .. }) {
             self.call_survey.start();
@@ -75,8 +77,9 @@ impl FaultSchedule {
         fault
     }
 
-    /// Returns whether a fault acts before or after a call. Returns `None` if the fault acts
-    /// whenever its stage is reached, as it does at a checkpoint.
+    /// Returns whether a fault is injected before or after the call that it targets. Returns `None`
+    /// if the fault is injected at the moment that the manifest defines for the stage, such as a
+    /// checkpoint.
     fn side_of(&self, fault: &Fault) -> Option<Side> {
         let stage = match &fault.scope.point {
             _ if fault.effect == Effect::KeepPolling => return None,
@@ -86,7 +89,8 @@ impl FaultSchedule {
         };
         let is_checkpoint = matches!(stage.trigger, StageTrigger::Checkpoint(_));
         match fault.effect {
-            // The received messages are known only from the reply, so the fault acts on the reply.
+            // Only the reply shows which messages were received, so inject the fault after the
+            // reply arrives.
             Effect::Delay(_) | Effect::Redeliver if stage.is_at_receive(Side::After) => {
                 Some(Side::After)
             }
@@ -182,12 +186,13 @@ impl FaultSchedule {
         }
     }
 
-    /// Disarms every fault except outages and partitions.
+    /// Ends every fault except outages and partitions.
     pub(crate) fn disarm_all(&self) {
         self.deactivate_all(|fault| !fault.is_continuous());
     }
 
-    /// Ends the outages of `dependency`, or all outages if it is `None`. Returns how many ended.
+    /// Ends the outages of `dependency`, or all outages if `dependency` is `None`. Returns the
+    /// number of outages that were ended.
     pub(crate) async fn end_outages(&self, dependency: Option<&DependencyName>) -> usize {
         let ids = self.unended_faults(|fault| {
             let target = fault.outage().map(|calls| &calls.dependency);
@@ -199,7 +204,7 @@ impl FaultSchedule {
         ids.len()
     }
 
-    /// Moves a fault out of the given phase.
+    /// Activates the fault if `phase` is `Phase::Waiting`, and ends the fault otherwise.
     async fn advance(&self, id: FaultId, phase: Phase) {
         match phase {
             Phase::Waiting => self.begin(id).await,
@@ -207,9 +212,10 @@ impl FaultSchedule {
         }
     }
 
-    /// Starts or ends the faults that are waiting for `stage` to be reached. This happens before
-    /// the call continues, unless `late` is true. In that case the stage was reached earlier, and
-    /// its message has only now been identified.
+    /// Starts or ends the faults that are waiting for `stage` to be reached.
+    ///
+    /// Normally, the call that reached the stage is blocked until this method returns. If `late` is
+    /// true, that call has already continued, and its message has only now been identified.
     pub(super) async fn advance_by_stage(
         &self,
         stage: &StageName,
@@ -266,7 +272,7 @@ impl FaultSchedule {
         }
     }
 
-    /// Starts the timer for a fault's current phase, unless it is already running.
+    /// Starts the timer for a fault's current phase, unless that timer is already running.
     pub(super) fn start_timer(&self, id: FaultId) {
         let mut state = self.shared.state();
         let armed = state.faults.get(id);
@@ -276,7 +282,7 @@ impl FaultSchedule {
         }
         let first: Option<Duration> = armed.next_triggers().iter().filter_map(Trigger::time).min();
         let Some(time) = first else { return };
-        // A timer must not keep a finished rehearsal alive.
+        // Use a weak reference, so that the timer does not keep a finished rehearsal in memory.
         let schedule = Weak::clone(&self.this);
         tokio::spawn(async move {
             tokio::time::sleep(time).await;
@@ -286,7 +292,8 @@ impl FaultSchedule {
         });
     }
 
-    /// Arms the fault for a process that is about to be partitioned.
+    /// Arms and activates a partition fault for a process that is about to be disconnected from the
+    /// network.
     pub(crate) fn begin_partition(&self, incarnation: &Incarnation) -> FaultId {
         let point = Point::Network(incarnation.clone());
         let fault = self.arm(Fault::new(

@@ -1,6 +1,6 @@
 //! Simulates a consumer that keeps polling after it was asked to stop or pause.
 //!
-//! The proxy does this by repeating the consumer's last receive call.
+//! The proxy simulates this by repeating the last request with which the consumer polled its queue.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::shared::Shared;
 use crate::fault::inject::Confirmation;
 use crate::fault::{Effect, Point};
 
-/// Decides when a proxy repeats a receive.
+/// Decides when a proxy repeats a consumer's request to receive messages.
 #[derive(Clone)]
 pub(crate) struct ForcedReceives {
     shared: Arc<Shared>,
@@ -27,7 +27,7 @@ impl ForcedReceives {
         Self { shared, log }
     }
 
-    /// Returns the fault that makes a proxy repeat this receive.
+    /// Returns the active [`Effect::KeepPolling`] fault that applies to `call`, if there is one.
     pub(super) fn matching_fault(&self, call: &Call) -> Option<FaultId> {
         let caller = call.caller.incarnation()?;
         let find_fault = |normalized: Option<&NormalizedCall>| {
@@ -50,8 +50,9 @@ impl ForcedReceives {
         ))
     }
 
-    /// Waits until the consumer is asked to stop or consumption pauses. Returns false if the
-    /// consumer polls again on its own. The fault is confirmed when the proxy repeats the receive.
+    /// Waits until the proxy should repeat `call`. Returns true once the consumer has been asked to
+    /// stop or consumption has paused. Returns false if the consumer exits or polls again on its
+    /// own. The fault is confirmed later, when the proxy has repeated `call`.
     pub(super) fn wait_to_repeat(&self, call: &Call) -> BoxFuture<'static, bool> {
         let (this, call) = (self.clone(), call.clone());
         Box::pin(async move {
@@ -82,5 +83,5 @@ impl ForcedReceives {
     }
 }
 
-/// The time between two repeated receives.
+/// How long to wait before each repetition of a request.
 const RECEIVE_INTERVAL: Duration = Duration::from_millis(250);

@@ -15,7 +15,8 @@ use crate::rehearsal::correlation::PendingCorrelation;
 use crate::rehearsal::correlation::deferred::RecordKind;
 use crate::rehearsal::correlation::delivered_message::DeliveredMessage;
 
-/// Feeds message IDs to the correlator and records message events.
+/// Tells the correlator which IDs belong to which message, and records what happens to each message
+/// in the history.
 #[derive(Clone)]
 pub(crate) struct MessageTracker {
     shared: Arc<Shared>,
@@ -27,7 +28,7 @@ impl MessageTracker {
         Self { shared, faults }
     }
 
-    /// Registers a message of the scenario with its IDs.
+    /// Registers one of the scenario's messages and the IDs that identify it.
     pub(crate) fn declare(&self, message: &MessageName, ids: &[&str]) {
         let mut state = self.shared.state();
         for id in ids {
@@ -37,12 +38,12 @@ impl MessageTracker {
         state.correlator.add_declared(message);
     }
 
-    /// Returns whether an ID or a name identifies this message.
+    /// Returns whether `id` is the name of `message` or one of its known IDs.
     pub(crate) fn identifies(&self, id: &str, message: &MessageName) -> bool {
         id == message.as_str() || self.shared.state().correlator.message_of(id) == Some(message)
     }
 
-    /// Returns all known IDs with their messages.
+    /// Returns every known ID together with the message that it identifies.
     pub(crate) fn ids(&self) -> Vec<(String, MessageName)> {
         self.shared
             .state()
@@ -53,7 +54,7 @@ impl MessageTracker {
             .collect()
     }
 
-    /// Returns all known IDs with their messages.
+    /// Returns a map from every known ID to the message that it identifies.
     pub(crate) fn known_ids(&self) -> BTreeMap<String, MessageName> {
         self.shared.state().correlator.known_ids().clone()
     }
@@ -78,7 +79,8 @@ impl MessageTracker {
         self.shared.state().correlator.expect_put(message, body);
     }
 
-    /// Records that the harness enqueued a message. Each pair is a queue and a queue message ID.
+    /// Records that the harness enqueued a message. Each item of `queue_messages` is a queue name
+    /// and the ID that this queue assigned.
     pub(crate) fn record_put(&self, message: &MessageName, queue_messages: &[(String, String)]) {
         {
             let mut state = self.shared.state();
@@ -117,7 +119,8 @@ impl MessageTracker {
     }
 
     pub(crate) fn record_accepted(&self, message: &MessageName, job: &str) {
-        // Hold the lock, so that the job ID is known as soon as the acceptance is visible.
+        // Hold the lock, so that any task that sees the `Accepted` event also finds the job ID in
+        // the correlator.
         let mut state = self.shared.state();
         let seq = self.shared.history().append(Event::Accepted {
             message: message.clone(),
@@ -193,7 +196,8 @@ impl MessageTracker {
         }
     }
 
-    /// Records that a dead letter was sent back to its source queue.
+    /// Records that the harness sent a message from a dead-letter queue back to its source `queue`.
+    /// `from` is the ID of the old queue message, and `to` is the ID of the new one.
     pub(crate) fn record_redrive_sent(&self, queue: &str, from: &str, to: &str) {
         let message = self.shared.state().correlator.message_of(from).cloned();
         if let Some(message) = message {
@@ -214,7 +218,8 @@ impl MessageTracker {
             .record_effect(&Caller::Client, seq);
     }
 
-    /// Records that a redriven message was deleted from the dead-letter queue.
+    /// Records that the harness deleted a message from a dead-letter queue after sending it back to
+    /// its source queue.
     pub(crate) fn record_redrive_deleted(&self, from: &str, to: &str, receipt: String) {
         let call = self.shared.state().connections.next_call();
         let message = self.shared.state().correlator.message_of(from).cloned();
@@ -276,7 +281,8 @@ impl MessageTracker {
     pub(super) fn submitted_message(&self, call: &Call) -> Option<MessageName> {
         let request = call.request.inner();
         let state = self.shared.state();
-        // Skip small numbers, because a `Content-Length` may equal the ID of another job.
+        // Ignore headers that are small numbers. For example, `Content-Length: 42` must not match
+        // the job with ID 42.
         let values = request.headers().iter().map(|(_, value)| value);
         let candidates = state.correlator.messages_of_values(
             values.filter(|value| rehearsal_proxy::call::is_distinctive(value)),
@@ -304,8 +310,8 @@ impl MessageTracker {
         }
     }
 
-    /// Assigns messages to the events that were waiting for a newly learned ID. Call this after
-    /// learning an ID.
+    /// Assigns messages to the events that were waiting for a newly learned ID. Call this method
+    /// whenever the correlator has learned an ID.
     pub(super) fn resolve(&self, state: &mut State) {
         let late = state.resolve();
         if let (false, Ok(runtime)) = (late.is_empty(), tokio::runtime::Handle::try_current()) {
@@ -320,14 +326,15 @@ impl MessageTracker {
         }
     }
 
-    /// Returns the job ID if the call fetches a message's content from a stub service.
+    /// If `call` asks a stub service for the content of a job, returns the ID of that job.
     pub(super) fn requested_job(&self, call: &Call) -> Option<String> {
         call.request
             .inner()
             .requested_job(self.shared.manifest(), &call.dependency)
     }
 
-    /// Waits until the message of `job` is known, or until every submission has a reply.
+    /// Waits until the job ID `job` can be matched to a message, or until every submission has a
+    /// reply.
     pub(super) async fn wait_for_job(&self, job: &str) {
         let none_outstanding = || !self.shared.state().journal.is_submitting();
         self.shared
@@ -342,8 +349,8 @@ impl MessageTracker {
         self.shared.state().correlator.infer_job_message(job)
     }
 
-    /// Postpones correlating an event until one of its IDs is known. Returns the number of the
-    /// deferred record.
+    /// Creates a *deferred record*, which assigns a message to the history `entries` once one of
+    /// the IDs in `pending` is known. Returns the number that identifies the record.
     pub(super) fn defer(
         &self,
         pending: PendingCorrelation,
@@ -357,7 +364,8 @@ impl MessageTracker {
         number
     }
 
-    /// Records an ambiguous observation for traffic that belongs to no known message.
+    /// Records an [`Event::Ambiguous`] for each queue, route or service whose traffic should have
+    /// matched a message but did not.
     pub(crate) fn report_uncorrelated_traffic(&self) {
         self.shared
             .state()
@@ -365,8 +373,7 @@ impl MessageTracker {
             .report_uncorrelated_traffic(self.shared.queues());
     }
 
-    /// Records an ambiguous observation for each fault that needed a job ID that never became
-    /// known.
+    /// Records an [`Event::Ambiguous`] for each fault that is still waiting for a job ID.
     pub(crate) fn report_unresolved_faults(&self) {
         self.shared.state().correlator.report_unresolved_faults();
     }

@@ -1,7 +1,8 @@
 //! Decides what happens to each call. The proxies consult the coordinator through [`Interceptor`].
 //!
 //! The coordinator itself only passes each call to its components. Each component has its own file,
-//! and they share their state through [`shared`]. A call goes through the components in this order:
+//! and the state that they have in common is in [`shared`]. A call goes through the components in
+//! this order:
 //!
 //! ```text
 //! proxy ─▶ call_recorder ─▶ triggers ─▶ stage_recorder ─▶ fault_effects ─▶ outage_filter ─▶ proxy
@@ -74,7 +75,7 @@ pub use self::redelivery::ExpireError;
 pub(crate) use self::shared::Injector;
 pub use self::survey::SurveyedCall;
 
-/// A handle to the components of one rehearsal.
+/// A handle to the components that process the calls of one rehearsal.
 #[derive(Clone)]
 pub(crate) struct Coordinator(Arc<CoordinatorInner>);
 
@@ -162,8 +163,8 @@ impl Coordinator {
         }))
     }
 
-    /// Sets the [`Injector`], which sends signals and requeues messages. Faults act only while the
-    /// caller keeps the injector alive.
+    /// Sets the [`Injector`], which sends signals and requeues messages. The coordinator keeps only
+    /// a weak reference, so the caller must keep `injector` alive for as long as faults are needed.
     pub(crate) fn set_injector(&self, injector: &Arc<dyn Injector>) {
         self.0.shared.set_injector(injector);
     }
@@ -176,22 +177,23 @@ impl Coordinator {
         self.0.shared.manifest()
     }
 
-    /// Waits until `f` returns a value, calling it again after each new history entry.
+    /// Waits until `f` returns `Some`. Calls `f` again after each new history entry.
     pub(crate) async fn wait_until<T>(&self, f: impl FnMut() -> Option<T>) -> T {
         self.0.shared.wait_until(f).await
     }
 
-    /// Records an ambiguous observation, which makes the verdict an error.
+    /// Records that the harness saw something that it cannot interpret without guessing. The
+    /// verdict then becomes `error`.
     pub(crate) fn record_ambiguous(&self, reason: String) {
         self.0.shared.record_ambiguous(reason);
     }
 
-    /// Records an ambiguous observation unless the history already has it.
+    /// Like [`Self::record_ambiguous`], but does nothing if the same reason was already recorded.
     pub(crate) fn record_ambiguous_once(&self, reason: &str) {
         self.0.shared.record_ambiguous_once(reason);
     }
 
-    /// Returns whether the caller is a process that is being killed or has exited.
+    /// Returns whether `caller` is a process that is being killed or has exited.
     pub(crate) fn is_exiting(&self, caller: &Caller) -> bool {
         self.0.shared.is_exiting(caller)
     }
@@ -240,8 +242,8 @@ impl Coordinator {
         &self.0.pending_work
     }
 
-    /// Decides what happens to a request. The faults that the request triggers act first. If they
-    /// let the request through, the active outages are applied next.
+    /// Decides what happens to a request. The faults that the request triggers are applied first.
+    /// If those faults leave the request unchanged, the active outages are applied next.
     async fn decide_before(&self, call: &Call, messages: &BTreeSet<MessageName>) -> RequestAction {
         if self.0.shared.is_exiting(&call.caller) {
             let description = "dropped because the caller is exiting";
@@ -300,7 +302,8 @@ impl Coordinator {
         }
     }
 
-    /// Decides what happens to a reply: first the triggered faults, then the outages.
+    /// Decides what happens to a reply. The faults that the reply triggers are applied first, and
+    /// the active outages second.
     async fn decide_after(&self, call: &Call, reply: &Reply, deliverable: bool) -> ReplyAction {
         {
             let state = &mut *self.0.shared.state();
@@ -311,7 +314,8 @@ impl Coordinator {
         }
         let matched = self.0.triggers.match_call(call, Some(reply));
         if !deliverable || self.0.shared.is_exiting(&call.caller) {
-            // The caller is gone, but the call took effect, so it still reached its stages.
+            // The calling process cannot receive the reply. The call still took effect, so record
+            // the stages that it reached.
             self.0.stages.record_hits(call, matched.hits).await;
             return ReplyAction::Disconnect(CloseMode::Close);
         }
@@ -354,8 +358,9 @@ impl Coordinator {
         decision
     }
 
-    /// Records the stages that a call reached and applies the faults that it triggers. The call is
-    /// marked as held until this function returns or the caller exits.
+    /// Records the stages that a call reached and applies the faults that it triggers. Until this
+    /// function returns or the calling process exits, the call is marked as held, which keeps the
+    /// system from counting as idle.
     async fn hold_and_apply_faults(
         &self,
         call: &Call,
@@ -561,14 +566,14 @@ impl Interceptor for Coordinator {
     }
 }
 
-/// A weak handle to the coordinator that is filled in later. Stub services need this handle because
-/// they start before the coordinator exists. It is weak so that they do not keep the coordinator
-/// alive.
+/// A handle to the coordinator that starts empty and is filled in later. Stub services need this
+/// handle because they start before the coordinator exists. The handle is a weak reference, so that
+/// the stubs do not keep the coordinator alive.
 #[derive(Clone, Default)]
 pub(crate) struct CoordinatorSlot(Arc<OnceLock<Weak<CoordinatorInner>>>);
 
 impl CoordinatorSlot {
-    /// Sets the coordinator. Panics if it is called twice.
+    /// Sets the coordinator. Panics if a coordinator was already set.
     pub(crate) fn set(&self, coordinator: &Coordinator) {
         let set = self.0.set(Arc::downgrade(&coordinator.0));
         assert!(set.is_ok(), "the coordinator is set only once");

@@ -29,7 +29,7 @@ impl OutageFilter {
         }
     }
 
-    /// Returns the outage that acts on a call before it is forwarded.
+    /// Returns the outage to apply to `call` before it is forwarded, if there is one.
     fn outage_before(
         &self,
         call: &Call,
@@ -45,7 +45,8 @@ impl OutageFilter {
             state.interventions.set_reply_outage(call.id, outage);
             return None;
         }
-        // A connection that was opened before the listener closed can still make one call.
+        // A connection that was opened before the outage began can still make its first call. If
+        // the server itself is suspended or killed, the proxy does not need to interfere.
         let is_allowed =
             outage.1.needs_dedicated_server() || (is_first && armed.refuses_connections());
         (!is_allowed).then_some(outage)
@@ -104,7 +105,8 @@ impl OutageFilter {
         RequestAction::Forward
     }
 
-    /// Applies an outage to a reply, if the outage matched the request.
+    /// Applies an outage to the reply to `call`, if `outage_before` selected an outage for that
+    /// reply.
     pub(super) async fn filter_reply(&self, call: &Call) -> ReplyAction {
         let Some((id, effect)) = self.shared.state().interventions.take_reply_outage(call.id)
         else {
@@ -157,8 +159,8 @@ impl OutageFilter {
         self.shared.wait_until(|| has_ended().then_some(())).await;
     }
 
-    /// Records what an outage did to a call. Ends the outage if it was limited to a number of calls
-    /// and this was the last one.
+    /// Records what an outage did to a call. If the outage is limited to a number of calls and has
+    /// now reached that number, ends the outage.
     fn record_affected_call(
         &self,
         id: FaultId,

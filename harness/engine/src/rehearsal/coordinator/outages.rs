@@ -1,4 +1,4 @@
-//! Applies outages to proxy listeners and servers.
+//! Applies outages to the servers of dependencies and to the listening sockets of their proxies.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -107,7 +107,8 @@ impl Outages {
         }
     }
 
-    /// Retries [`Self::probe_refusal`] for each unconfirmed outage that refuses connections.
+    /// Calls [`Self::probe_refusal`] again for each outage that should refuse connections but is
+    /// not confirmed yet.
     async fn probe_refusals(&self) {
         let unconfirmed: Vec<(FaultId, CallFilter)> = {
             let state = self.shared.state();
@@ -124,9 +125,9 @@ impl Outages {
         }
     }
 
-    /// Confirms that an outage refuses connections by trying to connect to each listener. The proxy
-    /// cannot confirm this itself, because the kernel refuses a connection before the proxy sees
-    /// it.
+    /// Tries to connect to each affected listener, to confirm that the outage refuses connections.
+    /// A proxy cannot confirm this itself, because the kernel refuses the connection before the
+    /// proxy sees it.
     async fn probe_refusal(&self, id: FaultId, calls: &CallFilter) {
         let listeners = self.shared.state().connections.listeners_for(calls);
         for (address, _) in listeners {
@@ -161,7 +162,7 @@ impl Outages {
         }
     }
 
-    /// Describes the outages that will end on their own.
+    /// Describes the outages that will start or end without a scenario step.
     pub(crate) fn temporary_outages(&self) -> Vec<String> {
         self.shared.state().faults.temporary_outages()
     }

@@ -1,9 +1,11 @@
 //! Sends signals to the process that made a call, and guarantees that a triggered kill completes.
 //!
-//! All proxies of a process share a *gate*. Once the gate is closed, they forward nothing. When a
-//! kill triggers, the harness closes the gate and records the trigger under one lock, so no more
-//! bytes from the process get through. The process would then hang forever unless it is killed.
-//! [`PendingKill`] therefore sends the signal even if its task is canceled.
+//! All proxies of a process share a *gate*. Once the gate is closed, those proxies forward nothing.
+//! When a fault triggers a kill, the harness closes the gate and records the trigger while holding
+//! one lock. As a result, no bytes from the process are forwarded after the trigger.
+//!
+//! A process whose gate is closed would hang forever if it were not killed. [`PendingKill`]
+//! therefore sends SIGKILL even if the task that was handling the call is canceled.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +19,7 @@ use super::fault_log::FaultLog;
 use super::shared::{Shared, State};
 use crate::rehearsal::tracking::lifecycles::Lifecycle;
 
-/// Sends signals on behalf of faults.
+/// Sends the signals that faults request.
 #[derive(Clone)]
 pub(crate) struct Signals {
     shared: Arc<Shared>,
@@ -29,7 +31,8 @@ impl Signals {
         Self { shared, log }
     }
 
-    /// Sends all requested signals, SIGKILL last. Returns the fault that requested the kill.
+    /// Sends all requested signals, with SIGKILL last. Returns the first fault that requested
+    /// SIGKILL, if any.
     pub(super) async fn signal_all(
         &self,
         call: &Call,
@@ -54,18 +57,19 @@ impl Signals {
         killer
     }
 
-    /// Sends a signal on behalf of faults and waits until its effect is observed.
+    /// Sends `signal` to the process that made `call`, and waits until its effect is observed.
+    /// Records the outcome for each of `faults`.
     async fn send_signal(&self, call: &Call, faults: Vec<FaultId>, signal: Signal) {
         let Some(incarnation) = call.caller.incarnation() else {
             let reason = "the call came from the client, not from a process".to_owned();
             return self.log.record_outcome_for_all(faults, &Err(reason));
         };
-        // Use a separate task. The proxy drops this future when the client disconnects, and the
-        // kill must continue.
+        // Use a separate task, because the proxy drops this future when the process disconnects.
+        // The outcome of the signal must still be recorded.
         let _ = tokio::spawn(self.signal_and_record(incarnation, faults, signal)).await;
     }
 
-    /// Waits until a suspended caller resumes or exits.
+    /// If the process that made `call` is suspended, waits until it resumes or exits.
     async fn wait_while_suspended(&self, call: &Call) {
         let Some(incarnation) = call.caller.incarnation() else {
             return;
@@ -78,7 +82,7 @@ impl Signals {
             .await;
     }
 
-    /// Suspends the caller, and resumes it after the longest of the pauses.
+    /// Suspends the process that made `call`, and resumes it after the longest of `pauses`.
     pub(super) async fn pause(&self, call: &Call, pauses: &[(FaultId, Duration)]) {
         let Some(longest) = pauses.iter().map(|(_, pause)| *pause).max() else {
             return;
@@ -90,7 +94,7 @@ impl Signals {
         else {
             return;
         };
-        // Use a separate task, so that the caller resumes even if the call is dropped.
+        // Use a separate task, so that the process is resumed even if this future is dropped.
         let resume = tokio::spawn(async move {
             tokio::time::sleep(longest).await;
             injector.signal(incarnation, Signal::SIGCONT, None).await
@@ -119,8 +123,8 @@ impl Signals {
         }
     }
 
-    /// Closes the gate of a process that a fault will kill. Call this while holding the state lock,
-    /// and before recording the trigger.
+    /// Closes the gate of a process that a fault will kill. Call this method while holding the
+    /// state lock, and before recording the trigger.
     pub(super) fn prepare_kill(
         &self,
         state: &mut State,
@@ -136,7 +140,8 @@ impl Signals {
     }
 }
 
-/// A kill that has been triggered but not sent. Dropping it sends the signal.
+/// A guard for a kill that has been triggered but not carried out. Dropping the guard sends
+/// SIGKILL.
 pub(super) struct PendingKill {
     signals: Signals,
     caller: Incarnation,
@@ -144,7 +149,8 @@ pub(super) struct PendingKill {
 }
 
 impl PendingKill {
-    /// Consumes the guard without sending the signal. The caller must send it instead.
+    /// Consumes the guard without sending SIGKILL. The code that calls this method must send the
+    /// signal itself.
     fn disarm(mut self) {
         self.fault = None;
     }
@@ -152,7 +158,8 @@ impl PendingKill {
 
 impl Drop for PendingKill {
     fn drop(&mut self) {
-        // The runtime is only missing during shutdown, when there is nothing left to kill.
+        // The Tokio runtime is unavailable only during shutdown, when there is nothing left to
+        // kill.
         if let Some(fault) = self.fault.take()
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {

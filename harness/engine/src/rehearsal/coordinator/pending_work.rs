@@ -1,9 +1,9 @@
 //! Finds the work that keeps the system from being idle, based on the observed calls.
 //!
-//! Queue lengths are not included, because `IdleWaiter` queries them.
+//! This module does not check whether the queues are empty. `IdleWaiter` does that.
 //!
-//! An *effect* is anything that changes the state of a message: a queue operation, a write or
-//! reaching a stage. A *timer* is a periodic task under `background` in the manifest, and a *tick*
+//! An *effect* is an event that changes the state of a message: a queue operation, a write or a
+//! stage hit. A *timer* is a periodic task that the manifest lists under `background`, and a *tick*
 //! is one run of that task.
 
 use std::collections::BTreeSet;
@@ -35,7 +35,8 @@ impl PendingWorkTracker {
         self.collect_reasons(starting, false)
     }
 
-    /// Like [`Self::reasons`], but does not require consumers to poll, because they are paused.
+    /// Like [`Self::reasons`], but for a system whose consumers are paused. These consumers are not
+    /// expected to poll.
     pub(crate) fn reasons_while_paused(&self, starting: &[String]) -> Vec<Reason> {
         self.collect_reasons(starting, true)
     }
@@ -86,7 +87,8 @@ impl PendingWorkTracker {
         reasons
     }
 
-    /// Returns the deliveries that `reason` refers to and that the queue is hiding from consumers.
+    /// Returns the deliveries that `reason` refers to, if their visibility timeout prevents other
+    /// consumers from receiving them.
     pub(crate) fn invisible_deliveries(&self, reason: &Reason) -> Vec<Delivery> {
         let state = self.shared.state();
         match reason {
@@ -106,7 +108,7 @@ impl PendingWorkTracker {
         }
     }
 
-    /// Adds the consumers that have not polled since their last effect.
+    /// Adds a reason for each consumer that has not polled since its last effect.
     fn add_consumers_not_polling(&self, state: &State, reasons: &mut Vec<Reason>) {
         let live = state.lifecycles.incarnations();
         for incarnation in live.filter(|one| !state.journal.is_left_suspended(one)) {
@@ -117,13 +119,14 @@ impl PendingWorkTracker {
                 let latest = state
                     .activity
                     .latest_receive(incarnation, dependency, queue);
-                // A consumer that waits for a wake-up signal does not poll again on its own.
+                // A consumer of a database table may wait to be woken up, for example by `NOTIFY`,
+                // instead of polling. Do not require a poll once it has been idle for a while.
                 if self.is_table(dependency)
                     && Self::has_been_idle(state, incarnation, TIMER_IDLE_AFTER)
                 {
                     continue;
                 }
-                // A broker keeps pushing to a consumer that has subscribed once.
+                // With a push protocol, a consumer subscribes once and never needs to poll again.
                 let is_pushed = self
                     .shared
                     .manifest()
@@ -133,7 +136,8 @@ impl PendingWorkTracker {
                 if is_pushed && latest.is_some() {
                     continue;
                 }
-                // If the manifest does not declare this consumer, it may have polled only once.
+                // The manifest does not say that this process consumes the queue, so the process
+                // may have polled once and never intend to poll again.
                 if !is_declared && Self::has_been_idle(state, incarnation, CONSUMER_IDLE_AFTER) {
                     continue;
                 }
@@ -155,9 +159,9 @@ impl PendingWorkTracker {
         known.is_some_and(|known| known.protocol.receive_mode() == Some(ReceiveMode::Claimed))
     }
 
-    /// Finds the long polls that began before their consumer's last effect. The consumer will not
-    /// poll again until such a poll times out. Returns the dependency, the queue and the sequence
-    /// number of the effect for each poll.
+    /// Finds the long polls that are still open and that began before their consumer's last effect.
+    /// The consumer cannot start a new poll until such a poll times out. For each poll, returns the
+    /// dependency, the queue, and the number of the history entry for that effect.
     pub(crate) fn stale_polls(&self) -> BTreeSet<(DependencyName, String, u64)> {
         let state = self.shared.state();
         let mut polls = BTreeSet::new();
@@ -182,7 +186,7 @@ impl PendingWorkTracker {
         polls
     }
 
-    /// Adds the timers that have not completed a tick since the last effect.
+    /// Adds a reason for each timer that has not completed a tick since the last effect.
     fn add_timers_not_ticked(&self, state: &State, reasons: &mut Vec<Reason>) {
         let last = state.activity.last_effect();
         for (index, background) in self.shared.manifest().background.iter().enumerate() {
@@ -206,8 +210,8 @@ impl PendingWorkTracker {
         }
     }
 
-    /// Returns whether a process has only polled for the last `duration` and has no open
-    /// transaction.
+    /// Returns whether a process has done nothing except poll for at least `duration`, and has no
+    /// open transaction.
     pub(crate) fn is_idle_for(&self, incarnation: &Incarnation, duration: Duration) -> bool {
         Self::has_been_idle(&self.shared.state(), incarnation, duration)
     }
@@ -218,8 +222,8 @@ impl PendingWorkTracker {
         !Self::has_open_work(state, &caller) && last.is_none_or(|last| last.elapsed() >= duration)
     }
 
-    /// Returns whether a caller has an open transaction or is waiting for a reply. Receive calls
-    /// are ignored.
+    /// Returns whether `caller` has an open transaction or is waiting for a reply. Waiting to
+    /// receive messages from a queue does not count.
     fn has_open_work(state: &State, caller: &Caller) -> bool {
         let is_work = |(call, owner): (CallId, &Caller)| {
             owner == caller && !state.activity.is_latest_receive(call)
@@ -234,8 +238,8 @@ impl PendingWorkTracker {
                 .open_calls(|open| open.has_transaction(caller) || open.all().any(is_work))
     }
 
-    /// Returns whether a timer has ticked since the last effect, and its process has no unfinished
-    /// call or transaction.
+    /// Returns whether a timer has ticked since the last effect. Also requires that the timer's
+    /// process has no unfinished call or transaction.
     pub(crate) fn has_ticked(&self, timer: usize, incarnation: &Incarnation) -> bool {
         let state = self.shared.state();
         let caller = Caller::Process(incarnation.clone());
@@ -247,14 +251,15 @@ impl PendingWorkTracker {
         ticked && !Self::has_open_work(&state, &caller)
     }
 
-    /// Returns whether a process of a role is held at a stage or suspended.
+    /// Returns whether any process with the given role is held at a stage or suspended.
     pub(crate) fn is_held(&self, role: &RoleName) -> bool {
         let state = self.shared.state();
         let mut stopped = state.lifecycles.in_state(Lifecycle::Suspended);
         state.interventions.holds_role(role) || stopped.any(|owner| owner.role == *role)
     }
 
-    /// Returns whether a role uses a dependency that is down until a scenario step ends the outage.
+    /// Returns whether a process with the given role uses a dependency that will stay down until a
+    /// scenario step ends the outage.
     pub(crate) fn is_blocked_by_outage(&self, role: &RoleName) -> bool {
         let state = self.shared.state();
         let down = state.faults.indefinite_outages(Some(role));
@@ -265,7 +270,8 @@ impl PendingWorkTracker {
         })
     }
 
-    /// Describes the active holds, suspensions and repeating faults.
+    /// Describes the processes that are held at a stage or suspended, and the faults that keep
+    /// being injected on every hit.
     pub(crate) fn active_interventions(&self) -> Vec<String> {
         let state = self.shared.state();
         let held = state.interventions.held_at_stages();
@@ -280,12 +286,12 @@ impl PendingWorkTracker {
         held.chain(stopped).chain(repeating).collect()
     }
 
-    /// Returns the sequence number of the latest effect.
+    /// Returns the number of the history entry for the latest effect.
     pub(crate) fn last_effect(&self) -> u64 {
         self.shared.state().activity.last_effect()
     }
 
-    /// Returns whether a running process consumes this queue of the manifest.
+    /// Returns whether a running process consumes `queue`, which is a name from the manifest.
     pub(crate) fn has_consumer(&self, dependency: &DependencyName, queue: &str) -> bool {
         let state = self.shared.state();
         let mut running = state.lifecycles.in_state(Lifecycle::Running);
@@ -296,14 +302,15 @@ impl PendingWorkTracker {
         })
     }
 
-    /// Returns the queues that need a consumer but have none, either in the manifest or in the
-    /// traffic.
+    /// Returns the queues that need a consumer, but for which no consumer has been declared in the
+    /// manifest or seen in the traffic.
     pub(crate) fn queues_without_consumer(&self) -> Vec<QueueRef> {
         self.shared.state().consumers.without_consumer()
     }
 
-    /// Records an ambiguous observation wherever the traffic contradicts the manifest. Returns a
-    /// warning for each setting that the harness had to infer from the traffic.
+    /// Records an `Ambiguous` event wherever the traffic contradicts the consumers that the
+    /// manifest declares. Returns a warning for each setting that the harness had to infer from the
+    /// traffic.
     pub(crate) fn check_consumers(&self) -> Vec<String> {
         let state = self.shared.state();
         let (mut inferred, ambiguities) = state.consumers.compare_with_manifest();
@@ -315,8 +322,8 @@ impl PendingWorkTracker {
     }
 }
 
-/// A timer counts as idle after making no call for this long.
+/// A timer's process counts as idle once it has made no call for this long.
 pub(crate) const TIMER_IDLE_AFTER: Duration = Duration::from_secs(1);
-/// A consumer counts as idle after doing nothing but poll for this long. The limit is generous
-/// because a worker may compute in a child process while its main process keeps polling.
+/// A consumer counts as idle once it has done nothing except poll for this long. The limit is high
+/// because a worker may process a job in a child process while its main process keeps polling.
 pub(crate) const CONSUMER_IDLE_AFTER: Duration = Duration::from_secs(10);

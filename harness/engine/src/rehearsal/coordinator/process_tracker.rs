@@ -39,7 +39,8 @@ impl ProcessTracker {
         self.shared.state().lifecycles.contains(incarnation)
     }
 
-    /// Waits for a process that may be exiting. Returns false if it keeps running.
+    /// Checks whether `caller` has exited, and waits briefly in case it is still exiting. Returns
+    /// false if the process keeps running.
     pub(super) async fn wait_for_exit(self, caller: Caller) -> bool {
         let Some(incarnation) = caller.incarnation() else {
             return false;
@@ -68,7 +69,7 @@ impl ProcessTracker {
         });
     }
 
-    /// Waits until a process has made the call that shows it is ready.
+    /// Waits until a process has made the call that the manifest defines as its sign of readiness.
     pub(crate) async fn wait_for_ready_call(&self, incarnation: &Incarnation) {
         self.shared
             .wait_until(|| {
@@ -127,7 +128,8 @@ impl ProcessTracker {
         orphans
     }
 
-    /// Returns whether all live processes of a role are suspended permanently.
+    /// Returns whether the role has at least one live process, and all its live processes are
+    /// suspended permanently.
     pub(crate) fn are_all_left_suspended(&self, role: &RoleName) -> bool {
         let state = self.shared.state();
         let mut incarnations = state
@@ -143,7 +145,7 @@ impl ProcessTracker {
         self.shared.state().journal.is_left_suspended(incarnation)
     }
 
-    /// Records that a process was reaped, and returns the cause of its exit.
+    /// Records that a process has exited, and returns the cause of the exit.
     pub(crate) fn record_exited(
         &self,
         incarnation: &Incarnation,
@@ -197,8 +199,8 @@ impl ProcessTracker {
         cause
     }
 
-    /// Records that all connections of an exited process have closed. Returns its in-flight
-    /// deliveries.
+    /// Records that all connections of an exited process have closed. Returns the deliveries that
+    /// the process still had in flight.
     pub(crate) fn record_drained(&self, incarnation: &Incarnation) -> Vec<Delivery> {
         let state = self.shared.state();
         let orphans = state.journal.in_flight(Some(incarnation));
@@ -213,7 +215,7 @@ impl ProcessTracker {
         self.shared.state().connections.proxy_ports(dependency)
     }
 
-    /// Describes which process first stopped consumption, and why.
+    /// Describes which process was the first to stop consuming messages, and why.
     pub(crate) fn consumer_stop(&self) -> Option<String> {
         self.shared
             .state()
@@ -222,5 +224,5 @@ impl ProcessTracker {
     }
 }
 
-/// How long a process may take to be reaped after its connections close.
+/// How long to wait for a process to exit after its connections have closed.
 const REAP_TIMEOUT: Duration = Duration::from_secs(1);

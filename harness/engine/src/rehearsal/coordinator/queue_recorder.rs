@@ -14,7 +14,7 @@ use crate::rehearsal::correlation::deferred::RecordKind;
 use crate::rehearsal::correlation::delivered_message::DeliveredMessage;
 use crate::rehearsal::correlation::unattributed::TrafficKind;
 
-/// Turns the effects of queue calls into history entries.
+/// Records in the history what each call did to a queue.
 #[derive(Clone)]
 pub(crate) struct QueueRecorder {
     shared: Arc<Shared>,
@@ -26,8 +26,8 @@ impl QueueRecorder {
         Self { shared, messages }
     }
 
-    /// Records what a queue call did and learns the IDs in it. If the call delivered a message that
-    /// no live process received, returns that delivery.
+    /// Records what `call` did to a queue, and tells the correlator about the IDs involved. If the
+    /// call delivered a queue message that never reached a live process, returns that delivery.
     pub(super) fn apply_queue_effect(
         &self,
         call: &Call,
@@ -223,8 +223,8 @@ struct QueueMessage {
     item: serde_json::Value,
 }
 
-/// The IDs that may later identify the message of a history entry. `None` if the message is already
-/// known.
+/// The IDs that may later show which message a history entry belongs to. `None` if the message is
+/// already known.
 type PendingIds = Option<(Vec<IdCandidate>, RecordKind)>;
 
 fn deleted_event(
@@ -274,7 +274,7 @@ fn visibility_event(
     (event, pending)
 }
 
-/// Returns the IDs that may later identify a queue message, if it is still uncorrelated.
+/// Returns the ID to wait for, if the delivery has not been matched to a message yet.
 fn pending_ids(known: Option<&KnownDelivery>) -> PendingIds {
     let known = known.filter(|known| known.message.is_none())?;
     Some((

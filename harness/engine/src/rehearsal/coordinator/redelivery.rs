@@ -29,7 +29,8 @@ impl Redelivery {
             .deliveries(|all| all.unsettled_by_message(message))
     }
 
-    /// Ends the visibility timeouts of `deliveries` and waits until they are visible.
+    /// Ends the visibility timeouts of `deliveries`, and waits until the queue can deliver them
+    /// again.
     pub(crate) async fn expire_now(&self, deliveries: Vec<Delivery>) -> Result<(), ExpireError> {
         if deliveries.is_empty() {
             return Err(ExpireError::NotInFlight);
@@ -57,7 +58,8 @@ impl Redelivery {
                 .unwrap_or(0),
             None => 0,
         };
-        // The receiver may still be working, but no longer owns the delivery.
+        // The consumer that received the message may still be working on it, but no longer owns the
+        // delivery.
         self.shared.history().append(Event::Revoked { receipts });
         if visible == 0 {
             Err(ExpireError::StillOwned)
@@ -66,7 +68,8 @@ impl Redelivery {
         }
     }
 
-    /// Returns the deliveries in a lost reply, and records that no process owns them.
+    /// Returns the deliveries in a reply that never reached its consumer, and records that no
+    /// process owns those deliveries.
     pub(super) fn orphan_lost_deliveries(&self, call: &Call, reply: &Reply) -> Vec<Delivery> {
         let state = self.shared.state();
         let is_alive = call
@@ -74,8 +77,8 @@ impl Redelivery {
             .incarnation()
             .is_some_and(|caller| state.lifecycles.contains(caller));
         if !is_alive {
-            // If the process has exited, its deliveries are released once its connections have
-            // closed.
+            // The process has exited. All its deliveries are requeued later, when its connections
+            // have closed.
             return Vec::new();
         }
         let mut orphans = Vec::new();
@@ -89,7 +92,8 @@ impl Redelivery {
         orphans
     }
 
-    /// Records that a live process no longer owns these deliveries.
+    /// Records that these deliveries no longer have an owner, even though the process that
+    /// requested them is still running.
     pub(super) fn record_orphans(&self, orphans: &[Delivery]) {
         if !orphans.is_empty() {
             let receipts = orphans.iter().map(|it| it.receipt.clone()).collect();
@@ -110,16 +114,16 @@ pub enum ExpireError {
     /// The message is not in flight.
     NotInFlight,
     /// The requested queue message does not exist. The field is the number of queue messages that
-    /// were sent.
+    /// do exist for the message.
     NoSuchQueueMessage(usize),
     /// The harness cannot end visibility timeouts on this queue.
     NoVisibilityTimeout(String),
-    /// The queue left the message with its consumer.
+    /// The queue did not make the message visible, so its current consumer still owns it.
     StillOwned,
 }
 
 impl ExpireError {
-    /// Describes the error. `subject` names the message or queue message.
+    /// Describes the error. `subject` is the name to show for the message or queue message.
     pub fn describe(&self, subject: &impl std::fmt::Display) -> String {
         match self {
             Self::NotInFlight => format!("{subject} is not in flight"),

@@ -1,8 +1,8 @@
 //! The state that the coordinator's components share, and the one lock that guards it.
 //!
-//! There is one lock because some decisions span several components. For example, a kill updates
-//! the fault's counter, blocks the process's traffic and records the trigger. No other call may run
-//! between these steps.
+//! A single lock is used because some decisions involve several components. For example, to trigger
+//! a kill, the harness updates the fault's counter, blocks the process's traffic and records the
+//! trigger. No other call may be handled between these steps.
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
@@ -28,10 +28,10 @@ use crate::rehearsal::tracking::journal::Journal;
 use crate::rehearsal::tracking::lifecycles::{Lifecycle, Lifecycles};
 use crate::rehearsal::tracking::terminal_stages::TerminalStages;
 
-/// Carries out the coordinator's decisions on processes and queues.
+/// Sends signals to processes and requeues messages when the coordinator asks for it.
 pub(crate) trait Injector: Send + Sync {
-    /// Sends a signal and returns a description of the observed result. For SIGKILL, returns once
-    /// the process has been reaped.
+    /// Sends a signal and returns a description of the observed result. For SIGKILL, the future
+    /// completes only after the process has exited.
     fn signal(
         &self,
         incarnation: Incarnation,
@@ -39,14 +39,14 @@ pub(crate) trait Injector: Send + Sync {
         fault: Option<FaultId>,
     ) -> BoxFuture<'static, Result<String, String>>;
 
-    /// Returns the process of an incarnation while it runs.
+    /// Returns a handle to an incarnation's process, or `None` if that process is not running.
     fn process(&self, incarnation: Incarnation) -> BoxFuture<'static, Option<Child>>;
 
-    /// Makes deliveries that have no owner visible immediately.
+    /// Immediately ends the visibility timeouts of deliveries that no process owns.
     fn expire(&self, orphans: Vec<Delivery>) -> BoxFuture<'static, ()>;
 
-    /// Takes deliveries away from their consumers, even with `--real-time`. Returns how many became
-    /// visible.
+    /// Ends the visibility timeouts of deliveries that a consumer still owns. This happens even if
+    /// the user passed `--real-time`. Returns the number of queue messages that became visible.
     fn force_visible(&self, deliveries: Vec<Delivery>) -> BoxFuture<'static, usize>;
 
     /// Repeats a request to a dependency after a delay, bypassing the proxies.
@@ -82,12 +82,14 @@ impl State {
         )
     }
 
-    /// Sets whether each proxy listener must refuse connections.
+    /// Tells each proxy listener whether to refuse connections. Returns each listener with that
+    /// setting.
     pub(super) fn update_listeners(&self) -> Vec<(ListenerControl, bool)> {
         self.connections.set_refusals(&self.faults)
     }
 
-    /// Returns all faults except outages and partitions, with their progress.
+    /// Returns all faults except outages and partitions, and how often each was triggered and
+    /// confirmed.
     pub(super) fn per_hit_faults(&self) -> impl Iterator<Item = (&ArmedFault, FaultCounts)> {
         let faults = self.faults.per_hit();
         faults.map(|armed| (armed, self.journal.fault_counts(armed.id)))
@@ -106,7 +108,8 @@ pub(super) struct Shared {
     manifest: Arc<Manifest>,
     history: Arc<History>,
     queues: Arc<QueueNames>,
-    /// Weak, because the injector holds the coordinator.
+    /// The injector. This reference is weak to avoid a cycle, because the injector holds the
+    /// coordinator.
     injector: OnceLock<Weak<dyn Injector>>,
     state: Mutex<State>,
 }
@@ -149,7 +152,7 @@ impl Shared {
         self.injector.get()?.upgrade()
     }
 
-    /// Records an ambiguous observation unless the history already has it.
+    /// Like [`Self::record_ambiguous`], but does nothing if the same reason was already recorded.
     pub(super) fn record_ambiguous_once(&self, reason: &str) {
         self.state().journal.record_ambiguous_once(reason);
     }
@@ -166,7 +169,7 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until `f` returns a value, calling it again after each new history entry.
+    /// Waits until `f` returns `Some`. Calls `f` again after each new history entry.
     pub(super) async fn wait_until<T>(&self, mut f: impl FnMut() -> Option<T>) -> T {
         let mut last = self.history.watch();
         loop {
@@ -174,12 +177,14 @@ impl Shared {
             if let Some(found) = f() {
                 return found;
             }
-            // This cannot fail, because the history owns the sender.
+            // `changed` fails only if the channel's sender is dropped, and the history keeps the
+            // sender alive.
             let _ = last.changed().await;
         }
     }
 
-    /// Records an ambiguous observation, which makes the verdict an error.
+    /// Records that the harness saw something that it cannot interpret without guessing. The
+    /// verdict then becomes `error`.
     pub(super) fn record_ambiguous(&self, reason: String) {
         self.history.append(Event::Ambiguous { reason });
     }
@@ -213,7 +218,8 @@ impl Shared {
     }
 }
 
-/// Marks a call as held until the guard is dropped.
+/// Marks a call as held by the harness until the guard is dropped. The system is not idle while a
+/// call is held.
 pub(super) struct HeldGuard<'a> {
     shared: &'a Shared,
     call: CallId,

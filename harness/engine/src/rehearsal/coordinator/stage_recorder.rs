@@ -1,4 +1,4 @@
-//! Records that a message has reached a stage. Each such event is called a *stage hit*.
+//! Records stage hits. A *stage hit* occurs when a process reaches a stage for a message.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,8 +39,8 @@ impl StageRecorder {
         }
     }
 
-    /// Returns the stage hit that a checkpoint request reports. Fails if the request names no valid
-    /// stage.
+    /// If `call` is a checkpoint request, returns the stage hit that it reports. Fails if the
+    /// request does not name a valid stage.
     pub(super) fn checkpoint(&self, call: &Call) -> Result<Vec<StageHit>, String> {
         let (Some(announcement), Some(incarnation)) =
             (announcement(call), call.caller.incarnation())
@@ -73,7 +73,8 @@ impl StageRecorder {
         }])
     }
 
-    /// Records the stage hits of a call, one for each message.
+    /// Records the stage hits of a call. A call that belongs to several messages gets one history
+    /// entry for each message.
     pub(super) async fn record_hits(
         &self,
         call: &Call,
@@ -183,7 +184,7 @@ impl StageRecorder {
         recorded
     }
 
-    /// Registers a new message if the system creates one at this stage.
+    /// Registers a new message if the manifest says that the system creates a job at this stage.
     fn register_created_message(
         &self,
         call: &Call,
@@ -212,7 +213,8 @@ impl StageRecorder {
         self.messages.resolve(&mut guard);
     }
 
-    /// Appends placeholder entries in case the hit later turns out to belong to more messages.
+    /// Appends placeholder entries to the history and returns their numbers. If an unknown ID in
+    /// the call later identifies another message, one placeholder becomes that message's stage hit.
     fn reserve_entries(
         &self,
         call: &Call,
@@ -233,17 +235,19 @@ impl StageRecorder {
     }
 }
 
-/// The message that a stage hit belongs to, as far as it is known.
+/// The message that a stage hit has been attributed to so far.
 #[derive(Debug)]
 pub(super) struct HitAttribution {
     pub(super) message: Option<MessageName>,
-    /// The message that the hit probably belongs to, while its job ID is still unknown.
+    /// A guess at the message. It is used while the job ID in the call is still unknown.
     pub(super) presumed: Option<MessageName>,
-    /// The number of the deferred record, if the hit is still waiting for an ID.
+    /// The number of the correlator's deferred record, which will assign the message once an ID is
+    /// known. `None` if the hit is not waiting for an ID.
     pub(super) deferred: Option<u64>,
 }
 
-/// Returns one item for each message, or a single `None`.
+/// Wraps each message in `Some`. If there are no messages, returns `[None]`, so that the caller
+/// still handles the hit once.
 pub(super) fn each_or_none(messages: BTreeSet<MessageName>) -> Vec<Option<MessageName>> {
     if messages.is_empty() {
         vec![None]

@@ -1,7 +1,7 @@
 //! Collects every call in normalized form. The resulting list is called the *survey*.
 //!
-//! `rehearse explore` uses the survey to find crash points. It also explains why a fault never
-//! matched a call.
+//! `rehearse explore` uses the survey to find crash points. The harness also uses the survey to
+//! explain why a fault never matched a call.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -37,7 +37,8 @@ impl Survey {
         self.entries().get_or_insert_default();
     }
 
-    /// Returns the collected calls, correlated with the IDs that are known now.
+    /// Returns the collected calls. Each call is matched to messages using the IDs that are known
+    /// now.
     pub(crate) fn calls(&self) -> Vec<SurveyedCall> {
         let stored = self.entries().clone().unwrap_or_default();
         let state = self.shared.state();
@@ -128,8 +129,9 @@ impl Survey {
         call.caller.incarnation().cloned()
     }
 
-    /// Finds the faults whose call never happened and records them as unconfirmed. The reason lists
-    /// the most similar calls.
+    /// Finds the faults that target a call but were never triggered, and records them as
+    /// unconfirmed. If no call matched a fault's pattern, the recorded reason lists the most
+    /// similar calls.
     pub(crate) fn report_untriggered_faults(&self) {
         let entries = self.entries().clone().unwrap_or_default();
         let untriggered: Vec<_> = {
@@ -190,19 +192,21 @@ pub struct SurveyedCall {
     pub call: CallId,
     pub incarnation: Incarnation,
     pub normalized: NormalizedCall,
-    /// The messages that the request identifies.
+    /// The messages that the call belongs to, judging by the request alone.
     pub before: Vec<MessageName>,
-    /// The messages that the request and reply identify together. `None` if the call had no effect.
+    /// The messages that the call belongs to, judging by both the request and the reply. `None` if
+    /// the call had no effect.
     pub after: Option<Vec<MessageName>>,
     /// Whether the call made a durable change.
     pub durable: bool,
-    /// Whether an ID in the call identified the messages. If false, they were inferred from the
-    /// message that the caller had in flight.
+    /// Whether an ID in the call identified the messages. If false, the call is attributed to the
+    /// one message that the calling process had in flight, if any.
     pub has_id: bool,
 }
 
 impl SurveyedCall {
-    /// Returns the messages of the call, preferring those from its reply.
+    /// Returns the messages that the call belongs to: `after` if it has any, and `before`
+    /// otherwise.
     pub fn messages(&self) -> &[MessageName] {
         match &self.after {
             Some(after) if !after.is_empty() => after,
@@ -211,7 +215,8 @@ impl SurveyedCall {
     }
 }
 
-/// A call, stored until its IDs are known.
+/// A call that has not been matched to messages yet. Matching is postponed because a job ID may
+/// become known only later.
 #[derive(Clone, Debug)]
 struct StoredCall {
     call: CallId,
@@ -226,16 +231,17 @@ struct StoredCall {
 #[derive(Clone, Debug)]
 struct CorrelationInput {
     subjects: Vec<Subject>,
-    /// The caller's in-flight message at the time, if it had exactly one.
+    /// The message that the calling process had in flight at the time of the call, if it had
+    /// exactly one.
     in_flight: Option<MessageName>,
 }
 
-/// Returns whether this is the checkpoint endpoint. Its requests are not calls to a dependency.
+/// Returns whether `dependency` is the harness's checkpoint endpoint instead of a real dependency.
 pub(super) fn is_checkpoint(dependency: &DependencyName) -> bool {
     dependency.as_str() == checkpoint::DEPENDENCY
 }
 
-/// Returns the parsed checkpoint request, if the call is one.
+/// If `call` is a checkpoint request, returns the stage and the IDs that it reports.
 pub(super) fn announcement(call: &Call) -> Option<Announcement> {
     is_checkpoint(&call.dependency).then(|| call.request.inner().announcement())?
 }

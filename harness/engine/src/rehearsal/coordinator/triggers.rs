@@ -1,8 +1,8 @@
 //! Finds the stages that a call reaches and the faults that it triggers.
 //!
-//! Each call is matched twice: before it is forwarded, and after its reply arrives. [`Side`] says
-//! which of the two is meant. A *hit* occurs when a call reaches a point that a fault can target. A
-//! [`Subject`] is one row or batch entry of a call.
+//! Each call is examined twice: before it is forwarded ([`Side::Before`]), and after its reply
+//! arrives ([`Side::After`]). A *hit* occurs when a call reaches a stage, matches a fault's call
+//! pattern, or submits a message. A [`Subject`] is one row or batch entry in a call.
 
 use std::fmt;
 use std::sync::Arc;
@@ -53,7 +53,8 @@ impl Triggers {
         }
     }
 
-    /// Matches a call before it is forwarded, or with its reply.
+    /// Finds the stages and fault targets that `call` matches. `reply` is `None` if the call has
+    /// not been forwarded yet.
     pub(super) fn match_call(&self, call: &Call, reply: Option<&Reply>) -> Matched {
         let (manifest, queues) = (&**self.shared.manifest(), self.shared.queues());
         let side = reply.map_or(Side::Before, |_| Side::After);
@@ -80,7 +81,7 @@ impl Triggers {
         Matched { hits, targets }
     }
 
-    /// Returns the normalized call and its subjects, if any fault targets the call at `side`.
+    /// Returns a [`Target::Call`] if `call` matches the call pattern of an active fault at `side`.
     fn targeted_call(&self, call: &Call, side: Side, reply: Option<&Reply>) -> Option<Target> {
         let normalized = call.normalize(self.shared.manifest(), self.shared.queues());
         let is_targeted = self.shared.state().faults.waiting_for_hits().any(|armed| {
@@ -97,7 +98,7 @@ impl Triggers {
         Some(Target::Call(normalized, subjects))
     }
 
-    /// Triggers the faults that act on the call itself.
+    /// Triggers the faults that are waiting for `target` at `side`.
     pub(super) fn trigger_at(
         &self,
         call: &Call,
@@ -125,7 +126,8 @@ impl Triggers {
             }
             Target::Call(normalized, mut subjects) => {
                 let hit_point = HitPoint::Call(&normalized);
-                // A Redis command without IDs has no subjects.
+                // A Redis command that contains no IDs has no subjects. Add an empty subject, so
+                // that the command can still trigger a fault.
                 if subjects.is_empty() {
                     subjects.push(Subject::default());
                 }
@@ -178,7 +180,8 @@ impl Triggers {
     }
 
     /// Triggers the faults for one hit, even if the hit's message is only a guess. If `side` is
-    /// `None`, selects the faults that act whenever their stage is reached.
+    /// `None`, selects the faults that are injected at the moment that the manifest defines for the
+    /// stage.
     pub(super) fn trigger_for(
         &self,
         call: &Call,
@@ -197,8 +200,9 @@ impl Triggers {
         let message = attribution
             .message
             .or_else(|| self.shared.state().correlator.resolved(deferred));
-        // If the API crashes during a submission, it never returns the job ID. The presumed message
-        // could then never be confirmed, so treat it as certain.
+        // If a fault kills the process that is handling a submission, that process never returns
+        // the job ID. A guess about the message could then never be confirmed, so treat the guess
+        // as certain.
         let caller = call.caller.incarnation().map(|caller| &caller.role);
         let is_api = caller.is_some() && caller == self.shared.manifest().messages.submit.role();
         let is_submitted = |it: &MessageName| {
@@ -231,8 +235,8 @@ impl Triggers {
         triggered
     }
 
-    /// Returns two lists: the faults that a hit triggers, and the faults that cannot be decided
-    /// because the hit's message is unknown.
+    /// Returns two lists. The first contains the faults that the hit triggers. The second contains
+    /// the faults that the hit might trigger, depending on its message, which is still unknown.
     pub(super) fn trigger(
         &self,
         call: &Call,
@@ -294,15 +298,16 @@ pub(super) struct Matched {
     pub(super) targets: Vec<Target>,
 }
 
-/// A property of a call that an armed fault waits for.
+/// A way in which a call matches an active fault.
 pub(super) enum Target {
-    /// The call defines this stage, which may lie before or after the call.
+    /// The manifest uses the call to define a stage that a fault targets. The stage may be defined
+    /// as the moment before or after the call.
     Stage(StageHit),
     Call(NormalizedCall, Vec<Subject>),
     Submission,
 }
 
-/// The points that active faults are waiting for, for one caller and one [`Side`].
+/// A summary of what the active faults are waiting for, limited to one caller and one [`Side`].
 #[derive(Default)]
 struct Awaited {
     stages: Vec<StageName>,
@@ -332,7 +337,7 @@ impl Awaited {
     }
 }
 
-/// The location of a hit.
+/// The stage, call or submission at which a hit occurred.
 #[derive(Clone, Copy)]
 pub(super) enum HitPoint<'a> {
     Stage(&'a StageName),
@@ -389,7 +394,8 @@ fn is_targeted(
         (MessageFilter::Any, _) | (MessageFilter::Each, Some(_)) => Some(true),
         (MessageFilter::Each, None) => None,
         (MessageFilter::Only(_), Some(message)) => Some(armed.targets_message(message)),
-        // The caller's in-flight deliveries may rule out the targeted messages.
+        // The message is unknown. But if the calling process has only other messages in flight, the
+        // call cannot belong to a targeted message.
         (MessageFilter::Only(_), None) => {
             let in_flight = state.journal.possibly_in_flight(&call.caller);
             let armed = state.faults.get(fault);
@@ -400,8 +406,8 @@ fn is_targeted(
     }
 }
 
-/// Returns the caller's in-flight deliveries of `message`. If the caller has none, returns those of
-/// all processes.
+/// Returns the deliveries of `message` that the calling process has in flight. If that process has
+/// none, returns the deliveries of `message` that any process has in flight.
 fn in_flight(state: &State, call: &Call, message: Option<&MessageName>) -> Vec<Delivery> {
     let Some(message) = message else {
         return Vec::new();

@@ -15,7 +15,7 @@ pub(crate) struct Aliases {
 }
 
 impl Aliases {
-    /// Adds an ID of a message. Returns false if the ID is empty or already known.
+    /// Records that `id` identifies `message`. Returns false if the ID is empty or already known.
     pub(crate) fn learn(&mut self, id: &str, message: &MessageName) -> bool {
         if id.is_empty() || self.known.contains_key(id) {
             return false;
@@ -24,7 +24,7 @@ impl Aliases {
         true
     }
 
-    /// Returns all IDs with their messages.
+    /// Returns every known ID together with the message that it identifies.
     pub(crate) fn known(&self) -> &BTreeMap<String, MessageName> {
         &self.known
     }
@@ -44,7 +44,7 @@ impl Aliases {
             .collect()
     }
 
-    /// Returns the messages whose IDs are exactly equal to any of `values`.
+    /// Returns the messages that have an ID equal to one of `values`.
     pub(super) fn messages_of_values<'a>(
         &self,
         values: impl IntoIterator<Item = &'a String>,
@@ -63,8 +63,8 @@ impl Aliases {
             .is_some_and(|id| self.known.contains_key(id))
     }
 
-    /// Returns the messages that one row or batch entry identifies. Falls back to the IDs in the
-    /// rest of its transaction.
+    /// Returns the messages that the IDs in one row or batch entry identify. If there are none,
+    /// uses the IDs from the other statements in the same transaction.
     pub(super) fn messages_of_subject(&self, subject: &Subject) -> BTreeSet<MessageName> {
         let own = self.messages(&subject.ids);
         if own.is_empty() {
@@ -75,7 +75,7 @@ impl Aliases {
     }
 }
 
-/// An ID with at least this many characters is assumed not to occur in other text by chance.
+/// An ID with at least this many characters is assumed never to appear in unrelated text by chance.
 const MIN_UNIQUE_LEN: usize = 16;
 
 /// Returns the messages that `candidate` identifies. The candidate can be an ID, or a text that
@@ -93,7 +93,8 @@ pub(crate) fn identified_messages<'k>(
     if let Some(whole) = known.get(text) {
         return vec![whole];
     }
-    // A short ID can appear by chance between two punctuation characters in base64.
+    // Base64 text can contain a short ID by chance, such as `M1` in `gAJ+M1+A`. Accept only long
+    // IDs in such text.
     let is_encoded = search::decode_likely_base64(text).is_some();
     let embedded = occurrences(known, text.as_bytes())
         .into_iter()
@@ -115,7 +116,7 @@ pub(crate) fn identified_messages<'k>(
         .collect()
 }
 
-/// Returns whether a text contains an ID, plain or encoded.
+/// Returns whether `text` contains `id`, either directly or inside an encoding such as base64.
 pub(crate) fn contains_id(text: &IdCandidate, id: &str) -> bool {
     let known = BTreeMap::from([(id.to_owned(), MessageName::new(""))]);
     !identified_messages(&known, text).is_empty()
@@ -148,7 +149,7 @@ mod tests {
         );
         assert!(find(b"M10").is_empty());
         assert_eq!(find(b"X0190b2c4-7d1e-7c3fq"), BTreeSet::from(["M2".into()]));
-        // Pickled, compressed with zlib, and encoded as base64.
+        // This is a Python pickle that was compressed with zlib and then encoded as base64.
         let encoded_pickle = b"eJxrYKotZIhgZmBgyMpPKmSMEAKyDAwtDZKMkk10zVMMU3XNk43TCpmK9QDFOgmq";
         assert_eq!(find(encoded_pickle), BTreeSet::from(["M2".into()]));
         assert!(

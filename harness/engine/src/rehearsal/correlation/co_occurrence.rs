@@ -1,7 +1,9 @@
-//! Guesses which message an unknown ID belongs to, based on the values that appeared next to it.
+//! Guesses which message an unknown ID belongs to, based on the known IDs that appeared in the same
+//! row or body.
 //!
-//! The system often uses a job ID before the API has returned it. For example, it may insert a row
-//! that contains both the job ID and the message's key.
+//! The system often uses a job ID before it has returned that ID to the client. For example, it may
+//! insert a row that contains both the new job ID and the idempotency key of M1. The harness knows
+//! the key, so it guesses that the job ID belongs to M1.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,8 +11,8 @@ use rehearsal_core::ids::MessageName;
 
 use super::aliases::Aliases;
 
-/// Maps each value to the message that it appeared with. A value maps to `None` if it appeared with
-/// several messages.
+/// Maps each unknown value to the message whose ID appeared in the same row or body. A value maps
+/// to `None` if it appeared together with the IDs of several messages.
 #[derive(Debug, Default)]
 pub(crate) struct CoOccurrences(BTreeMap<String, Option<MessageName>>);
 
@@ -30,7 +32,8 @@ impl CoOccurrences {
         }
     }
 
-    /// Returns the message in `candidates` that `ids` appeared with, if there is exactly one.
+    /// Returns the message whose ID appeared together with one of `ids`. Only messages in
+    /// `candidates` are considered, and exactly one must match.
     pub(super) fn presume<'a>(
         &self,
         ids: impl IntoIterator<Item = &'a String>,

@@ -1,11 +1,12 @@
-//! Holds events whose message is not known yet.
+//! Keeps track of events that cannot be matched to a message yet.
 //!
-//! The client learns a job ID from the reply to its submission. By then the job may have been sent,
-//! received and started. Such events enter the history immediately, without a message. A *deferred
-//! record* fills in the message once the ID is known.
+//! The client learns a job ID from the reply to its submission. By then, the system may already
+//! have queued the job, and a worker may have started it. Such events are added to the history
+//! immediately, without a message. A *deferred record* fills in the message once the ID is known.
 //!
-//! In the meantime, a fault may act on a guess, called the *presumed* message. If the guess turns
-//! out to be wrong or is never confirmed, the harness records an ambiguous observation.
+//! In the meantime, the harness may guess the message in order to inject a fault. The guess is
+//! called the *presumed* message. If the guess turns out to be wrong or is never confirmed, the
+//! harness records an `Ambiguous` event, which makes the verdict `error`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
@@ -21,13 +22,14 @@ pub(crate) struct Deferrals {
     next: u64,
     all: BTreeMap<u64, DeferredRecord>,
     by_id: HashMap<String, Vec<u64>>,
-    /// Records indexed by a text that may contain an ID.
+    /// The numbers of the waiting records, indexed by a text in which an ID may be embedded.
     by_text: BTreeMap<IdCandidate, Vec<u64>>,
-    /// Records of queue messages, indexed by queue message ID.
+    /// The numbers of the records that describe queue messages, indexed by queue message ID.
     by_queue_message: HashMap<String, Vec<u64>>,
-    /// Records with an ID that has just become known.
+    /// The numbers of the records that are ready to be resolved, because one of their IDs has just
+    /// become known.
     due: Vec<u64>,
-    /// The messages of the resolved records.
+    /// The messages that each resolved record turned out to belong to.
     resolved: BTreeMap<u64, BTreeSet<MessageName>>,
 }
 
@@ -36,7 +38,7 @@ impl Deferrals {
         self.due.push(number);
     }
 
-    /// Returns the number of the next record whose ID became known.
+    /// Returns the number of the next record that is ready to be resolved.
     pub(super) fn pop_due(&mut self) -> Option<u64> {
         self.due.pop()
     }
@@ -62,7 +64,7 @@ impl Deferrals {
         self.resolved.entry(number).or_default().extend(messages);
     }
 
-    /// Returns the messages that a record has been resolved to.
+    /// Returns the messages that the record with this number turned out to belong to.
     pub(super) fn resolution(&self, number: u64) -> Option<&BTreeSet<MessageName>> {
         self.resolved.get(&number)
     }
@@ -103,8 +105,8 @@ impl Deferrals {
         self.next
     }
 
-    /// Removes a finished record from the indexes, so that its texts are no longer searched for new
-    /// IDs.
+    /// Removes a finished record from the indexes, so that newly learned IDs are no longer compared
+    /// with it.
     pub(crate) fn forget(&mut self, number: u64, deferred: &DeferredRecord) {
         let is_last = |waiting: &mut Vec<u64>| {
             waiting.retain(|one| *one != number);
@@ -125,7 +127,7 @@ impl Deferrals {
         }
     }
 
-    /// Returns the IDs that a queue message was sent or received with.
+    /// Returns the possible IDs that were found in a queue message when it was sent or received.
     pub(super) fn ids_of_queue_message(&self, message_id: &str) -> Vec<IdCandidate> {
         let numbers = self.by_queue_message.get(message_id).into_iter().flatten();
         let all = numbers.filter_map(|number| self.all.get(number));
@@ -134,13 +136,14 @@ impl Deferrals {
     }
 }
 
-/// A record whose message may become known later.
+/// An event that is waiting for an ID to show which message it belongs to.
 #[derive(Debug)]
 pub(crate) struct DeferredRecord {
-    /// The history entries that wait for a message.
+    /// The numbers of the history entries that still need a message.
     pub(crate) entries: VecDeque<u64>,
     pub(crate) ids: Vec<IdCandidate>,
-    /// Fallback IDs, used if none of `ids` is known.
+    /// IDs from the same transaction or from the caller's in-flight delivery. They are used if none
+    /// of `ids` is known.
     pub(crate) fallback_ids: Vec<IdCandidate>,
     /// The message that the first entry is assumed to belong to.
     pub(crate) guessed: Option<MessageName>,
@@ -159,7 +162,8 @@ pub(crate) enum RecordKind {
         /// Whether the reply omits the number of rows that the statement wrote.
         rows_unknown: bool,
         job: Option<String>,
-        /// The message that faults were told had reached the stage.
+        /// The message that was used when the stage hit was first checked against the triggers of
+        /// faults.
         reported: Option<MessageName>,
     },
     QueueMessage {
@@ -170,18 +174,20 @@ pub(crate) enum RecordKind {
     Entry,
 }
 
-/// A fault that acted on a call before the call's message was certain.
+/// A fault that was injected before the harness was certain which message the call belonged to.
 #[derive(Clone, Debug)]
 pub(crate) struct ProvisionalInjection {
     pub(crate) fault: String,
     pub(crate) location: String,
     pub(crate) assumed_message: MessageName,
-    /// Whether `assumed_message` was only presumed, rather than identified by an ID or a delivery.
+    /// Whether `assumed_message` was only a guess. If false, it came from a known ID or from the
+    /// message that the process had in flight.
     pub(crate) presumed: bool,
 }
 
 impl ProvisionalInjection {
-    /// Returns an explanation if the call turned out to belong to a different message.
+    /// Returns an error message if `messages` shows that the call did not belong to
+    /// `assumed_message`.
     pub(super) fn describe_if_wrong(&self, messages: &BTreeSet<MessageName>) -> Option<String> {
         if messages.is_empty() || messages.contains(&self.assumed_message) {
             return None;
@@ -197,7 +203,7 @@ impl ProvisionalInjection {
         ))
     }
 
-    /// Returns an explanation if the message was only a guess.
+    /// Returns an error message if `assumed_message` was only a guess.
     pub(super) fn describe_if_presumed(&self) -> Option<String> {
         self.presumed.then(|| {
             format!(
@@ -209,7 +215,7 @@ impl ProvisionalInjection {
     }
 }
 
-/// A fault that could not act because the call's message was unknown.
+/// A fault that was skipped because the harness did not know which message the call belonged to.
 #[derive(Clone, Debug)]
 pub(crate) struct UndecidedFault {
     pub(crate) fault: FaultId,

@@ -6,12 +6,14 @@ use serde_json::{Map, Value};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DeliveredMessage {
     pub(crate) body: String,
-    /// The attributes that the receiver asked for.
+    /// The message attributes that were delivered. A queue delivers only those that the consumer
+    /// requests.
     pub(crate) attributes: Map<String, Value>,
 }
 
 impl DeliveredMessage {
-    /// Builds the content from an item in the reply to a receive.
+    /// Creates a `DeliveredMessage` from `body` and the attributes in `item`. `item` is one of the
+    /// messages in the queue's reply.
     pub(crate) fn from_item(body: &str, item: &Value) -> Self {
         let attributes = item.get("MessageAttributes").and_then(Value::as_object);
         Self {

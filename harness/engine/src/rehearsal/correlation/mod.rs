@@ -1,36 +1,41 @@
 //! Decides which message a call or a queue message belongs to.
 //!
-//! Each row or batch entry of a call is correlated separately, and is called a [`Subject`]. A *hit*
-//! is the event that a subject reaches a stage.
+//! Each row or batch entry in a call is called a [`Subject`], and is correlated separately. A
+//! *stage hit* occurs when a subject reaches a stage.
 //!
 //! # Order of precedence
 //!
 //! [`Correlator::correlate`] uses the first of these rules that gives a result:
 //!
-//! 1. **Own IDs.** The relevant part of the call has a known ID: a message name or key, a job ID, a
-//!    queue message ID or a receipt. An ID always identifies the same message.
-//! 2. **Inherited IDs.** An ID elsewhere in the same transaction is known.
-//! 3. **Sole delivery.** The calling process holds exactly one delivery, and its message is known.
+//! 1. **Own IDs.** The subject contains a known ID. This can be a message's name or key, a job ID,
+//!    a queue message ID or a receipt handle. An ID always identifies the same message.
+//! 2. **Inherited IDs.** Another statement or command in the same transaction contains a known ID.
+//! 3. **Sole delivery.** The calling process has exactly one delivery in flight, and the harness
+//!    knows which message that delivery belongs to.
 //!
-//! A job ID is *outstanding* until the client receives it. While any job ID is outstanding, an
-//! unknown ID in a call may be that job ID. The next rules then guess the message. This *presumed*
-//! message can trigger a fault, but it is not written to the history:
+//! A job ID is *outstanding* from the submission until the client receives the ID. During that
+//! time, any unknown value in a call may be that job ID. Rules 4 to 6 therefore guess the message.
+//! The guess is called the *presumed* message. It can trigger a fault, but it is not written to the
+//! history:
 //!
-//! 4. **Co-occurrence.** An unknown ID appeared earlier next to exactly one message, and that
-//!    message's job ID is outstanding. The call's own IDs are tried first.
-//! 5. **Co-occurrence of the delivery.** The process holds one uncorrelated delivery, and rule 4
-//!    applies to the IDs in that delivery.
-//! 6. **Elimination.** Exactly one job ID is outstanding, so it is the only candidate. The process
-//!    must hold either no delivery or one uncorrelated delivery.
+//! 4. **Co-occurrence.** The subject contains an unknown value. In earlier calls, that value
+//!    appeared together with a known ID of exactly one message, whose job ID is outstanding. The
+//!    subject's own values are tried before inherited values.
+//! 5. **Co-occurrence in the delivery.** The process has exactly one delivery in flight, and its
+//!    message is unknown. Rule 4 is applied to the values in that delivery.
+//! 6. **Elimination.** Exactly one job ID is outstanding, so its message is the only candidate.
+//!    This rule does not apply if the process has several deliveries in flight, or one whose
+//!    message is known.
 //!
 //! The results of rules 2 to 6 are provisional while a job ID is outstanding. The harness keeps a
-//! [deferred] record, and corrects the result when one of the call's own IDs becomes known.
+//! [deferred] record, and corrects the result when a value in the subject turns out to be an ID.
 //!
-//! A call belongs to no message if a proxy reported all its IDs as unrelated. A stage that is
-//! marked `global` never has a message either.
+//! A proxy can report that an ID is *unrelated*, which means that it belongs to no message. A
+//! subject that has an unrelated ID and no known ID gets no message. Neither does a hit of a stage
+//! that the manifest marks as `global`.
 //!
-//! A queue message is correlated by rule 1. Otherwise, it may match a submission that got no reply,
-//! by co-occurrence. If both fail, the queue message is reported as [unattributed] when the
+//! A queue message is correlated by rule 1. If that fails, rule 4 is tried against the submissions
+//! that got no reply. If that fails too, the queue message is reported as [unattributed] when the
 //! rehearsal ends.
 //!
 //! # Short IDs
@@ -38,8 +43,9 @@
 //! Three length limits guard against accidental matches:
 //!
 //! - [`is_distinctive`](rehearsal_proxy::call::is_distinctive) rejects small numbers as IDs.
-//! - `MIN_EMBEDDED_LEN` in [`search`] is the shortest ID that is reported inside binary data.
-//! - `MIN_UNIQUE_LEN` in [`aliases`] is the shortest ID that matches without word boundaries.
+//! - `MIN_EMBEDDED_LEN` in [`search`] is the minimum length of an ID to search for in binary data.
+//! - `MIN_UNIQUE_LEN` in [`aliases`] is the minimum length at which an ID also matches as part of a
+//!   longer word.
 
 mod aliases;
 mod co_occurrence;
@@ -77,11 +83,11 @@ use crate::stage::StageHit;
 /// A stage hit whose message became known after the hit was recorded.
 pub(crate) type LateHit = (StageName, MessageName, Incarnation);
 
-/// The messages of a hit, as far as they are known now.
+/// The messages that a subject has been attributed to so far.
 #[derive(Debug)]
 pub(crate) struct Correlation {
     pub(crate) messages: BTreeSet<MessageName>,
-    /// The message that rules 4 to 6 infer when no ID is known.
+    /// The message that rules 4 to 6 in the module docs guess when no ID is known.
     pub(crate) presumed: Option<MessageName>,
     /// The IDs that may identify a message later.
     pub(crate) pending: Option<PendingCorrelation>,
@@ -101,13 +107,14 @@ impl Correlation {
 pub(crate) struct PendingCorrelation {
     pub(crate) ids: Vec<IdCandidate>,
     pub(crate) fallback_ids: Vec<IdCandidate>,
-    /// Whether the messages are provisional.
+    /// Whether the subject has no known ID of its own, so that its message may be corrected later.
     pub(crate) guessed: bool,
-    /// The maximum number of additional messages that the hit may turn out to belong to.
+    /// The maximum number of additional messages that the subject may turn out to belong to.
     pub(crate) max_extra: usize,
 }
 
-/// Returns the candidates that must match an ID exactly.
+/// Returns the values that are compared with an ID as a whole, and skips the texts that are
+/// searched for embedded IDs.
 fn exact(candidates: &[IdCandidate]) -> impl Iterator<Item = &String> {
     candidates.iter().filter_map(IdCandidate::as_exact)
 }
@@ -126,7 +133,7 @@ pub(crate) struct Correlator {
     bodies: BTreeMap<MessageName, DeliveredMessage>,
     /// The messages of the scenario, in order.
     declared: IndexSet<MessageName>,
-    /// The bodies of the messages that the harness is putting on a queue.
+    /// The body and name of each message that the harness is currently putting on a queue.
     pending_puts: Vec<(String, MessageName)>,
 }
 
@@ -159,7 +166,7 @@ impl Correlator {
         self.aliases.messages(ids)
     }
 
-    /// Returns the messages whose IDs are exactly equal to any of `values`.
+    /// Returns the messages that have an ID equal to one of `values`.
     pub(crate) fn messages_of_values<'a>(
         &self,
         values: impl IntoIterator<Item = &'a String>,
@@ -225,7 +232,8 @@ impl Correlator {
         late
     }
 
-    /// Records an ambiguous observation for each group of uncorrelated traffic.
+    /// Records an [`Event::Ambiguous`] for each queue, route or service whose traffic should have
+    /// matched a message but did not.
     pub(crate) fn report_uncorrelated_traffic(&self, queues: &QueueNames) {
         let diagnosis = Diagnosis::new(&self.manifest, queues);
         let all = self.unattributed.summarize(self.aliases.known());
@@ -235,8 +243,7 @@ impl Correlator {
         }
     }
 
-    /// Records an ambiguous observation for each fault that needed a job ID that never became
-    /// known.
+    /// Records an [`Event::Ambiguous`] for each fault that is still waiting for a job ID.
     pub(crate) fn report_unresolved_faults(&self) {
         for deferred in self.deferred.pending() {
             let presumptions = deferred
@@ -298,8 +305,9 @@ impl Correlator {
                 .saturating_sub(messages.len().max(1)),
             Effect::Applied | Effect::Unreported(_) => usize::MAX,
         };
-        // If the message is a guess, its history entry can be reassigned later. One fewer extra
-        // entry is then needed.
+        // The caller reserves `max_extra` placeholder entries in the history, one for each message
+        // that may be identified later. If the message is only a guess, the entry for that guess
+        // can be reused, so subtract one.
         let max_extra = others
             .min(ids.len())
             .saturating_sub(usize::from(guessed))
@@ -323,7 +331,7 @@ impl Correlator {
         }
     }
 
-    /// Correlates a stage hit.
+    /// Like [`Self::correlate`], but returns no messages if the manifest marks `stage` as `global`.
     pub(crate) fn correlate_hit(
         &self,
         call: &Call,
@@ -349,8 +357,9 @@ impl Correlator {
             .collect()
     }
 
-    /// Returns whether a subject belongs to no message. At least one of its IDs must be marked as
-    /// unrelated, and none may identify a message.
+    /// Returns whether a subject is known to belong to no message. This requires that a proxy has
+    /// reported one of the subject's IDs as unrelated, and that none of its IDs identifies a
+    /// message.
     pub(crate) fn is_unrelated(&self, subject: &Subject) -> bool {
         let ids = || exact(&subject.ids).chain(exact(&subject.inherited));
         !self.unrelated.is_empty()
@@ -383,8 +392,9 @@ impl Correlator {
         }
     }
 
-    /// Looks for a submission that got no reply and that appeared next to `ids`. If there is one,
-    /// assigns `ids` to its message.
+    /// Finds an unanswered submission whose known ID appeared in the same row or body as one of
+    /// `ids`. If there is exactly one, records the matching `ids` as IDs of the submitted message,
+    /// and returns that message.
     fn correlate_unanswered(&mut self, ids: &[IdCandidate]) -> Option<MessageName> {
         let co_occurrences = &self.co_occurrences;
         let message = self
@@ -438,7 +448,8 @@ impl Correlator {
         message
     }
 
-    /// Records whether a call to a service was correlated by an ID.
+    /// Records whether a call to an HTTP service contained a known ID. If no call to the service
+    /// ever does, the final report can point out a wrong selector.
     pub(crate) fn record_service_call(&mut self, call: &Call, ids: &[IdCandidate], by_id: bool) {
         if !call.request.inner().is_service_request()
             || call.caller.incarnation().is_none()
@@ -495,8 +506,8 @@ impl Correlator {
         );
     }
 
-    /// Creates a deferred record that waits for its IDs to become known. Returns the record's
-    /// number.
+    /// Creates a deferred record that waits for the IDs in `pending` to become known. Returns the
+    /// number that identifies the record.
     pub(crate) fn defer(
         &mut self,
         pending: PendingCorrelation,
@@ -520,7 +531,8 @@ impl Correlator {
             ids,
             fallback_ids,
             guessed: messages.first().filter(|_| guessed).cloned(),
-            // Another ID of these messages must not count as a second hit.
+            // Remember the messages that are already certain, so that learning another of their IDs
+            // does not record the hit twice.
             messages: if guessed {
                 BTreeSet::new()
             } else {
@@ -550,13 +562,14 @@ impl Correlator {
         });
     }
 
-    /// Returns the message that a deferred record has been resolved to.
+    /// Returns the message that the deferred record with this number turned out to belong to.
     pub(crate) fn resolved(&self, number: u64) -> Option<MessageName> {
         let messages = self.deferred.resolution(number)?;
         messages.first().cloned()
     }
 
-    /// Stores the faults that acted before the message of record `number` was certain.
+    /// Stores faults that were injected on the basis of a guess, in the deferred record with this
+    /// number. If the record has been resolved in the meantime, checks the guess immediately.
     pub(crate) fn record_injections(&mut self, number: u64, injections: Vec<ProvisionalInjection>) {
         let messages = self.deferred.resolution(number).cloned();
         match (messages, self.deferred.get_mut(number)) {
@@ -573,7 +586,8 @@ impl Correlator {
         }
     }
 
-    /// Stores the faults that could not act because the message of record `number` was unknown.
+    /// Stores faults that were skipped because the message was unknown, in the deferred record with
+    /// this number. If the record has been resolved in the meantime, checks the faults immediately.
     pub(crate) fn record_undecided(
         &mut self,
         faults: &mut Faults,
@@ -608,7 +622,8 @@ impl Correlator {
             self.aliases.messages(&deferred.fallback_ids)
         };
         if by_own_id {
-            // Keep a correct guess. A wrong guess is overwritten below.
+            // If the guess was correct, its history entry needs no change. If the guess was wrong,
+            // the loop below reassigns that entry.
             let correct = deferred
                 .guessed
                 .take()
@@ -667,7 +682,7 @@ impl Correlator {
         late
     }
 
-    /// Assigns the next history entry of a record to a message.
+    /// Assigns `message` to the next history entry that is waiting in `deferred`.
     fn assign_entry(
         &mut self,
         terminal_stages: &mut TerminalStages,
@@ -682,7 +697,8 @@ impl Correlator {
             ..
         } = &deferred.kind
         {
-            // The message has already finished, so assume that this insert hit a conflict.
+            // The database did not report how many rows were written, and the job has already
+            // finished. Assume that `ON CONFLICT` skipped the write.
             if *rows_unknown && terminal_stages.has_finished(stage, message) {
                 return None;
             }
@@ -733,7 +749,8 @@ impl Correlator {
         }
     }
 
-    /// Marks a fault as unconfirmed if its message was identified too late.
+    /// Records each skipped fault as unconfirmed if it would have been injected for one of
+    /// `messages`.
     fn record_late_hits(
         &self,
         faults: &mut Faults,
@@ -755,7 +772,7 @@ impl Correlator {
         }
     }
 
-    /// Adds an ID of a message. Returns false if the ID is empty or already known.
+    /// Records that `id` identifies `message`. Returns false if the ID is empty or already known.
     pub(crate) fn learn(&mut self, id: &str, message: &MessageName) -> bool {
         let is_new = self.aliases.learn(id, message);
         if is_new {
@@ -765,7 +782,7 @@ impl Correlator {
         is_new
     }
 
-    /// Presumes a message by co-occurrence or elimination (rules 4 to 6 in the module docs).
+    /// Guesses the message that a call belongs to, using rules 4 to 6 in the module docs.
     pub(super) fn presume(
         &self,
         caller: &Caller,
@@ -784,7 +801,7 @@ impl Correlator {
         let message_id = match deliveries.as_slice() {
             [] => None,
             [only] if only.message.is_none() => Some(&only.message_id),
-            // The call could belong to any message that the process holds, so do not guess.
+            // The call could belong to any message that the process has in flight, so do not guess.
             _ => return None,
         };
         let sent_with = message_id.map(|message_id| self.deferred.ids_of_queue_message(message_id));
@@ -796,8 +813,9 @@ impl Correlator {
         })
     }
 
-    /// Returns the message that the harness is currently enqueuing with this body. The body is
-    /// needed because the queue can deliver the message before the harness learns its `MessageId`.
+    /// Returns the message that the harness is currently enqueuing with this body. The lookup uses
+    /// the body because the queue can deliver the message before the harness learns its
+    /// `MessageId`.
     pub(crate) fn take_pending_put(&mut self, body: &str) -> Option<MessageName> {
         let position = self
             .pending_puts

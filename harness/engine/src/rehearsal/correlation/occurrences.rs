@@ -7,7 +7,8 @@ use rehearsal_core::ids::MessageName;
 
 use super::search::KnownIds;
 
-/// The relative cost of one prefix lookup. A substring search costs 1 per byte and per ID.
+/// The approximate cost of one call to `prefixes`, which is used to choose between two search
+/// methods. On the same scale, a substring search costs 1 per byte for each known ID.
 const LOOKUP_COST: usize = 1_000;
 
 /// Returns the known IDs that occur anywhere in `content`.
@@ -30,9 +31,9 @@ pub(crate) fn occurrences<'k>(
 
 /// Returns the known IDs that are prefixes of `text`.
 ///
-/// The search finds the last key that sorts at or before `text`. Every known prefix of `text` must
-/// also be a prefix of that key. The search therefore shortens `text` to the part that it shares
-/// with the key, and repeats.
+/// The search finds the last ID in `known` that sorts at or before `text`. Any other known prefix
+/// of `text` must also be a prefix of that ID. The search therefore shortens `text` to the prefix
+/// that it shares with that ID, and repeats.
 fn prefixes<'k>(known: &'k KnownIds, mut text: &str) -> Vec<(&'k String, &'k MessageName)> {
     let mut found = Vec::new();
     while !text.is_empty() {
@@ -57,7 +58,8 @@ mod tests {
 
     use super::*;
 
-    /// Generates words from a small alphabet, so that IDs overlap. Two letters share a first byte.
+    /// Generates words from a small alphabet, so that IDs overlap. In UTF-8, `ä` and `ö` start with
+    /// the same byte, which tests the handling of character boundaries.
     fn words(max_len: usize) -> impl Strategy<Value = String> {
         let letter = prop::sample::select(vec!['a', 'b', 'ä', 'ö']);
         prop::collection::vec(letter, 1..max_len).prop_map(String::from_iter)

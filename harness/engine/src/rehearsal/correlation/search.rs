@@ -1,8 +1,10 @@
-//! Finds known IDs in uncorrelated content, and describes the structure of that content.
+//! Searches for known IDs in content that the manifest's selectors did not match to a message. Also
+//! describes the structure of such content.
 //!
-//! The search decodes JSON, JSON nested in strings, base64, gzip, zlib and forms. An exact match
-//! yields a selector that can be copied into the manifest. An ID that is embedded in other bytes,
-//! such as a pickled body, is reported as an inexact match.
+//! The search decodes JSON, JSON nested in strings, base64, gzip, zlib and URL-encoded forms. A
+//! match is *exact* if a whole value equals the ID. It then comes with a selector that can be
+//! copied into the manifest. A match is *inexact* if the ID is embedded in other bytes, such as a
+//! Python pickle.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +19,8 @@ use super::occurrences::occurrences;
 const MAX_DEPTH: usize = 8;
 /// The maximum number of values to inspect in one piece of content.
 const MAX_VALUES: usize = 20_000;
-/// The minimum length of an ID inside other data. Shorter ones can appear by chance.
+/// The minimum length of an ID to search for inside other data. A shorter ID could appear by
+/// chance.
 const MIN_EMBEDDED_LEN: usize = 6;
 
 /// The message that each known ID identifies.
@@ -54,7 +57,7 @@ pub fn find(known: &KnownIds, root: &Root, content: &[u8]) -> Vec<IdMatch> {
     search.matches
 }
 
-/// Returns one match per selector, starting with the selector that identifies the most messages.
+/// Returns one match per selector. The selector that identifies the most messages comes first.
 /// Inexact matches are returned only if no match is exact.
 pub fn rank(matches: Vec<IdMatch>) -> Vec<IdMatch> {
     let exact = matches.iter().any(|found| found.exact);
@@ -89,7 +92,7 @@ struct Search<'k> {
 }
 
 impl Search<'_> {
-    /// Searches the bytes that `pipeline` selects.
+    /// Searches `bytes`. `pipeline` lists the selector steps that led from the root to these bytes.
     fn search_bytes(&mut self, bytes: &[u8], pipeline: &mut Vec<PipelineStep>) {
         if self.budget == 0 || pipeline.len() > MAX_DEPTH {
             return;
@@ -104,7 +107,8 @@ impl Search<'_> {
         if let Ok(value @ (Value::Object(_) | Value::Array(_) | Value::String(_))) =
             serde_json::from_slice::<Value>(bytes)
         {
-            // A path applies to the body directly, without a `json` step.
+            // In a selector, a JSON path can be applied to the body directly. Any other value needs
+            // a `json` step first.
             let plain = self.root == &Root::Body && pipeline.is_empty();
             self.with_step(
                 pipeline,
@@ -144,8 +148,8 @@ impl Search<'_> {
         });
     }
 
-    /// Runs `f`. A pipeline for a body must start with the path `$`, so this adds `$` if it is
-    /// missing.
+    /// Runs `f`, and prepends the path `$` if `pipeline` is empty and the root is the body. A
+    /// selector for a body must start with a path, as in `$ | base64`.
     fn with_root(
         &mut self,
         pipeline: &mut Vec<PipelineStep>,
@@ -262,7 +266,7 @@ pub(super) fn decode_likely_base64(text: &str) -> Option<Vec<u8>> {
     let bytes = lookup::decode_base64(text.as_bytes())?;
     let printable = std::str::from_utf8(&bytes)
         .is_ok_and(|text| !text.chars().any(|c| c.is_control() && !c.is_whitespace()));
-    // A pickle starts with 0x80 and its protocol version.
+    // A Python pickle starts with the byte 0x80, followed by the version of the pickle format.
     let pickled = bytes.starts_with(&[0x80]) && bytes.get(1).is_some_and(|version| *version <= 5);
     (printable || pickled || lookup::decompress(&bytes).is_some()).then_some(bytes)
 }
@@ -276,7 +280,7 @@ fn as_form(text: &str) -> Option<Value> {
     whole.then(|| lookup::parse_form(text.as_bytes()))
 }
 
-/// Describes the structure of `content`. The only values that it reveals are known IDs.
+/// Describes the structure of `content`. Values are omitted unless they are known IDs.
 pub fn describe_structure(known: &KnownIds, content: &[u8]) -> String {
     let mut description = describe_bytes(known, content, 0);
     if let Some((end, _)) = description.char_indices().nth(300) {

@@ -1,7 +1,7 @@
-//! Traffic that could not be correlated with any message.
+//! Collects traffic that could not be matched to any message.
 //!
-//! Samples are kept until the rehearsal ends. Traffic that is still uncorrelated at that point is
-//! reported once per queue or route. Each report suggests a change to the manifest.
+//! A few samples are kept until the rehearsal ends. Traffic that still matches no message at that
+//! point is reported once per queue or route. Each report suggests a change to the manifest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,9 +24,9 @@ const MAX_SAMPLES: usize = 8;
 pub(crate) enum TrafficKind {
     /// A delivery from a queue.
     Delivered { queue: String },
-    /// A send to a queue.
+    /// A message that a process sent to a queue.
     Sent { queue: String },
-    /// A write to a route that has a `job` selector.
+    /// An external write to an HTTP route for which the manifest has a `job` selector.
     Written { route: String },
     /// An HTTP call to a dependency that has selectors in `messages.correlate`.
     Called,
@@ -46,10 +46,10 @@ struct Sample {
     content: Content,
 }
 
-/// All traffic of one kind on one dependency.
+/// The uncorrelated traffic that has the same dependency and `TrafficKind`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Group {
-    /// The candidate IDs of each call or queue message. They may identify a message later.
+    /// The possible IDs in each call or queue message. One of these IDs may become known later.
     all: Vec<Vec<IdCandidate>>,
     callers: BTreeSet<String>,
     samples: Vec<Sample>,
@@ -127,8 +127,8 @@ impl Unattributed {
                 matches: search::rank(matches),
             });
         }
-        // An unknown queue message shows up both as a send and as a delivery. Report only the
-        // delivery.
+        // An unknown queue message is recorded twice: when it is sent and when it is delivered.
+        // Report only the delivery.
         let delivered: BTreeSet<(DependencyName, String)> = summaries
             .iter()
             .filter_map(|summary| match &summary.kind {
@@ -153,7 +153,7 @@ fn is_uncorrelated(ids: &[IdCandidate], known: &KnownIds) -> bool {
         .all(|id| identified_messages(known, id).is_empty())
 }
 
-/// A summary of one group of uncorrelated traffic.
+/// A summary of the uncorrelated traffic that has the same dependency and `TrafficKind`.
 #[derive(Clone, Debug)]
 pub(crate) struct TrafficSummary {
     pub(crate) dependency: DependencyName,
@@ -161,15 +161,15 @@ pub(crate) struct TrafficSummary {
     pub(crate) count: usize,
     pub(crate) callers: Vec<String>,
     pub(crate) structure: Option<String>,
-    /// Whether the manifest's selectors found no value in some sample.
+    /// Whether there is a sample in which the manifest's selectors found no value.
     has_empty_sample: bool,
     pub(crate) matches: Vec<IdMatch>,
 }
 
 impl TrafficSummary {
-    /// Returns whether the traffic is an ambiguous observation, which makes the verdict an error.
-    /// Uncorrelated deliveries are always ambiguous, and so are writes that have no job ID. Other
-    /// traffic is ambiguous only if it contains a known ID that the selectors missed.
+    /// Returns whether the traffic must be recorded as an `Ambiguous` event, which makes the
+    /// verdict `error`. Deliveries are always recorded, and so are writes that have no job ID.
+    /// Other traffic is recorded only if it contains a known ID that the selectors missed.
     pub(super) fn is_ambiguous(&self) -> bool {
         match self.kind {
             TrafficKind::Delivered { .. } => true,
@@ -229,7 +229,7 @@ impl Content {
     }
 }
 
-/// Explains uncorrelated traffic in terms of the manifest.
+/// Explains why the manifest's selectors did not match some traffic to a message.
 pub(crate) struct Diagnosis<'a> {
     manifest: &'a Manifest,
     queues: &'a QueueNames,
@@ -240,7 +240,7 @@ impl<'a> Diagnosis<'a> {
         Self { manifest, queues }
     }
 
-    /// Describes the traffic and how to correlate it.
+    /// Describes the traffic and suggests a change to the manifest.
     pub(super) fn explain(&self, summary: &TrafficSummary) -> String {
         self.describe_traffic(summary) + &self.suggest_fix(summary)
     }

@@ -47,7 +47,8 @@ pub enum EnvironmentError {
         timeout: Duration,
         log: String,
     },
-    /// A command uses a placeholder that is not available in its section.
+    /// A `build` or `prepare` command uses a placeholder that is not available to that kind of
+    /// command.
     #[error("invalid `{section}` command in {manifest}: {source}")]
     Placeholder {
         section: &'static str,
@@ -58,7 +59,7 @@ pub enum EnvironmentError {
     Driver(DriverError),
     #[error(transparent)]
     Provide(#[from] ProvideError),
-    /// The prepared databases rejected queries in the manifest.
+    /// A database rejected some of the manifest's queries.
     #[error("{}", .0.to_plain_text())]
     Queries(Box<ManifestError>),
 }

@@ -1,6 +1,7 @@
 //! The resources that all rehearsals of a run share, such as the built system and the servers.
 //!
-//! Because the servers keep running, a rehearsal gets its own database and queues in milliseconds.
+//! The servers keep running between rehearsals. Each rehearsal only needs a new database and new
+//! queues on those servers, which takes milliseconds.
 
 mod command;
 mod error;
@@ -43,15 +44,18 @@ pub struct EnvironmentOptions {
     pub run: RunId,
     /// The directory for reports and logs.
     pub directory: PathBuf,
-    /// The directory in which every run records what it started, so that leftovers can be removed.
+    /// The directory in which every run records what it started. If a run is interrupted, a later
+    /// run uses this record to clean up.
     pub state_root: PathBuf,
-    /// The harness's environment variables. Processes inherit only those on the allowlist.
+    /// The harness's environment variables. The processes under test inherit only a fixed set of
+    /// them.
     pub env: Variables,
-    /// The path of the harness's executable, which also runs the embedded queue server.
+    /// The path of the harness's executable. The same executable is started again to run the
+    /// embedded queue server.
     pub program: PathBuf,
     /// The command that starts the watchdog, which cleans up if the harness is killed.
     pub watchdog: WatchdogCommand,
-    /// Overrides the manifest's driver.
+    /// The driver to use instead of the one in the manifest.
     pub driver: Option<DriverKind>,
     /// Whether to skip the `build` commands because the system is already built.
     pub built: bool,
@@ -75,7 +79,8 @@ pub struct Environment {
 
 impl Environment {
     /// Cleans up after interrupted runs, builds the system, starts the servers and prepares the
-    /// template databases. Sends progress messages to `report`.
+    /// template databases. Each rehearsal later gets a copy of those databases. Progress messages
+    /// are sent to `report`.
     ///
     /// # Errors
     /// Fails if any of these steps fails. Nothing is left running in that case.
@@ -85,7 +90,8 @@ impl Environment {
         report: ProgressFn,
     ) -> Result<Self, EnvironmentError> {
         manifest.register_secrets(redactor());
-        // Ignore errors here. The first log write fails with a message that includes the path.
+        // Ignore errors here. If the directory is missing, writing the first log fails, and that
+        // error includes the path.
         let _ = create_output_dir(&options.directory);
         let kind = options
             .driver
@@ -158,7 +164,8 @@ impl Environment {
         self.prepare(None, "prepare.log").await
     }
 
-    /// Validates the manifest's queries against the prepared databases.
+    /// Validates the manifest's queries against the databases that the `prepare` commands have set
+    /// up.
     ///
     /// A process may create its tables at startup, so a missing table or column is normally
     /// allowed. It is an error only if `strict` is set and the manifest has `prepare` commands.
@@ -180,8 +187,8 @@ impl Environment {
         Err(EnvironmentError::Queries(Box::new(error)))
     }
 
-    /// Runs the `prepare` commands against the template databases. If `replacement` is set, it
-    /// takes the place of the shared template for the same dependency.
+    /// Runs the `prepare` commands against the template databases. If `replacement` is set, the
+    /// commands use it instead of the template that the run shares for that dependency.
     async fn prepare(
         &self,
         replacement: Option<&dyn DatabaseTemplate>,
@@ -243,8 +250,8 @@ impl Environment {
         &self.driver
     }
 
-    /// Stops the servers and removes everything that the run created. Returns descriptions of any
-    /// leftovers and cleanup errors.
+    /// Stops the servers and removes everything that the run created. Returns a description of each
+    /// cleanup error, and of each process that was still running and had to be killed.
     pub async fn close(&self) -> Vec<String> {
         self.driver.close().await;
         self.servers.close().await;
@@ -264,7 +271,8 @@ impl Environment {
         }
     }
 
-    /// Provisions every dependency for one rehearsal. If one fails, the others are released.
+    /// Provisions every dependency for one rehearsal. If that fails for one dependency, the others
+    /// are released.
     pub(super) async fn provision(
         &self,
         plan: &Plan,
@@ -303,8 +311,9 @@ impl Environment {
         for name in self.manifest().dependencies.keys() {
             let server = self.servers.server_for(name, provision_request).await?;
             let provided = dependencies.provided.entry(name.clone()).or_insert(server);
-            // Prepare a dedicated server through a template too. Otherwise the `prepare` commands
-            // would look like clients that bypassed the proxies.
+            // This server is not shared with other rehearsals, but it still gets a template
+            // database. If the `prepare` commands connected to the rehearsal's own database, they
+            // would be reported as clients that bypassed the proxies.
             if provided.dedicated.is_some()
                 && let Some(template) = self.servers.template(name, &*provided.server)
             {
@@ -335,13 +344,14 @@ impl Environment {
         inferred.insert(warning.to_owned());
     }
 
-    /// Returns the warnings about inferred settings.
+    /// Returns the warnings about settings that the harness inferred from traffic.
     pub fn inferred(&self) -> Vec<String> {
         let inferred = self.inferred.lock().unwrap_or_else(PoisonError::into_inner);
         inferred.iter().cloned().collect()
     }
 
-    /// Describes the stages that no rehearsal reached. Returns nothing if no message was submitted.
+    /// Describes the stages that no rehearsal reached. Returns an empty list if no message was
+    /// submitted.
     pub fn unreached_stages(&self) -> Vec<String> {
         if !self.submitted.load(Ordering::Relaxed) {
             return Vec::new();
@@ -360,7 +370,7 @@ impl Environment {
     }
 }
 
-/// Removes and reports the leftovers of interrupted runs.
+/// Removes what interrupted runs have left behind, and sends a description to `report`.
 fn sweep(options: &EnvironmentOptions, needs_engine: bool, report: &(dyn Fn(&str) + Send + Sync)) {
     let EnvironmentOptions {
         state_root, env, ..

@@ -1,4 +1,5 @@
-//! Carries out the coordinator's decisions: sends signals, expires deliveries and replays requests.
+//! Implements the requests of the coordinator: sending signals, ending visibility timeouts, and
+//! sending a request again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,8 +29,8 @@ impl Injector for Processes {
                 return Err(format!("{incarnation} had already exited"));
             };
             if signal == Signal::SIGKILL {
-                // Block the process's traffic first, so that none gets through before the signal
-                // arrives.
+                // Block the process's traffic first, so that no further call is forwarded while the
+                // signal is on its way.
                 processes
                     .0
                     .coordinator

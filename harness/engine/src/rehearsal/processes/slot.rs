@@ -22,7 +22,8 @@ pub(super) struct Slot {
     pub(super) should_run: watch::Sender<bool>,
     pub(super) state: watch::Sender<SlotState>,
     pub(super) current: watch::Sender<Option<ProcessHandle>>,
-    /// The host or container that the instance runs in. Allocated at its first start.
+    /// The host or container that the instance runs in. It is allocated when the instance first
+    /// starts.
     pub(super) placement: Mutex<Option<Arc<dyn Placement>>>,
 }
 
@@ -34,28 +35,30 @@ pub(super) enum SlotState {
     Exiting,
     Starting,
     Up,
-    /// The supervisor has given up.
+    /// The supervisor no longer restarts the instance because of this error.
     Failed(Arc<ProcessError>),
 }
 
-/// A handle for signaling or connecting to the running incarnation.
+/// A handle to the running incarnation, which is used to send it signals and to connect to it.
 #[derive(Clone)]
 pub(super) struct ProcessHandle {
     pub(super) incarnation: Incarnation,
     pub(super) child: Child,
     pub(super) gate: Arc<Gate>,
-    /// The address of the proxy that clients connect to, if the process listens.
+    /// The address of the proxy through which the client reaches the process. `None` if the process
+    /// does not listen on a port.
     pub(super) client_address: Option<SocketAddr>,
-    /// The address of the process itself.
+    /// The address that the process itself listens on, without a proxy.
     pub(super) direct_address: Option<SocketAddr>,
     pub(super) cause: Arc<Mutex<Option<ExitCause>>>,
-    /// Becomes true once the exit is in the history.
+    /// A flag that becomes true once the process's exit has been recorded in the history.
     pub(super) ended: watch::Receiver<bool>,
 }
 
 impl ProcessHandle {
     /// Sends a signal and records `cause` as the reason for the exit that may follow. If the signal
-    /// cannot be sent, the cause is reset so that a later crash still counts as unexpected.
+    /// cannot be sent, restores the previous cause, so that a later crash still counts as
+    /// unexpected.
     pub(super) fn signal_for(&self, signal: Signal, cause: ExitCause) -> Result<(), String> {
         let before = *locked(&self.cause);
         locked(&self.cause).get_or_insert(cause);
@@ -79,7 +82,7 @@ impl Slot {
         format!("{}-{}", self.role, self.instance)
     }
 
-    /// Waits until the instance is up or will not start.
+    /// Waits until the instance is ready, or until it is clear that the instance will not start.
     pub(super) async fn wait_until_up(&self) -> Result<(), ProcessError> {
         let mut state = self.state.subscribe();
         let result = state

@@ -1,12 +1,13 @@
-//! Tracks the most recent activity of each process, to decide whether it is ready or idle.
+//! Tracks the most recent activity of each process. The harness uses this to decide whether a
+//! process is ready, and whether it is idle.
 //!
-//! An *effect* is anything that changes the state of a message: a queue operation, a write or
-//! reaching a stage. A *timer* is a periodic task under `background` in the manifest, and a *tick*
-//! is one run of that task.
+//! An *effect* is an event that changes the state of a message: a queue operation, a write or a
+//! stage hit. A *timer* is a periodic task that the manifest lists under `background`, and a *tick*
+//! is one run of that task. A *receive* or *poll* is a call that asks a queue for messages.
 //!
-//! If a table serves as a queue, a poll looks like any other SQL statement. A statement counts as a
-//! poll if it has claimed rows before. It also counts if the caller repeats it with no effect in
-//! between.
+//! If a table serves as a queue, a consumer receives a message by *claiming* a row with an ordinary
+//! SQL statement. The harness treats a statement as a poll if the same statement has claimed rows
+//! before. It also does so if the consumer repeats the statement with no effect in between.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -20,20 +21,21 @@ use sha2::{Digest as _, Sha256};
 
 use super::QueueNames;
 
-/// Receives, timer ticks, calls and effects, by process.
+/// The latest poll, timer tick, call and effect of each process.
 pub(crate) struct Activity {
     manifest: Arc<Manifest>,
     queues: Arc<QueueNames>,
     /// The latest receive call for each consumer and queue. The key uses the queue's name on its
     /// server.
     receives: BTreeMap<(Incarnation, DependencyName, String), Receive>,
-    /// The sequence number at which each process last ran each SQL statement. This is tracked only
-    /// for processes that use a table as a queue.
+    /// The number of the history entry in which each process last ran each SQL statement. This is
+    /// tracked only for processes that use a table as a queue.
     last_statements: HashMap<(Incarnation, DependencyName, SqlDigest), u64>,
     claim_statements: ClaimStatements,
-    /// Processes that have made the call that shows they are ready.
+    /// The processes that have made the call that the manifest defines as their sign of readiness.
     ready: BTreeSet<Incarnation>,
-    /// Keyed by the timer's index in the manifest.
+    /// The latest tick of each timer in each process. A timer is identified by its index in the
+    /// manifest's `background` list.
     ticks: BTreeMap<(usize, Incarnation), Tick>,
     /// The time of each caller's latest call or reply, not counting receives.
     last_calls: BTreeMap<Caller, Instant>,
@@ -65,7 +67,7 @@ impl Activity {
         self.record_ticks(call, began);
     }
 
-    /// Records that the caller is working now, unless the call is a receive.
+    /// Records that the calling process is working now. Polling a queue does not count as work.
     pub(crate) fn record_work(&mut self, call: &Call) {
         if !self.is_receive(call) {
             self.last_calls.insert(call.caller.clone(), Instant::now());
@@ -153,7 +155,8 @@ impl Activity {
             .any(|(index, process)| *index == timer && process.role == *role)
     }
 
-    /// Marks the caller as ready if the call matches its readiness condition.
+    /// Marks the calling process as ready if `call` matches the process's `ready` setting in the
+    /// manifest.
     pub(crate) fn record_readiness(&mut self, call: &Call) {
         let shows_ready = call.caller.incarnation().filter(|incarnation| {
             let process = self.manifest.processes.get(&incarnation.role);
@@ -198,7 +201,7 @@ impl Activity {
         }
     }
 
-    /// Records a call that may poll a table queue.
+    /// Records `call` as a poll if it appears to poll a table that serves as a queue.
     fn record_table_poll(&mut self, call: &Call, began: u64) {
         let Some(incarnation) = call.caller.incarnation().filter(|_| self.claims_rows(call)) else {
             return;
@@ -224,7 +227,8 @@ impl Activity {
         if self.last_statements.len() >= MAX_TEXTS {
             self.last_statements.clear();
         }
-        // A consumer that runs `LISTEN` has polled, or will poll when it is notified.
+        // `LISTEN` shows that the consumer is ready, because it will poll as soon as PostgreSQL
+        // wakes it up.
         let listens = text.trim_start().to_lowercase().starts_with("listen");
         let key = (incarnation.clone(), call.dependency.clone(), text_digest);
         let before = self.last_statements.insert(key, began);
@@ -250,12 +254,14 @@ impl Activity {
     /// Records that a call has claimed a row.
     fn record_claim(&mut self, call: &Call) {
         if self.claims_rows(call) && self.claim_statements.record(call) {
-            // Claiming the row may be the whole job, so count it as work.
+            // For some jobs, the statement that claims the row does all the work, so count it as
+            // work.
             self.last_calls.insert(call.caller.clone(), Instant::now());
         }
     }
 
-    /// Returns whether the consumers of a call's dependency receive by claiming rows.
+    /// Returns whether `call` goes to a database in which consumers receive messages by claiming
+    /// rows.
     fn claims_rows(&self, call: &Call) -> bool {
         self.manifest.protocol_of(&call.dependency).receive_mode() == Some(ReceiveMode::Claimed)
     }
@@ -268,15 +274,15 @@ impl Activity {
         !self.polled_queues(call).is_empty()
     }
 
-    /// Returns the queues that a call receives from, each with the maximum number of messages.
+    /// Returns the queues that `call` polls, and the maximum number of messages that it requests
+    /// from each.
     pub(crate) fn polled_queues(&self, call: &Call) -> Vec<(String, u32)> {
         call.request
             .inner()
             .polled_queues(&self.manifest, &call.dependency)
     }
 
-    /// Returns the last receive call that `process` made on `queue`. The queue is named as in the
-    /// manifest.
+    /// Returns the last poll that `process` made on `queue`, which is a name from the manifest.
     pub(crate) fn latest_receive(
         &self,
         process: &Incarnation,
@@ -296,24 +302,26 @@ impl Activity {
 pub(crate) struct Tick {
     pub(crate) call: CallId,
     pub(crate) began: u64,
-    /// The sequence number of the previous tick, which is the last finished one.
+    /// The number of the history entry at which the previous tick began. The previous tick is the
+    /// last one that has finished.
     pub(crate) previous: Option<u64>,
 }
 
-/// The latest receive of a consumer.
+/// A consumer's latest poll of a queue.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Receive {
     pub(crate) call: CallId,
     pub(crate) began: u64,
-    /// Whether the receive is still open or returned no messages.
+    /// Whether the poll has returned no messages. This is also true while the poll is still
+    /// waiting.
     pub(crate) is_empty: bool,
 }
 
-/// The maximum number of statements to remember. Without a limit, statements with inline values
-/// would fill the memory, because each has a different text.
+/// The maximum number of statements to remember. If a system writes its values directly into the
+/// SQL, every statement has a different text, and memory use would grow without a limit.
 const MAX_TEXTS: usize = 4_096;
 
-/// The digest of the SQL of a call.
+/// The SHA-256 hash of a call's SQL text.
 type SqlDigest = [u8; 32];
 
 /// The statements that have claimed rows.

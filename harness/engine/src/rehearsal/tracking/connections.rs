@@ -13,7 +13,8 @@ use rehearsal_proxy::intercept::{Gate, ListenerControl};
 use crate::fault::CallFilter;
 use crate::fault::armed::Faults;
 
-/// Allocates call and connection IDs, and tracks the network resources that faults act on.
+/// Allocates call and connection IDs, and tracks the connections, listeners and servers that faults
+/// can affect.
 #[derive(Default)]
 pub(crate) struct Connections {
     last_call: u64,
@@ -22,9 +23,10 @@ pub(crate) struct Connections {
     proxy_ports: BTreeMap<DependencyName, BTreeSet<u16>>,
     /// The addresses of each open connection, and the [`Gate`] that can block its traffic.
     sockets: BTreeMap<ConnectionId, (Endpoints, Arc<Gate>)>,
-    /// Open connections that have carried a call.
+    /// The open connections on which at least one call has been made.
     used: BTreeSet<ConnectionId>,
-    /// The proxy listener between each running process and each dependency.
+    /// The address and controls of each proxy's listening socket. There is one proxy for each pair
+    /// of a running process and a dependency.
     listeners: BTreeMap<(Incarnation, DependencyName), (SocketAddr, ListenerControl)>,
     /// Servers that no other rehearsal uses.
     servers: BTreeMap<DependencyName, Arc<dyn ManagedServer>>,
@@ -57,7 +59,8 @@ impl Connections {
             .map(|(endpoints, _)| *endpoints)
     }
 
-    /// Marks a connection as used. Returns whether this is its first call.
+    /// Records that a call was made on `connection`. Returns whether it was the first call on that
+    /// connection.
     pub(crate) fn mark_used(&mut self, connection: ConnectionId) -> bool {
         self.used.insert(connection)
     }
@@ -122,7 +125,7 @@ impl Connections {
         listeners.collect()
     }
 
-    /// Returns the listeners that handle the calls that match `calls`.
+    /// Returns the listeners of the proxies whose process and dependency match `calls`.
     pub(crate) fn listeners_for(&self, calls: &CallFilter) -> Vec<(SocketAddr, ListenerControl)> {
         let listeners = self.listeners.iter();
         listeners

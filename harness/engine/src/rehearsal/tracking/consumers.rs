@@ -10,7 +10,7 @@ use rehearsal_manifest::{Manifest, Pattern, StageTrigger};
 
 use super::QueueNames;
 
-/// A queue of the manifest.
+/// A dependency, and the name that one of its queues has in the manifest.
 pub(crate) type QueueRef = (DependencyName, String);
 
 /// The declared and the observed consumers of each queue.
@@ -46,8 +46,9 @@ impl Consumers {
         }
     }
 
-    /// Returns the queues that a role consumes. The flag is true if the manifest declares that.
-    /// Queues that only a `background` task polls are excluded.
+    /// Returns the queues that a role consumes. The flag is true if the role's `consumes` key lists
+    /// the queue, and false if the harness only saw the role poll it. Queues that only a
+    /// `background` task polls are excluded.
     pub(crate) fn consumed(&self, role: &RoleName) -> Vec<(QueueRef, bool)> {
         let process = self.manifest.processes.get(role);
         let declared = process.map(|process| process.consumes.as_slice());
@@ -75,8 +76,8 @@ impl Consumers {
         })
     }
 
-    /// Returns the queues that need a consumer but have none, either in the manifest or in the
-    /// traffic.
+    /// Returns the queues that need a consumer, but for which no consumer has been declared in the
+    /// manifest or seen in the traffic.
     pub(crate) fn without_consumer(&self) -> Vec<QueueRef> {
         let manifest = &self.manifest;
         let roles: BTreeSet<&RoleName> = manifest.processes.keys().collect();
@@ -121,8 +122,8 @@ impl Consumers {
             if observed_queues.is_empty() {
                 continue;
             }
-            // Polls are recorded only for some protocols. For the others, assume that the queue was
-            // polled.
+            // Polls are recorded only for some protocols. If the queue uses any other protocol,
+            // assume that it was polled.
             let is_polled = |(dependency, queue): &QueueRef| {
                 let poller = (role.clone(), dependency.clone(), queue.clone());
                 let declared = self.manifest.dependencies.get(dependency);
@@ -177,7 +178,8 @@ impl Consumers {
             .collect()
     }
 
-    /// Describes the databases that have no entry in `messages.correlate`.
+    /// Returns a warning for each database that is used by a terminal stage but has no entry in
+    /// `messages.correlate`.
     fn inferred_binds(&self) -> Vec<String> {
         let manifest = &self.manifest;
         let terminal_stages = manifest.terminal.values().map(|terminal| &terminal.stage);

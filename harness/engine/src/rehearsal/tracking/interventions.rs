@@ -1,4 +1,4 @@
-//! The calls that a fault is acting on.
+//! Tracks the calls that faults are currently holding, delaying, duplicating or modifying.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,22 +11,26 @@ use crate::fault::Effect;
 /// The per-call state of the faults that are in progress.
 #[derive(Default)]
 pub(crate) struct Interventions {
-    /// Calls that are forwarded twice, with the faults that caused this and the number of replies
-    /// so far.
+    /// The calls that are forwarded twice. Each value lists the faults that requested the
+    /// duplicate, and counts the replies so far.
     duplicated: BTreeMap<CallId, (Vec<FaultId>, u32)>,
-    /// Calls that the proxy modifies, with the faults responsible.
+    /// The calls that the proxy modifies, and the faults that requested each modification.
     altered: BTreeMap<CallId, Vec<FaultId>>,
-    /// Calls whose reply an outage will act on.
+    /// The calls that were forwarded normally, but whose reply an outage will hold, drop or
+    /// replace.
     reply_outages: BTreeMap<CallId, (FaultId, Effect)>,
     /// Calls that never get a reply.
     black_holed: BTreeSet<CallId>,
     /// Calls that are held in a proxy, with their caller and a description.
     held: BTreeMap<CallId, (Caller, String)>,
-    /// Calls that a fault holds at a stage. Removing a call releases it.
+    /// The calls that a fault holds at a stage. Removing a call from this map lets the call
+    /// continue.
     stage_holds: BTreeMap<CallId, Caller>,
-    /// Delayed calls. They reach their dependency even if the client disconnects.
+    /// The calls that a fault is delaying. They reach their dependency even if the calling process
+    /// disconnects.
     delayed: BTreeSet<CallId>,
-    /// Entries that were removed from a batch, with their error codes.
+    /// The entries that a fault removed from each batch request, and the error code to report for
+    /// each entry.
     rejected_entries: BTreeMap<CallId, Vec<RefusedEntry>>,
 }
 
@@ -35,9 +39,9 @@ impl Interventions {
         self.duplicated.entry(call).or_default().0.push(fault);
     }
 
-    /// Counts a reply to a duplicated call. `broken` means that the connection failed instead.
-    /// Returns the faults that duplicated the call, once both replies have arrived or one has
-    /// failed.
+    /// Counts a reply to a duplicated call. `broken` is true if the connection failed before a
+    /// reply arrived. Once both replies have arrived or a connection has failed, returns the faults
+    /// that duplicated the call.
     pub(crate) fn count_reply(&mut self, call: CallId, broken: bool) -> Option<Vec<FaultId>> {
         let (_, replies) = self.duplicated.get_mut(&call)?;
         *replies += 1;

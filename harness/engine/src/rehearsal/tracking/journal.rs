@@ -1,4 +1,5 @@
-//! Gives access to the history and to the *model*, which is the current state computed from it.
+//! Gives access to the history and to the *model*. The model is the current state of the rehearsal,
+//! computed from the history.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use rehearsal_checker::model::{Deliveries, Delivery, FaultCounts, LiveModel, Mod
 use rehearsal_core::ids::{Caller, FaultId, Incarnation, MessageName};
 use rehearsal_manifest::Manifest;
 
-/// Appends to the history and reads its live model.
+/// Appends events to the history, and reads the model, which is updated after each event.
 #[derive(Clone)]
 pub(crate) struct Journal {
     history: Arc<History>,
@@ -26,7 +27,8 @@ impl Journal {
         self.history.append(event)
     }
 
-    /// Records an ambiguous observation unless the history already has it.
+    /// Records that the harness saw something that it cannot interpret without guessing. The
+    /// verdict then becomes `error`. Does nothing if the same reason was already recorded.
     pub(crate) fn record_ambiguous_once(&self, reason: &str) {
         if !self.model.read(|model| model.has_ambiguity(reason)) {
             self.append(Event::Ambiguous {
@@ -35,7 +37,8 @@ impl Journal {
         }
     }
 
-    /// Reads the model. Appending or reading again inside `f` deadlocks.
+    /// Calls `f` with the model. `f` must not append an event or read the model again, because that
+    /// would deadlock.
     pub(crate) fn read<T>(&self, f: impl FnOnce(&Model) -> T) -> T {
         self.model.read(f)
     }
@@ -71,7 +74,7 @@ impl Journal {
         owner.map(deliveries_of).unwrap_or_default()
     }
 
-    /// Returns the caller's in-flight message, if it has exactly one delivery.
+    /// Returns the message that `caller` has in flight, if `caller` has exactly one delivery.
     pub(crate) fn sole_in_flight(&self, caller: &Caller) -> Option<MessageName> {
         let incarnation = caller.incarnation()?;
         self.deliveries(|all| all.sole_delivery(incarnation)?.message.clone())
@@ -82,16 +85,16 @@ impl Journal {
         self.model.read(Model::awaiting_id)
     }
 
-    /// Returns at most two of a caller's deliveries, which is enough to distinguish none, one and
-    /// several.
+    /// Returns at most two of the deliveries that `caller` has in flight. Two are enough to tell
+    /// whether it has none, one or several.
     pub(crate) fn peek_in_flight(&self, caller: &Caller) -> Vec<Delivery> {
         let deliveries_of =
             |owner| self.deliveries(|all| all.unsettled_by_owner(owner).take(2).cloned().collect());
         caller.incarnation().map(deliveries_of).unwrap_or_default()
     }
 
-    /// Returns the messages that a caller may have in flight. If one of its deliveries is
-    /// uncorrelated, this includes every message whose job ID is still unknown.
+    /// Returns the messages that `caller` may have in flight. If one of its deliveries has not been
+    /// matched to a message yet, the result includes every message whose job ID is still unknown.
     pub(crate) fn possibly_in_flight(&self, caller: &Caller) -> BTreeSet<MessageName> {
         let deliveries = self.in_flight(caller.incarnation());
         let mut messages: BTreeSet<_> = deliveries

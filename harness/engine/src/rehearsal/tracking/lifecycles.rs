@@ -35,7 +35,7 @@ impl Lifecycles {
         self.0.get(incarnation).map(|(lifecycle, _)| *lifecycle)
     }
 
-    /// Changes the state of a process. Does nothing if it has exited.
+    /// Changes the state of a process. Does nothing if the process has exited.
     pub(crate) fn set(&mut self, incarnation: &Incarnation, lifecycle: Lifecycle) {
         if let Some((current, _)) = self.0.get_mut(incarnation) {
             *current = lifecycle;

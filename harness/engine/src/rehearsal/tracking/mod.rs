@@ -1,7 +1,7 @@
 //! The facts that the coordinator tracks during a rehearsal.
 //!
-//! Each type owns one kind of fact and does no locking or waiting. The coordinator keeps them all
-//! behind one lock.
+//! Each submodule defines a type that tracks one kind of fact. These types never lock or wait,
+//! because the coordinator keeps them all behind one lock.
 
 pub(crate) mod activity;
 pub(crate) mod connections;
@@ -15,6 +15,6 @@ use std::collections::BTreeMap;
 
 use rehearsal_core::ids::DependencyName;
 
-/// The name that each queue has on its server. The key is the dependency and the queue's name in
-/// the manifest.
+/// Maps a dependency name and a queue name from the manifest to the actual name of that queue on
+/// the server.
 pub(crate) type QueueNames = BTreeMap<(DependencyName, String), String>;

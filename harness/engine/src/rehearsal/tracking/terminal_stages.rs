@@ -1,8 +1,9 @@
-//! Decides whether a write that matches a terminal stage really finishes a message.
+//! Decides whether a database write that matches a terminal stage really finishes a message.
 //!
-//! A matching statement may write nothing, for example because of a conflict. The database reports
-//! a row count for some statements but not for others. If the harness cannot tell what was written,
-//! it records an ambiguous observation.
+//! A *terminal stage* is the stage at which a message enters a terminal state. A SQL statement can
+//! match such a stage and still write nothing, for example because of `ON CONFLICT DO NOTHING`. The
+//! database reports a row count for some statements but not for others. If the harness cannot tell
+//! what was written, it adds an `Ambiguous` event to the history.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,11 +22,12 @@ pub(crate) struct TerminalStages {
     manifest: Arc<Manifest>,
     journal: Journal,
     finished: BTreeSet<(StageName, MessageName)>,
-    /// The last write that finished each message, if that write was idempotent. Each subscriber has
-    /// its own entry.
+    /// The terminal stage and the stored state of the last write that finished each message. The
+    /// key is the message and the index of the subscriber. There is no entry if the last write was
+    /// not idempotent.
     last_writes: BTreeMap<(MessageName, Option<usize>), (StageName, Arc<str>)>,
-    /// Warnings about terminal stages for which the number of written rows is known, but not their
-    /// messages.
+    /// Warnings about terminal stages for which the harness can check how many rows were written,
+    /// but not which messages the rows belong to.
     warnings: BTreeSet<String>,
 }
 
@@ -55,8 +57,8 @@ impl TerminalStages {
         self.warnings.iter()
     }
 
-    /// Returns the `candidates` that really reached `stage`. Records an ambiguous observation if a
-    /// terminal write cannot be confirmed.
+    /// Returns the `candidates` that really reached `stage`. Records an `Ambiguous` event if
+    /// `stage` is terminal and the harness cannot tell which rows were written.
     pub(crate) fn confirmed_messages(
         &mut self,
         stage: &StageName,
@@ -93,8 +95,9 @@ impl TerminalStages {
                     self.journal
                         .record_ambiguous_once(&unknown_rows_message(stage, sql));
                 }
-                // If the message has already finished, assume that this insert hit a conflict. If
-                // that is wrong, the reported total reveals the duplicate row.
+                // The reply does not show which rows were written. If a message has already reached
+                // this stage, assume that `ON CONFLICT` skipped its row. If the database did write
+                // a duplicate row, a `reported` total will be higher than the harness's count.
                 self.not_yet_reached(&candidates, |terminal| terminal == stage)
             }
             Effect::Rows(rows) => self.exclude_conflicts(stage, *rows, candidates),
@@ -105,8 +108,8 @@ impl TerminalStages {
         candidates
     }
 
-    /// Returns whether this write stores the same terminal state for `message` as the previous
-    /// write.
+    /// Returns whether the write described by `subject` is idempotent and stores the same terminal
+    /// state as the previous write that finished `message`.
     pub(crate) fn is_repeat(
         &mut self,
         stage: &StageName,
@@ -126,9 +129,10 @@ impl TerminalStages {
         })
     }
 
-    /// Removes the candidates whose rows were probably not written because of a conflict. This
-    /// applies if a statement lists more messages than the number of rows that it wrote. The
-    /// messages that had already finished are then assumed to be the conflicts.
+    /// Removes the candidates whose rows were probably skipped by `ON CONFLICT`.
+    ///
+    /// `rows` is the number of rows that the statement wrote. If there are more candidates than
+    /// rows, the statement is assumed to have skipped the messages that had already finished.
     fn exclude_conflicts(
         &self,
         stage: &StageName,
@@ -152,7 +156,8 @@ impl TerminalStages {
             ));
             return candidates;
         }
-        // If the counts differ, some existing rows may have been written again.
+        // If there are more written rows than unfinished messages, the statement may also have
+        // written rows for finished messages. In that case, keep all candidates.
         if u64::try_from(unfinished.len()).is_ok_and(|count| count == rows) {
             unfinished
         } else {
@@ -181,9 +186,12 @@ impl TerminalStages {
             .collect()
     }
 
-    /// Records an ambiguous observation if a `DO` block contains the statement of a terminal stage.
-    /// The harness cannot see whether that statement ran. The database would count the write while
-    /// the harness would not, which would cause a false failure.
+    /// Records an `Ambiguous` event if a PostgreSQL `DO` block contains the statement of a terminal
+    /// stage.
+    ///
+    /// The harness cannot see whether that statement ran, so it does not count the write. If the
+    /// statement did run, the stored data would disagree with the harness's count, and a correct
+    /// system would fail.
     pub(crate) fn check_do_blocks(&self, call: &Call, reply: &Reply) {
         for stage in stage::stages_in_do_blocks(&self.manifest, call, reply) {
             if self.manifest.is_terminal(&stage) && self.manifest.is_verified(&stage) {
@@ -196,9 +204,12 @@ impl TerminalStages {
         }
     }
 
-    /// Records an ambiguous observation if the traffic alone cannot confirm a terminal write. This
-    /// happens with conditional inserts, tables in an unknown schema, and rows that are deleted
-    /// later. An `observation` or a `reported` query in the manifest removes the ambiguity.
+    /// Records an `Ambiguous` event if the calls alone do not show whether the row of a terminal
+    /// stage is stored.
+    ///
+    /// This happens if the insert has a `WHERE` clause, if the table's schema is unknown, or if a
+    /// later statement may have deleted the row. No event is recorded if the manifest checks the
+    /// stored data with an `observation` or a `reported` query.
     pub(crate) fn check_unverified_writes(
         &mut self,
         reply: &Reply,
@@ -273,8 +284,8 @@ impl TerminalStages {
     }
 }
 
-/// Returns whether `statement` is a conditional insert that matches `stage`. The bind values of
-/// such an insert do not show which rows it wrote.
+/// Returns whether `statement` matches `stage` and is an insert with a `WHERE` clause. The bind
+/// values of such an insert do not show which rows it wrote.
 fn is_conditional_insert(stage: &Stage, statement: &dyn DurableStatement) -> bool {
     let Some(text) = text_of(stage) else {
         return false;
@@ -290,7 +301,7 @@ fn is_conditional_insert(stage: &Stage, statement: &dyn DurableStatement) -> boo
         && is_conditional()
 }
 
-/// Returns the SQL text that identifies the statements of a stage.
+/// Returns the SQL text that a statement must contain to match `stage`.
 fn text_of(stage: &Stage) -> Option<&Sql> {
     match &stage.trigger {
         StageTrigger::Call {
@@ -301,7 +312,7 @@ fn text_of(stage: &Stage) -> Option<&Sql> {
     }
 }
 
-/// Returns the statement that would undo the write of a terminal stage.
+/// Returns `delete from TABLE` if `stage` matches `insert into TABLE`.
 fn deletion_of(stage: &Stage) -> Option<Sql> {
     let text = text_of(stage)?.to_string();
     let words: Vec<&str> = text.split_whitespace().collect();
@@ -332,7 +343,7 @@ fn unknown_rows_message(stage: &StageName, sql: &str) -> String {
     )
 }
 
-/// Explains that a matching row count does not show which messages the rows belong to.
+/// Returns the warning for a terminal stage whose rows are counted but not matched to messages.
 fn count_only_message(stage: &StageName) -> String {
     format!(
         "the terminal stage `{stage}` inserts rows conditionally, and only their count is checked; \

@@ -29,7 +29,7 @@ pub enum SelectionError {
     NoScenario {
         path: PathBuf,
         line: usize,
-        /// The lines of the scenarios in the file.
+        /// The line number at which each scenario in the file starts.
         lines: Vec<usize>,
     },
     #[error("invalid tag expression `{text}`")]

@@ -18,8 +18,8 @@ const STYLE: &str = include_str!("page.css");
 const TIMELINE: &str = include_str!("timeline.js");
 const SCRIPT: &str = include_str!("page.js");
 
-/// The size limit for all timelines together. If it is exceeded, the largest timelines of passed
-/// scenarios are dropped first.
+/// The size limit for all timelines together. To stay within the limit, the report first omits the
+/// timelines of scenarios that passed, starting with the largest.
 const MAX_TIMELINE_BYTES: usize = 4_000_000;
 
 /// The HTML report.

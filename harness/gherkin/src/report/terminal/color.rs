@@ -29,12 +29,12 @@ impl Painter {
         self.paint("33", text)
     }
 
-    /// Applies the color of a failure.
+    /// Colors `text` red.
     pub fn failure(self, text: &str) -> String {
         self.paint("31", text)
     }
 
-    /// Applies the color of a verdict.
+    /// Colors `text` according to the verdict `exit`, such as green for `Passed`.
     pub(super) fn verdict(self, exit: Exit, text: &str) -> String {
         let code = match exit {
             Exit::Passed => "32",

@@ -1,4 +1,5 @@
-//! The live progress display: running scenarios, a progress bar and the estimated time left.
+//! The live progress display. It shows the scenarios that are running, a progress bar and the
+//! estimated time left.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -23,7 +24,8 @@ const MAX_NAME_WIDTH: usize = 36;
 pub(super) struct Live {
     bars: MultiProgress,
     overall: ProgressBar,
-    /// The `and N more` line, shown only if some running scenarios do not fit in the display.
+    /// The line that says `and N more`. It is shown only if more than `MAX_VISIBLE` scenarios are
+    /// running.
     overflow: Option<ProgressBar>,
     running: BTreeMap<ScenarioId, StatusLine>,
     painter: Painter,
@@ -130,7 +132,8 @@ impl Live {
         self.bars.insert_before(below, bar)
     }
 
-    /// Shows a new step and clears the previous step's note.
+    /// Shows `text` as the scenario's current step, and clears the progress message of the previous
+    /// step.
     pub(super) fn set_step(&mut self, scenario: ScenarioId, text: &str) {
         if let Some(status) = self.running.get_mut(&scenario) {
             text.clone_into(&mut status.step);
@@ -160,7 +163,8 @@ impl Live {
             self.not_passed.push(info.location());
         }
         self.overall.inc(1);
-        // Use the freed line for a running scenario that did not fit before.
+        // If the scenario that just ended had a line in the display, give that line to a scenario
+        // that is running but not shown.
         let free = self
             .running
             .values()
@@ -180,7 +184,7 @@ impl Live {
         self.tick();
     }
 
-    /// Refreshes the elapsed times and the estimate.
+    /// Refreshes the elapsed time of each scenario and the estimated time left.
     pub(super) fn tick(&mut self) {
         for status in self.running.values() {
             status.show();
@@ -224,7 +228,7 @@ impl Live {
         Some(self.painter.verdict(Exit::Failed, &text))
     }
 
-    /// Estimates the remaining time from earlier durations.
+    /// Estimates the remaining time from how long the scenarios took in earlier runs.
     fn time_left(&self) -> Option<String> {
         let mean = self.timings.mean()?;
         let mut left = Duration::ZERO;
@@ -249,7 +253,7 @@ impl Live {
         })
     }
 
-    /// Hides the display while `write` prints permanent output.
+    /// Hides the live display while `write` prints text that should stay on the screen.
     pub(super) fn suspend<T>(&self, write: impl FnOnce() -> T) -> T {
         self.bars.suspend(write)
     }
@@ -306,7 +310,7 @@ mod tests {
         })
     }
 
-    /// Emulates a terminal and returns the lines that are visible after these bytes.
+    /// Emulates a terminal that receives `bytes`, and returns the lines that end up on its screen.
     fn visible(bytes: &[u8]) -> Vec<String> {
         let text = String::from_utf8(bytes.to_vec()).unwrap();
         let (mut lines, mut row, mut column) = (vec![String::new()], 0_usize, 0_usize);
@@ -349,7 +353,7 @@ mod tests {
 
     #[test]
     fn redraw_preserves_earlier_output() {
-        // Test both below and above the limit of displayed scenarios.
+        // Test once with fewer scenarios than `MAX_VISIBLE` and once with more.
         for count in [2, 14] {
             let buffer = SharedBuffer::default();
             let screen = Screen::new(buffer.clone(), || Some(100));

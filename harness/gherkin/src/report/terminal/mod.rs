@@ -1,4 +1,4 @@
-//! The terminal reporter: live progress, one result per scenario and a final summary.
+//! The terminal report. It shows live progress, the result of each scenario and a final summary.
 
 pub mod color;
 mod live;
@@ -32,14 +32,15 @@ pub struct TerminalOptions {
     pub live: bool,
     /// Returns the current terminal width, which can change during a run.
     pub width: fn() -> Option<usize>,
-    /// Whether to show SQL in full, and the totals of passed scenarios.
+    /// Whether to show SQL statements unabridged, and to show totals even for scenarios that
+    /// passed.
     pub verbose: bool,
-    /// Whether to hide passed scenarios and progress messages.
+    /// Whether to hide progress messages and the results of scenarios that passed.
     pub quiet: bool,
     pub rerun: RerunCommand,
 }
 
-/// The redraw interval of the live display while no events arrive.
+/// How often the live display is redrawn if no events arrive.
 const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Writes human-readable progress and results.
@@ -71,7 +72,7 @@ impl<W: Write + Send + 'static> Terminal<W> {
         }
     }
 
-    /// Prints permanent output above the live display.
+    /// Prints `text` above the live display, where it stays on the screen.
     fn print(&mut self, text: &str) -> io::Result<()> {
         let text = SqlDetail::from_verbose(self.options.verbose).format_text(text);
         let mut screen = self.screen.clone();

@@ -75,8 +75,8 @@ pub fn format_scenario(
     lines.join("\n    ")
 }
 
-/// Shortens each harness error that an earlier scenario already reported, and adds that scenario's
-/// location.
+/// Shortens each harness error that an earlier scenario already reported. The shortened message
+/// ends with `(same error as in FILE:LINE)`.
 pub(super) fn deduplicate_errors(
     scenario: &ScenarioInfo,
     outcome: &ScenarioOutcome,
@@ -87,8 +87,8 @@ pub(super) fn deduplicate_errors(
         if evidence.verdict != Exit::HarnessError || evidence.message.len() < MIN_DEDUPLICATED_LEN {
             continue;
         }
-        // Ignore the scenario's directory name, which appears in log paths and would make equal
-        // errors differ.
+        // Remove the name of the scenario's directory before comparing messages. That name appears
+        // in log paths, so the same error would otherwise look different in each scenario.
         let key = evidence.message.replace(&scenario.slug(), "");
         match reported.get(&key) {
             Some(first) => {
@@ -173,7 +173,8 @@ pub(super) fn format_run(result: &RunResult, painter: Painter) -> String {
         "{}{explanation}",
         painter.dim(&format!("{}  {directory}", format_seconds(result.duration)))
     ));
-    // CI parses this line to count tests, so it must be on its own and have no color codes.
+    // CI parses the next line to count tests, so that line must contain only the counts and no
+    // color codes.
     let passed = result.count(Exit::Passed);
     let failed = result.scenarios.len() - result.skipped() - passed;
     let skipped = match result.skipped() {
@@ -234,7 +235,8 @@ mod tests {
         assert_eq!(deduplicate_errors(&info(1), &first, &mut reported), first);
         let again = deduplicate_errors(&info(9), &second, &mut reported);
         insta::assert_snapshot!(again.evidence[0].message);
-        // Failures of the system are never shortened.
+        // Only harness errors are shortened. The second entry is a failure of the system under
+        // test.
         assert_eq!(again.evidence[1], second.evidence[1]);
     }
 }

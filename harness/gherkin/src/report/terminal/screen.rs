@@ -1,4 +1,4 @@
-//! The `indicatif` draw target.
+//! The terminal writer on which `indicatif` draws the live display.
 //!
 //! Lines are kept short and are not padded with spaces. This makes them unlikely to wrap when the
 //! terminal is resized.
@@ -12,7 +12,7 @@ use indicatif::TermLike;
 /// The maximum width of a line in the live display.
 const MAX_WIDTH: usize = 79;
 
-/// A writer shared by the live display and the permanent output.
+/// A writer that is used both for the live display and for the results printed above it.
 pub(super) struct Screen<W> {
     writer: Arc<Mutex<W>>,
     frame: Arc<Mutex<Frame>>,
@@ -25,7 +25,7 @@ pub(super) struct Screen<W> {
 struct Frame {
     /// The width of each line.
     lines: Vec<usize>,
-    /// Whether the last line is complete.
+    /// Whether the last line has ended, so that the next text starts a new line.
     ended: bool,
 }
 
@@ -84,8 +84,8 @@ impl<W: Write + Send> TermLike for Screen<W> {
         u16::try_from((self.columns() - 1).min(MAX_WIDTH)).unwrap_or(u16::MAX)
     }
 
-    /// Moves to the top of the live display. If a resize made some lines wrap, moves up by those
-    /// extra rows too.
+    /// Moves the cursor up `n` lines, to the top of the live display. If the terminal has become
+    /// narrower, some lines now wrap onto several rows, so the cursor moves up further.
     fn move_cursor_up(&self, n: usize) -> io::Result<()> {
         let columns = self.columns();
         let wrapped = self.with_frame(|frame| {
@@ -135,7 +135,8 @@ impl<W: Write + Send> TermLike for Screen<W> {
         self.write_raw(&format!("{text}\x1b[K\r\n"))
     }
 
-    /// Writes a line. Trailing padding is replaced with an erase-to-end-of-line sequence.
+    /// Writes part of a line. `indicatif` pads each line with spaces, and this function replaces
+    /// that padding with the escape sequence that erases the rest of the line.
     fn write_str(&self, text: &str) -> io::Result<()> {
         if text == "\r" {
             return self.write_raw(text);

@@ -7,7 +7,7 @@ use crate::protocol::Config;
 /// The AMQP-specific settings of a dependency.
 #[derive(Clone, Debug)]
 pub struct AmqpConfig {
-    /// The queues to check.
+    /// The queues that the harness monitors, by their names in the manifest.
     pub queues: IndexMap<String, AmqpQueue>,
     /// The management API port of an external broker, if it is not the default.
     pub management_port: Option<u16>,
@@ -43,6 +43,7 @@ pub struct AmqpQueue {
     pub dead_letter: Option<String>,
     /// Whether the queue is marked `consumed: false`.
     pub unconsumed: bool,
-    /// Whether the harness declares the queue on the broker. If not, the system must declare it.
+    /// Whether the harness creates the queue on the broker. If not, the system under test must
+    /// create it.
     pub declare: bool,
 }

@@ -3,7 +3,7 @@
 /// An injectable AMQP error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InjectedError {
-    /// Rejects one publish with a negative confirm.
+    /// Rejects one published message by sending `basic.nack` to the publisher.
     Nack,
     /// Closes the channel with this reply code.
     Channel(u16),

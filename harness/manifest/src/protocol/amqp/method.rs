@@ -1,4 +1,4 @@
-//! The numbers and names of AMQP methods.
+//! The numeric IDs and the names of AMQP methods.
 
 /// A class ID and a method ID.
 pub type Id = (u16, u16);

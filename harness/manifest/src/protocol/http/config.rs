@@ -17,7 +17,8 @@ impl Config for HttpConfig {}
 #[derive(Clone, Debug)]
 pub struct Route {
     pub method: String,
-    /// The path pattern. `{message}` matches a message name, `{job}` a job ID, and `*` any segment.
+    /// The path pattern. `{message}` matches a message name, `{job}` matches a job ID, and `*`
+    /// matches any segment.
     pub path: String,
     /// Whether a request counts as an external write. If unset, [`Route::is_write`] decides based
     /// on the request's method.
@@ -26,7 +27,8 @@ pub struct Route {
     pub store: bool,
     /// The selector for the job ID or IDs in a request.
     pub job: Option<Selector>,
-    /// The selector for the ID of a group of jobs. Only one write is allowed per group.
+    /// The selector for the ID of a group of jobs, such as a batch. The system may make only one
+    /// external write per group.
     pub group: Option<Selector>,
     /// The header that carries the idempotency key. An empty name disables deduplication.
     pub key_header: Option<Template>,
@@ -70,6 +72,7 @@ pub struct RouteReply {
 pub enum ReplyBody {
     Empty,
     Text(String),
-    /// The content and media type of the message that the request refers to.
+    /// The body is the content of the submitted message (such as M1) that the request refers to.
+    /// The reply also uses that message's media type.
     Message,
 }

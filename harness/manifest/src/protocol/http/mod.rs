@@ -107,7 +107,7 @@ impl Protocol for Http {
 
 const METHODS: [&str; 7] = ["GET", "POST", "PUT", "PATCH", "DELETE", "HEAD", "OPTIONS"];
 
-/// `*` means any method.
+/// Returns whether `word` is an HTTP method or the wildcard `*`.
 fn is_method(word: &str) -> bool {
     word == "*" || METHODS.contains(&word.to_ascii_uppercase().as_str())
 }

@@ -34,7 +34,8 @@ impl Config for PgConfig {
     }
 }
 
-/// A queue that is stored in a table. Conditions and expressions are SQL fragments.
+/// A queue that is stored in a table. The conditions and expressions in these fields are written in
+/// SQL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableQueue {
     pub table: String,
@@ -42,21 +43,23 @@ pub struct TableQueue {
     pub id: String,
     /// The condition for rows that belong to this queue.
     pub filter: Option<String>,
-    /// The condition for rows that are waiting.
+    /// The condition for rows that are waiting to be processed.
     pub waiting: String,
-    /// The condition for rows that are in flight. If unset, a row is in flight while a transaction
-    /// locks it.
+    /// The condition for rows that a worker is processing. If unset, a row counts as in flight
+    /// while a transaction holds a lock on it.
     pub in_flight: Option<String>,
-    /// The condition for waiting rows that can be claimed now.
+    /// The condition for waiting rows that a worker may take now, such as `run_at <= now()`.
     pub due: Option<String>,
-    /// An expression whose value changes each time a row is claimed.
+    /// An expression whose value changes each time a worker takes the row, such as `locked_at`.
     pub claim: Option<String>,
-    /// The SQL functions that operate on the queue's rows. Each entry matches any function whose
-    /// name contains it.
+    /// The names of the SQL functions that operate on the queue's rows. A partial name is enough:
+    /// `finish_job` also matches `finish_job_v1`.
     pub calls: Vec<String>,
-    /// The statement that enqueues a message. It takes the body as `$1` and returns the ID.
+    /// The statement that enqueues a message. It takes the message body as `$1` and returns the new
+    /// row's ID.
     pub insert: Option<String>,
-    /// The statement that releases a row after its worker has exited. `$1` is the row ID as text.
+    /// The statement that makes a row available again after the worker that took the row has
+    /// exited. `$1` is the row ID as text.
     pub expire: Option<String>,
     /// The name of this queue's dead-letter queue, as written in the manifest.
     pub dead_letter: Option<String>,

@@ -86,8 +86,8 @@ impl Protocol for Postgres {
         true
     }
 
-    /// Mutates only inserts and commits. A correct system can tolerate a lost read or lease update,
-    /// so no scenario could catch those mutations.
+    /// Returns mutations only for inserts and commits. A correct system still works if a read or a
+    /// lease renewal is lost, so no scenario would fail if those calls were mutated.
     fn mutations(&self, request: &Signature) -> &'static [ProtocolMutation] {
         match request {
             Signature::Statements(statements) if has_insert(statements) => {

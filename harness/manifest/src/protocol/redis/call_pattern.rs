@@ -1,4 +1,4 @@
-//! Parses the names of Redis commands in manifests and steps: `LPUSH jobs`, `HSET job:{}`.
+//! Parses call patterns for Redis commands, such as `LPUSH jobs` or `HSET job:{}`.
 
 use rehearsal_core::normalized::commands::without_ids;
 
@@ -7,15 +7,17 @@ use super::commands::is_known;
 /// The separator between the commands of a transaction.
 const SEPARATOR: char = ';';
 
-/// Returns whether the text looks like uppercase Redis commands and their keys.
+/// Returns whether `written` looks like one or more Redis commands, separated by `;`. Each command
+/// is an uppercase name, optionally followed by keys.
 pub fn are_commands(written: &str) -> bool {
     written.split(SEPARATOR).all(|command| {
         let words: Vec<&str> = command.split_whitespace().collect();
         match words.as_slice() {
             // `GET /parcels` is an HTTP request.
             [_, key, ..] if key.starts_with('/') || *key == "*" => false,
-            // These words can also start an SQL statement. Assume Redis only if there are exactly
-            // two words, because SQL statements are usually longer.
+            // These words can also start an SQL statement. SQL statements are usually longer than
+            // two words, so treat only two-word text as a Redis command. `SELECT` is always treated
+            // as SQL.
             ["SET" | "COPY" | "MOVE" | "SELECT" | "EXISTS", rest @ ..] => {
                 is_known(words[0]) && rest.len() == 1 && words[0] != "SELECT"
             }

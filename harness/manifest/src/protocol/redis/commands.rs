@@ -10,13 +10,13 @@ pub enum KeyPositions {
     All,
     /// All arguments except the last, which is a timeout.
     AllButLast,
-    /// Every other argument, starting with the first.
+    /// Keys and values alternate, as in `MSET key1 value1 key2 value2`.
     Pairs,
     /// The argument at this index is the number of keys, and the keys follow it.
     Counted(usize),
-    /// A destination key, then the number of source keys, then the source keys.
+    /// The arguments are a destination key, the number of source keys, and then the source keys.
     Stored,
-    /// The first half of the arguments after `STREAMS`.
+    /// The keys follow the word `STREAMS`, and are followed by one ID per key.
     Streams,
 }
 

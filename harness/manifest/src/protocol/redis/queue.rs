@@ -28,8 +28,8 @@ pub enum KeyKind {
     /// A sorted set, ordered by due time or priority.
     Sorted {
         key: String,
-        /// The Redis key that a worker sets to claim a job. The job stays in the sorted set until
-        /// the worker has finished it.
+        /// The Redis key that a worker sets to mark a job as taken, so that other workers skip the
+        /// job. The job stays in the sorted set until the worker has finished it.
         claim: Option<KeyPattern>,
     },
 }
@@ -43,8 +43,8 @@ impl RedisQueue {
         }
     }
 
-    /// Returns the queue's name on the server. A stream's name includes the group, because several
-    /// groups can read one stream.
+    /// Returns the queue's name on the server. For a stream, the name includes the consumer group,
+    /// because several groups can read one stream.
     pub fn name(&self) -> String {
         match &self.kind {
             KeyKind::Stream { key, group } => format!("{key}/{group}"),
@@ -52,7 +52,8 @@ impl RedisQueue {
         }
     }
 
-    /// Returns whether a claim on an element can time out, like an SQS visibility timeout.
+    /// Returns whether an element that a worker has taken can become available to other workers
+    /// after a timeout, like a message in SQS.
     pub fn has_visibility(&self) -> bool {
         matches!(
             self.kind,

@@ -51,8 +51,8 @@ impl Config for SqsConfig {
 /// An SQS queue that is created for each rehearsal.
 #[derive(Clone, Debug, Default)]
 pub struct Queue {
-    /// The SQS attributes by their AWS names, except for the redrive policy. Values may refer to
-    /// settings.
+    /// The queue's SQS attributes, keyed by their AWS names. Values may contain `${setting.…}`
+    /// placeholders. The redrive policy is stored separately, in `dead_letter`.
     pub attributes: BTreeMap<String, Template>,
     pub dead_letter: Option<DeadLetter>,
     /// Whether the queue is marked `consumed: false`.
@@ -79,7 +79,7 @@ impl Queue {
     }
 }
 
-/// The attributes of a queue that a client may set.
+/// The queue attributes that can be set through the SQS API.
 pub const QUEUE_ATTRIBUTES: &[&str] = &[
     "ContentBasedDeduplication",
     "DeduplicationScope",

@@ -10,7 +10,7 @@ use crate::reader::table::Table;
 use crate::reader::value::number;
 use crate::yaml::node::{Node, Value};
 
-/// The only kind of dependency that accepts `management_port`, as described in error messages.
+/// Error messages use this phrase to say which dependencies accept `management_port`.
 pub(super) const EXTERNAL_BROKER: &str = "an external AMQP broker";
 
 pub(super) fn read_amqp<'n>(

@@ -43,7 +43,8 @@ pub struct Dependency {
     /// The protocol-specific settings.
     pub config: Arc<dyn Config>,
     pub provide: Provide,
-    /// Whether a non-loopback address is allowed.
+    /// Whether the dependency's `url` may point to a host other than `localhost` or a loopback
+    /// address.
     pub allow_external: bool,
     pub tls: TlsOptions,
 }
@@ -71,7 +72,7 @@ pub enum Provide {
         port: u16,
         environment: BTreeMap<String, String>,
     },
-    /// One of the system's own listening processes provides the service.
+    /// The service is one of the processes in the manifest. That process must listen on a port.
     Process { process: RoleName },
     /// The server is already running.
     External { url: String },

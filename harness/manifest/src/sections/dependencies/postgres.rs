@@ -212,7 +212,8 @@ fn read_words<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Optio
     words.into_iter().collect()
 }
 
-/// Loads a built-in profile by name, or a `FILE#NAME` profile relative to the manifest.
+/// Loads the profile that `uses` refers to. `uses` is either the name of a built-in profile, or
+/// `FILE#NAME`, where `FILE` is relative to the manifest's directory.
 fn profile(cx: &mut Context<'_>, uses: &str) -> Result<Profile, String> {
     if let Some((file, name)) = uses.split_once('#') {
         let path = cx.root.join(file);
@@ -227,7 +228,8 @@ fn profile(cx: &mut Context<'_>, uses: &str) -> Result<Profile, String> {
     find_profile(&built_in(), uses)
 }
 
-/// Returns the text of a profile file with old keys replaced, and records a warning for each.
+/// Returns the text of a profile file with old key names replaced by new ones. Records a warning
+/// for each replaced key.
 fn upgrade_profiles(cx: &mut Context<'_>, path: &Path, text: &str) -> Result<String, String> {
     let source = Source::new(text);
     let Ok(mut file) = Node::parse(&source, text) else {

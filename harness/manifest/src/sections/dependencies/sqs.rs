@@ -202,7 +202,8 @@ fn read_attributes<'n>(
 
 /// Checks that a value, quoted or not, is an integer in the given range.
 ///
-/// Values with placeholders are accepted, because they are only resolved when a scenario runs.
+/// A value that contains a placeholder is always accepted, because the placeholder is not
+/// substituted until a scenario runs.
 fn check_integer(
     cx: &mut Context<'_>,
     node: &Node,
@@ -212,7 +213,8 @@ fn check_integer(
     let written = match &node.value {
         Value::Number(written) => written,
         Value::Text(written) if !written.contains("${") => written,
-        // Other types are reported when the value is read as a template.
+        // Accept anything else here. An invalid type is reported later, when the value is read as a
+        // template.
         _ => return true,
     };
     let is_in_range = written

@@ -22,7 +22,7 @@ pub struct TlsOptions {
     pub offered: bool,
     /// How the server's certificate is verified, or `None` if the server does not use TLS.
     pub verification: Option<Verification>,
-    /// The AWS region to sign requests for.
+    /// The AWS region that the proxy uses when it signs SQS requests.
     pub region: Option<String>,
 }
 
@@ -101,7 +101,8 @@ fn read_verification<'n>(
     Some(match file {
         Some(file) if any_name => Verification::FileAnyName(file),
         Some(file) => Verification::File(file),
-        // Anyone can get a certificate from a public authority, so always check the host name.
+        // Check the host name even with `sslmode=verify-ca`. The system's root certificates include
+        // public authorities, and anyone can get a certificate from those.
         None => Verification::SystemRoots,
     })
 }
@@ -126,8 +127,8 @@ fn aws_region(host: &str) -> Option<&str> {
         .iter()
         .find_map(|domain| host.strip_suffix(domain))?;
     match prefix.split('.').collect::<Vec<_>>()[..] {
-        // Reject `sqs.s3.…`, which is the address of an S3 bucket named `sqs` and could belong to
-        // anyone.
+        // Reject `sqs.s3.…`. That host is an S3 bucket named `sqs`, and anyone could own such a
+        // bucket.
         ["sqs" | "sqs-fips", region] | [_, "sqs", region, "vpce"] if !region.starts_with("s3") => {
             Some(region)
         }
@@ -138,11 +139,12 @@ fn aws_region(host: &str) -> Option<&str> {
 /// The way a server's certificate is verified. Verification cannot be disabled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verification {
-    /// Checks the host name, and trusts the system's root certificates.
+    /// Checks the host name, and trusts the operating system's root certificates.
     SystemRoots,
     /// Checks the host name, and trusts the certificates in this PEM file.
     File(PathBuf),
-    /// Trusts this PEM file without checking the host name, as in `sslmode=verify-ca`.
+    /// Trusts the certificates in this PEM file, and does not check the host name. This corresponds
+    /// to `sslmode=verify-ca`.
     FileAnyName(PathBuf),
 }
 

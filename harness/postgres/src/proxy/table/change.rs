@@ -1,5 +1,9 @@
-//! Determines how one row changed between two scans of a queue table. Each change is reported as a
-//! *queue effect*: sent, delivered, released or deleted.
+//! Determines how one row of a queue table changed between two scans. A *scan* is a query with
+//! which the harness reads the table.
+//!
+//! Each change is reported as a `QueueEffect`, which says that the row was sent, delivered,
+//! released or deleted. In this module, `tracked` is the row's last reported state, and `current`
+//! is the row in the latest scan.
 
 use rehearsal_core::ids::{Caller, ConnectionId};
 use rehearsal_manifest::protocol::postgres::TableQueue;
@@ -8,7 +12,7 @@ use rehearsal_proxy::call::QueueEffect;
 use super::evidence::Evidence;
 use super::state::{Row, RowState, TrackedRow, TrackedRows};
 
-/// The call that may have made a change.
+/// Describes a call that may have changed a row.
 pub(super) struct Actor<'a> {
     pub(super) caller: &'a Caller,
     pub(super) connection: ConnectionId,
@@ -35,7 +39,8 @@ pub(super) fn is_changed(
     }
 }
 
-/// Returns whether the row is unchanged. If it is, [`is_changed`] returns `false` for every actor.
+/// Returns whether the row is certainly unchanged. In that case, [`is_changed`] returns `false` for
+/// every actor.
 pub(super) fn is_unchanged(
     queue: &TableQueue,
     tracked: Option<&TrackedRow>,
@@ -52,11 +57,11 @@ pub(super) fn is_unchanged(
     }
 }
 
-/// Returns whether the row's columns changed in a way that could mean that a worker claimed it
-/// again.
+/// Returns whether a worker may have claimed an in-flight row again, judging only by the row
+/// itself. A worker *claims* a row when it takes the row for processing.
 fn may_be_reclaimed(queue: &TableQueue, tracked: &TrackedRow, current: &Row) -> bool {
     if queue.claim.is_some() {
-        // Clearing the claim column is not a claim.
+        // If the queue's `claim` expression became null, no worker has claimed the row.
         return current.claim.is_some() && tracked.last_scan.claim != current.claim;
     }
     tracked.last_scan.version != current.version
@@ -64,9 +69,10 @@ fn may_be_reclaimed(queue: &TableQueue, tracked: &TrackedRow, current: &Row) -> 
 
 /// Returns whether an in-flight row was claimed again.
 ///
-/// If the queue has a `claim` expression, a new value of that expression means a new claim.
-/// Otherwise, a new claim is a write that returns the row without having its ID in the SQL. This
-/// excludes heartbeats, which update a row by its ID.
+/// If the manifest gives the queue a `claim` expression, the row was claimed again if that
+/// expression has a new value. Otherwise, the row was claimed again if `actor` updated it and got
+/// its ID in a reply, but did not send that ID in a statement. The last condition excludes
+/// heartbeats, which update a row by its ID.
 fn is_claimed_again(
     queue: &TableQueue,
     tracked: &TrackedRow,
@@ -80,10 +86,11 @@ fn is_claimed_again(
                 && !actor.evidence.mentions_row(queue, &tracked.row_id)))
 }
 
-/// Applies a change to the tracked rows and returns its effects.
+/// Updates `rows` with the current state of one row, and returns the resulting queue effects.
 ///
-/// A row may be inserted and claimed between two scans. If `may_claim` is false, `actor` only
-/// inserted it. The row then counts as waiting until the claiming call is processed.
+/// A row can be inserted by one call and claimed by another before the next scan. Set `may_claim`
+/// to `false` if `actor` can only have inserted the row. The row then counts as waiting until the
+/// harness processes the call that claimed it.
 pub(super) fn apply(
     (name, queue): (&str, &TableQueue),
     rows: &mut TrackedRows,

@@ -1,5 +1,5 @@
-//! Summarizes the statements and results of a transaction. The summary serves as evidence for
-//! deciding which transaction changed a queue row.
+//! Summarizes the statements and results of a transaction. The harness uses these summaries to
+//! decide which transaction changed a row in a queue table.
 
 use std::collections::HashSet;
 
@@ -23,7 +23,7 @@ impl ReturnedValues {
     }
 }
 
-/// Returns `value` itself. If it is a composite such as `(1,a)`, also returns its fields.
+/// Yields `value`. If `value` is a composite value such as `(1,a)`, also yields each of its fields.
 fn fields(value: &str) -> impl Iterator<Item = &str> {
     let inner = value
         .strip_prefix('(')
@@ -35,20 +35,20 @@ fn fields(value: &str) -> impl Iterator<Item = &str> {
 /// A summary of a transaction's statements and results so far.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Evidence {
-    /// Whether any statement is more than a plain read.
+    /// Whether the transaction ran any statement for which `is_plain_read` is false.
     has_side_effects: bool,
     queues: Vec<QueueEvidence>,
 }
 
-/// The evidence about one queue.
+/// The part of a transaction's summary that concerns one queue.
 #[derive(Clone, Debug, Default)]
 struct QueueEvidence {
     queue: TableQueue,
-    /// Whether any statement mentions the queue.
+    /// Whether any statement mentions the queue's table or one of the queue's functions.
     is_mentioned: bool,
-    /// Whether any of those statements does more than insert.
+    /// Whether any statement that mentions the queue is not a plain `INSERT`.
     has_non_insert: bool,
-    /// The values in those statements.
+    /// The bind values and literals in the statements that mention the queue.
     values: HashSet<String>,
     /// Whether any reply had a column with the same name as the queue's ID column.
     has_id_column: bool,
@@ -58,8 +58,9 @@ struct QueueEvidence {
 }
 
 impl QueueEvidence {
-    /// Returns whether `queue` has the same table, ID column and functions as this queue. SQL
-    /// traffic cannot tell such queues apart.
+    /// Returns whether `queue` has the same table, ID column and functions as `self.queue`. Such
+    /// queues share one `QueueEvidence`, because a statement that mentions one of them also
+    /// mentions the other.
     fn matches(&self, queue: &TableQueue) -> bool {
         let other = &self.queue;
         other.table == queue.table && other.id == queue.id && other.calls == queue.calls
@@ -115,7 +116,7 @@ impl Evidence {
         self.queues.iter().find(|it| it.matches(queue))
     }
 
-    /// Returns whether any reply contained the ID `row`.
+    /// Returns whether any reply in the transaction contained the row ID `row`.
     pub(super) fn returned_row(&self, queue: &TableQueue, row: &str) -> bool {
         self.for_queue(queue).is_some_and(|it| it.ids.contains(row))
     }
@@ -136,32 +137,33 @@ impl Evidence {
             .map(String::as_str)
     }
 
-    /// Returns whether all statements are plain reads.
+    /// Returns whether the transaction has only read data so far.
     pub(super) fn only_reads(&self) -> bool {
         !self.has_side_effects
     }
 
-    /// Returns whether all statements that mention the queue are inserts.
+    /// Returns whether the transaction mentions the queue, and does so only in plain `INSERT`
+    /// statements.
     pub(super) fn only_inserts(&self, queue: &TableQueue) -> bool {
         self.for_queue(queue)
             .is_some_and(|it| it.is_mentioned && !it.has_non_insert)
     }
 
-    /// Returns whether any statement contains the ID `row` and mentions the queue.
+    /// Returns whether any statement mentions the queue and has the row ID `row` among its values.
     pub(super) fn mentions_row(&self, queue: &TableQueue, row: &str) -> bool {
         self.for_queue(queue)
             .is_some_and(|it| it.values.contains(row))
     }
 }
 
-/// Returns whether a statement is a plain read, `BEGIN` or `COMMIT`.
+/// Returns whether a statement is a `BEGIN`, a `COMMIT`, or a `SELECT` that calls no function.
 fn is_plain_read(statement: &Statement) -> bool {
     let word = statement.sql.split_whitespace().next().unwrap_or_default();
     let word = word.trim_end_matches(';').to_lowercase();
     matches!(word.as_str(), "select" | "begin" | "commit") && !statement.calls_function()
 }
 
-/// Returns whether a statement only inserts, based on its text.
+/// Returns whether a statement is an `INSERT` that has no `FOR UPDATE` clause.
 fn is_plain_insert(statement: &Statement) -> bool {
     let text = statement.sql.trim_start().to_lowercase();
     text.starts_with("insert ") && !text.contains(" for update")

@@ -1,10 +1,13 @@
-//! A local copy of one queue's rows, as of the last time that the harness scanned the table.
+//! Keeps a local copy of one queue's rows. The copy is updated by each *scan*, which is a query
+//! with which the harness reads the queue's table.
 //!
-//! A row's *tracked state* is the state that was last reported for it. A row is *dirty* while it
-//! may differ from that state.
+//! A row's *tracked state* is the state that was last reported to the rest of the harness, such as
+//! waiting or in flight. A row is *dirty* if its local copy may differ from its tracked state.
 //!
-//! Rows are hashed into buckets by ID. A scan sends the server a digest of each bucket, and gets
-//! back only the rows of the buckets that changed.
+//! To keep scans small, rows are grouped into buckets by a hash of their ID. Each row has a
+//! *fingerprint* that changes when the row is written or locked. A bucket's *digest* is a hash of
+//! the fingerprints of its rows. A scan sends the known digests to the server, and the server
+//! returns only the buckets whose digest has changed.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -17,7 +20,8 @@ use super::state::{Row, RowState, TrackedRows};
 /// The result of a scan for one bucket.
 #[derive(Debug, Default)]
 pub(super) struct ScannedBucket {
-    /// The fingerprints of all rows, including those that belong to no queue.
+    /// The fingerprints of all rows in the bucket. This includes rows that are missing from `rows`
+    /// because they belong to no queue.
     pub(super) fingerprints: Vec<Vec<u8>>,
     pub(super) rows: HashMap<String, Row>,
 }
@@ -31,7 +35,7 @@ struct Bucket {
 
 #[derive(Debug, Default)]
 pub(super) struct Mirror {
-    /// Each row with its bucket number.
+    /// The bucket number and content of each row, keyed by row ID.
     rows: HashMap<String, (i32, Row)>,
     buckets: HashMap<i32, Bucket>,
     /// The rows that an open transaction has locked or changed.
@@ -45,19 +49,19 @@ impl Mirror {
         self.rows.get(id).map(|(_, row)| row)
     }
 
-    /// Returns the IDs of the rows that may have changed, in order.
+    /// Returns the IDs of the dirty rows, in sorted order.
     pub(super) fn dirty(&self) -> impl Iterator<Item = &String> {
         self.dirty.iter()
     }
 
-    /// Marks a row as dirty. Call this when the tracked state changes but the row in the table does
-    /// not.
+    /// Marks a row as dirty. Call this after changing a row's tracked state if the row itself has
+    /// not changed in the table.
     pub(super) fn mark_dirty(&mut self, id: String) {
         self.dirty.insert(id);
     }
 
-    /// Returns the IDs of the rows that the server process `holder` has locked or changed, in
-    /// order.
+    /// Returns the IDs of the rows that the server process with PID `holder` has locked or changed,
+    /// in sorted order.
     pub(super) fn held_by(&self, holder: i32) -> impl Iterator<Item = &String> {
         let holds = move |row: &Row| row.holder == Some(holder);
         self.held
@@ -74,9 +78,9 @@ impl Mirror {
         }
     }
 
-    /// Prepares for a scan. Rows that match their tracked state are marked as clean. The remaining
-    /// dirty rows are read again, because `ALTER TABLE` can change a row's content without changing
-    /// its fingerprint.
+    /// Prepares for a scan. Rows that match their tracked state stop being dirty. The next scan
+    /// reads the remaining dirty rows even if their fingerprints are unchanged, because `ALTER
+    /// TABLE` can change a row's content without changing its fingerprint.
     pub(super) fn prepare_scan(&mut self, queue: &TableQueue, rows: &TrackedRows) {
         let mut dirty = std::mem::take(&mut self.dirty);
         dirty.retain(|id| {
@@ -84,8 +88,8 @@ impl Mirror {
             if change::is_unchanged(queue, tracked, current) {
                 return false;
             }
-            // A locked row needs no forced read. Its fingerprint changes when the lock is released,
-            // so a scan will return it then.
+            // Do not force the next scan to read a locked row. The row's fingerprint changes when
+            // the lock is released, so the first scan after that returns the row anyway.
             let is_locked = tracked
                 .is_some_and(|tracked| matches!(tracked.state, RowState::Locked(..)))
                 && current.is_some_and(|current| current.holder.is_some());

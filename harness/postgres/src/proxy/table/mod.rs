@@ -1,13 +1,16 @@
 //! Tracks tables that serve as queues.
 //!
-//! After each call that may have written, the harness *scans* the table: it reads the waiting and
-//! in-flight rows on its own connection. The scan runs before the call's reply is delivered.
-//! Comparing two scans shows what changed, including changes made by functions and triggers. The
-//! manifest therefore does not need to describe any statements.
+//! After each call that may have written to the database, the harness *scans* the table: it reads
+//! the waiting and in-flight rows over its own connection. The scan runs before the client gets the
+//! reply to the call. Comparing two scans shows what changed, including changes made by functions
+//! and triggers. The manifest therefore does not need to describe the statements that change the
+//! table.
 //!
-//! The SQL traffic shows which call made a change. The harness looks for a call that has the row's
-//! ID in its values or its reply. If there is no such call, it attributes the change to one of the
-//! calls that were running at the time.
+//! A scan does not show which call changed a row. To find that call, the harness looks for the
+//! row's ID in the bind values, literals and replies of recent calls. If no call contains the ID,
+//! the harness attributes the change to one of the calls that were running at the time.
+//!
+//! A row moves through these states:
 //!
 //! ```text
 //! waiting ──claimed──▶ in flight ──deleted, or in another state──▶ done
@@ -15,10 +18,10 @@
 //!    └──────released───────┘
 //! ```
 //!
-//! Other connections cannot see uncommitted changes. However, each row records which transaction
-//! has locked or changed it, and the server knows which connection runs that transaction. A waiting
-//! row counts as in flight if a transaction has both locked it and read it. It stays in flight
-//! until the transaction ends.
+//! Some workers claim a row only by locking it, and keep their transaction open while they process
+//! the row. A scan cannot see uncommitted changes, but it can see which connection has locked or
+//! changed a row. A waiting row therefore counts as in flight once a transaction has locked it and
+//! returned it to the client. The row stays in flight until that transaction ends.
 
 mod change;
 mod evidence;
@@ -40,7 +43,8 @@ use rehearsal_proxy::call::{IdCandidate, Item, is_distinctive};
 /// The number of buckets that row IDs are hashed into. Must be a power of two.
 const BUCKETS: u32 = 512;
 
-/// Returns whether a statement's text mentions the queue's table or one of its functions.
+/// Returns whether a statement's text contains the name of the queue's table, or of a function that
+/// the manifest lists for the queue.
 pub(crate) fn is_mentioned_in(queue: &TableQueue, statement: &Statement) -> bool {
     let text = statement.sql.to_lowercase();
     let table = queue.table.rsplit('.').next().unwrap_or_default();
@@ -49,16 +53,21 @@ pub(crate) fn is_mentioned_in(queue: &TableQueue, statement: &Statement) -> bool
     text.contains(&table) || names.any(|name| text.contains(&name))
 }
 
-/// Returns the query that scans a queue. It selects the queue's unfinished rows. It also selects
-/// unfinished rows in the same table that belong to none of the queues in `all`.
+/// Returns the query that scans a queue. The query selects the queue's waiting and in-flight rows.
+/// It also selects waiting and in-flight rows in the same table that belong to none of the queues
+/// in `all`.
 ///
-/// `$1` and `$2` are the bucket numbers and digests from the previous scan. The query returns only
-/// the buckets whose digest has changed. Each changed bucket gets an extra result row with a null
-/// `mark`, so that an empty bucket also appears in the result.
+/// Rows are grouped into buckets, as the `mirror` module explains. `$1` and `$2` are the bucket
+/// numbers and digests from the previous scan. The query returns only the buckets whose digest has
+/// changed. For each of these buckets it adds a result row whose `mark` column is null, so that a
+/// bucket also appears in the result if it has become empty.
 ///
-/// A row's `mark` is a fingerprint of all selected columns except the row's content. The queue's
-/// conditions are evaluated for every row, even if the row was not written. This is necessary
-/// because they can depend on the time or on other tables.
+/// In all other result rows, `mark` is the row's fingerprint. It covers every selected column
+/// except `text`, which holds the row's content.
+///
+/// The queue's conditions, such as `waiting`, are evaluated even for rows that were not written
+/// since the previous scan. This is necessary because a condition can depend on the time or on
+/// other tables.
 pub(crate) fn scan_sql<'q>(
     queue: &TableQueue,
     all: impl Iterator<Item = &'q TableQueue>,
@@ -104,7 +113,7 @@ pub(crate) fn scan_sql<'q>(
     )
 }
 
-/// Returns the query that selects rows by ID, in any state.
+/// Returns a query that selects rows by ID, including finished rows.
 pub(crate) fn rows_by_id_sql(queue: &TableQueue) -> String {
     format!(
         "select ({id})::text, to_jsonb(queued)::text from {table} queued \
@@ -133,7 +142,7 @@ pub(crate) fn message_id(queue: &str, row: &str) -> String {
     format!("{queue}/{row}")
 }
 
-/// Returns the row's own ID and all candidate IDs in its columns.
+/// Returns the row's ID, and every value in its columns that may be an ID.
 pub(crate) fn ids_in_item(item: &Item) -> Vec<IdCandidate> {
     let mut ids: Vec<IdCandidate> = item
         .entry_id

@@ -1,8 +1,8 @@
 //! Detects rows that were inserted and deleted between two scans of a queue table.
 //!
-//! No scan sees such a row. However, its ID appears in the replies of two concurrent calls: the
-//! producer's insert and the consumer's delete. Each appearance is a *mention*, and the two
-//! mentions form a *pair*.
+//! The harness never sees such a row in the table. However, the row's ID appears in the replies to
+//! two concurrent calls: the producer's insert and the consumer's delete. Each of these replies is
+//! recorded as a `Mention`. A producer's and a consumer's mention of the same row form a *pair*.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -14,14 +14,14 @@ use rehearsal_proxy::intercept::Call;
 use super::state::{Row, RowState, TrackedRows};
 use super::watcher::CallEffects;
 
-/// A reply that contains an unknown row ID. No scan has seen the row.
+/// Records that the reply to a call contained the ID of a row that no scan has seen.
 #[derive(Debug)]
 pub(super) struct Mention {
     pub(super) queue: String,
     pub(super) row: String,
     pub(super) call: Arc<Call>,
     pub(super) is_from_consumer: bool,
-    /// The other calls that were in flight at the time.
+    /// The other calls that were still running when the reply to `call` arrived.
     pub(super) concurrent: Arc<HashSet<CallId>>,
 }
 
@@ -35,13 +35,13 @@ impl Mention {
 #[derive(Debug, Default)]
 pub(super) struct ShortLivedRows {
     mentions: Vec<Mention>,
-    /// The indexes into `mentions` for each queue and row.
+    /// The indexes into `mentions`, keyed by queue name and row ID.
     indexes: HashMap<(String, String), BTreeSet<usize>>,
 }
 
 impl ShortLivedRows {
-    /// Records a mention. If it completes a pair, returns the events to report: the row was sent,
-    /// delivered and deleted.
+    /// Records a mention. If it forms a pair with an earlier mention, returns the queue effects to
+    /// report. Normally these say that the row was sent, delivered and deleted.
     pub(super) fn record(&mut self, second: Mention, rows: &mut TrackedRows) -> CallEffects {
         let indexes = self.indexes.entry(second.key()).or_default();
         let found = indexes.iter().copied().find(|at| {
@@ -65,8 +65,8 @@ impl ShortLivedRows {
             queue, row, call, ..
         } = second;
         if first.is_from_consumer {
-            // The consumer has already received its reply, so it is too late to record the stages
-            // that its call reached.
+            // The consumer's delete was answered before the producer's insert. The consumer already
+            // has its reply, so it is too late to record a stage hit for the delete.
             let command = format!("a pop that finished before the insert of row {row}");
             return vec![(
                 first.call,
@@ -81,8 +81,8 @@ impl ShortLivedRows {
         vec![(first.call, vec![sent]), (call, vec![delivered, deleted])]
     }
 
-    /// Drops the mentions that can no longer be paired, because all of their concurrent calls have
-    /// finished.
+    /// Drops the mentions that can no longer form a pair, because every call in their `concurrent`
+    /// set has finished.
     pub(super) fn prune(&mut self, in_flight: &HashSet<CallId>) {
         let old_len = self.mentions.len();
         self.mentions

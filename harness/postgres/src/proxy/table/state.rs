@@ -1,4 +1,4 @@
-//! The state of one queue's rows, as last reported to the interceptor.
+//! Stores the state of each row in a queue, as it was last reported to the rest of the harness.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -18,12 +18,12 @@ pub(super) struct Row {
     /// The ID of the transaction that last wrote the row.
     pub(super) version: String,
     pub(super) text: String,
-    /// The PID of the server process that holds the row. A process holds a row if its open
-    /// transaction has locked or changed it.
+    /// The PID of the server process whose open transaction has locked or changed the row, if there
+    /// is one.
     pub(super) holder: Option<i32>,
 }
 
-/// An unfinished row, tracked as a queue message.
+/// A waiting or in-flight row, which the harness treats as a queue message.
 #[derive(Clone, Debug)]
 pub(super) struct TrackedRow {
     pub(super) message_id: String,
@@ -39,7 +39,8 @@ pub(super) struct TrackedRow {
 pub(super) enum RowState {
     Waiting,
     InFlight,
-    /// Delivered inside a transaction that is still open.
+    /// The row was delivered inside a transaction that is still open. Holds the transaction's
+    /// connection and the call that received the row.
     Locked(ConnectionId, Arc<Call>),
 }
 
@@ -93,7 +94,8 @@ impl TrackedRows {
         self.enqueue_counts.contains_key(id)
     }
 
-    /// Starts tracking a row. If the row had finished before, it becomes a new queue message.
+    /// Starts tracking a row. If a row with the same ID was tracked before, the new row gets a
+    /// different queue message ID, such as `jobs/17#2`.
     pub(super) fn enqueue(&mut self, queue: &str, id: &str, row: &Row) -> &mut TrackedRow {
         let count = self.enqueue_counts.entry(id.to_owned()).or_default();
         *count += 1;

@@ -46,7 +46,8 @@ fn evidence_from(sql: &str, returned: &[(&str, &str)]) -> Evidence {
     evidence
 }
 
-/// Takes row 17 through each of `states` and describes the resulting queue events.
+/// Simulates one scan for each entry in `states`, which gives the state of the row with ID 17.
+/// Returns a description of each resulting queue effect.
 fn effects_of(queue: &TableQueue, states: &[(Option<Row>, Evidence)]) -> Vec<String> {
     let mut rows = TrackedRows::default();
     let caller = caller();

@@ -1,7 +1,9 @@
-//! Scans queue tables after each call and determines which call changed each row.
+//! Scans queue tables after each call and determines which call changed each row. A *scan* is a
+//! query with which the harness reads a table's waiting and in-flight rows.
 //!
-//! Changes are reported as *queue effects*: a row was sent, delivered, released or deleted. The
-//! [`Evidence`] for a call summarizes the statements and results of its transaction.
+//! Each change is reported as a `QueueEffect`, which says that a row was sent, delivered, released
+//! or deleted. To decide which call made a change, this module uses [`Evidence`], a summary of the
+//! statements and results of a call's transaction.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -37,12 +39,13 @@ pub(crate) struct TableWatcher {
     /// The roles that consume each queue, according to the manifest.
     consumers: HashMap<String, BTreeSet<RoleName>>,
     pool: Option<PgPool>,
-    /// The calls that were forwarded, and for which the tables have not been scanned yet.
+    /// The calls that may be changing the tables. A call is added when it is forwarded, and removed
+    /// after the scan that follows its reply.
     in_flight: Mutex<HashSet<CallId>>,
     /// The PID of the server process for each connection.
     backend_pids: Mutex<HashMap<ConnectionId, i32>>,
-    /// The IDs of rows that belong to no queue, because no `where` condition matches them. They are
-    /// removed once reported.
+    /// The IDs of rows that belong to no queue, because they match no queue's `where` condition in
+    /// the manifest. `report_unrelated_rows` empties this list.
     unrelated_rows: Mutex<Vec<String>>,
     state: tokio::sync::Mutex<WatcherState>,
 }
@@ -54,7 +57,7 @@ struct WatcherState {
     open: HashMap<ConnectionId, Evidence>,
     /// The calls whose changes are still unknown, because the scan after the call failed.
     unscanned: Vec<(Arc<Call>, Evidence)>,
-    /// The changes that have not been attributed to a call yet.
+    /// The changes that have not been attributed to a call yet, keyed by queue name and row ID.
     unattributed: BTreeMap<(String, String), UnattributedChange>,
     short_lived: ShortLivedRows,
 }
@@ -70,7 +73,7 @@ impl WatcherState {
 struct UnattributedChange {
     /// The calls that may have made the change and have not finished yet.
     candidate_calls: HashSet<CallId>,
-    /// The callers of the finished calls that may have made the change.
+    /// The processes or clients whose calls may have made the change and have already finished.
     others: Vec<Caller>,
 }
 
@@ -84,7 +87,7 @@ pub(crate) struct ReplySummary {
     pub(crate) returned: ReturnedValues,
 }
 
-/// A call that may have changed rows, with the evidence from its transaction.
+/// A call that may have changed rows, and the summary of its transaction.
 type Candidate<'a> = (&'a Arc<Call>, &'a Evidence);
 
 impl TableWatcher {
@@ -124,8 +127,9 @@ impl TableWatcher {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reports the rows that belong to no queue. The lock is held throughout, so that another
-    /// connection cannot deliver its reply before these rows are reported.
+    /// Tells the interceptor which rows belong to no queue. The lock on `unrelated_rows` is held
+    /// until all of them are reported. Another connection that calls this function therefore waits,
+    /// and cannot deliver its reply too early.
     pub(crate) fn report_unrelated_rows(&self, interceptor: &dyn Interceptor) {
         for row in self.unrelated_rows().drain(..) {
             interceptor.on_unrelated_id(row);
@@ -146,13 +150,14 @@ impl TableWatcher {
         }
     }
 
-    /// Stops treating a call as in flight.
+    /// Removes a call from the set of calls that may be changing the tables.
     pub(crate) fn forget(&self, call: CallId) {
         self.in_flight().remove(&call);
     }
 
-    /// Scans the tables after a reply and returns the effects of `call`. The result may also
-    /// include effects of earlier calls that could not be attributed before.
+    /// Scans the tables after the server has replied to `call`, and returns the queue effects of
+    /// `call`. The result may also include effects of earlier calls, if this scan is the first that
+    /// can attribute them.
     pub(crate) async fn on_reply(&self, call: &Arc<Call>, summary: ReplySummary) -> CallEffects {
         let Some(request) = pg_request(call).filter(|_| self.has_queues()) else {
             return Vec::new();
@@ -180,8 +185,9 @@ impl TableWatcher {
         changes
     }
 
-    /// Handles a closed connection. If the `last` call was still running, its changes are applied
-    /// first. Any rows that the connection still had locked are then released.
+    /// Handles a closed connection and returns the resulting queue effects. `last` is the
+    /// connection's last call. If that call was still running, the tables are scanned for its
+    /// changes first. Then the rows that the connection had locked are reported as released.
     pub(crate) async fn on_close(
         &self,
         connection: ConnectionId,
@@ -227,8 +233,8 @@ impl TableWatcher {
         open.unwrap_or_else(|| Evidence::new(self.queues.values()))
     }
 
-    /// Marks rows as delivered if the call's open transaction has both locked them and returned
-    /// them in a reply.
+    /// Marks a waiting row as delivered if the open transaction of `call` has locked the row and
+    /// returned it to the client. Returns an effect for each such row.
     fn deliver_locked_rows(
         &self,
         state: &mut WatcherState,
@@ -260,7 +266,9 @@ impl TableWatcher {
         effects
     }
 
-    /// Compares the scan with the tracked rows and attributes each change to a call.
+    /// Compares the latest scan with the last reported state of each row, and attributes each
+    /// change to a call. `ended` says whether `call` ended its transaction. If it did not, its
+    /// changes are not visible yet.
     fn attribute_changes(
         &self,
         state: &mut WatcherState,
@@ -284,7 +292,8 @@ impl TableWatcher {
                 };
                 let mut possible: Vec<Candidate<'_>> =
                     candidates.iter().copied().filter(could_change).collect();
-                // None of the finished calls could have made this change, so wait for a later call.
+                // None of the calls that have finished could have made this change. Leave the row
+                // dirty, so that it is checked again after the next call.
                 if possible.is_empty() {
                     continue;
                 }
@@ -320,8 +329,8 @@ impl TableWatcher {
                     &actor(attributed.0, attributed.1),
                     may_claim,
                 );
-                // Calls from different callers could have made this change, so report it as
-                // ambiguous.
+                // A call from another process or client could also have made this change, so report
+                // that the attribution is uncertain.
                 if others.iter().any(|other| *other != attributed.0.caller) {
                     effects.push(QueueEffect::Unobservable {
                         queue: name.clone(),
@@ -338,7 +347,8 @@ impl TableWatcher {
         sends_first(changes)
     }
 
-    /// Returns the effects on rows that appear in a call's replies but in no scan.
+    /// Returns the queue effects for rows that were inserted and deleted between two scans. The IDs
+    /// of such rows appear only in replies.
     fn short_lived_effects(
         &self,
         state: &mut WatcherState,
@@ -371,7 +381,8 @@ impl TableWatcher {
         changes
     }
 
-    /// Returns whether a call may be claiming rows rather than inserting them.
+    /// Returns whether a call may be claiming rows for processing. This requires that the caller
+    /// consumes the queue, and that its transaction does more than insert rows.
     fn may_claim(
         &self,
         (name, queue): (&str, &TableQueue),
@@ -424,7 +435,8 @@ impl TableWatcher {
         Ok(())
     }
 
-    /// Updates the content of finished rows that are still in the table.
+    /// Reads the final content of each row that `changes` reports as deleted from its queue. Such a
+    /// row may still be in the table, for example with the state `done`.
     async fn refresh_finished(&self, changes: &mut CallEffects) {
         let Some(pool) = &self.pool else { return };
         for (name, queue) in &self.queues {
@@ -462,8 +474,8 @@ impl TableWatcher {
     /// Returns the numbers of visible, in-flight and delayed rows in a queue.
     ///
     /// # Errors
-    /// Fails if the table cannot be read. Also fails if an earlier scan failed, and the call that
-    /// changed a row is therefore unknown.
+    /// Fails if the table cannot be read. Also fails if a row has changed but the harness cannot
+    /// tell which call changed it, because an earlier scan failed.
     pub(crate) async fn counts(&self, queue: &str) -> Result<(i64, i64, i64), sqlx::Error> {
         self.rescan().await?;
         let (Some(pool), Some(queue)) = (&self.pool, self.queues.get(queue)) else {
@@ -512,7 +524,8 @@ impl TableWatcher {
         let mut state = self.state.lock().await;
         let put = queue.insert.clone().unwrap_or_default();
         let sql = format!("with put as ({put}) select (put.*)::text from put");
-        // Scan inside the transaction, before a consumer can take the row.
+        // Scan before committing, so that a consumer cannot take the row before the harness has
+        // seen it.
         let mut transaction = pool.begin().await?;
         let row: (String,) = sqlx::query_as(sqlx::AssertSqlSafe(sql))
             .bind(body)
@@ -532,7 +545,7 @@ impl TableWatcher {
         Ok(message_id(name, &id))
     }
 
-    /// Expires the delivery of a row whose consumer has died.
+    /// Tries to make a row available again after the consumer that received it has died.
     pub(crate) async fn expire(&self, name: &str, receipt: &str) -> Result<Expiry, sqlx::Error> {
         let (Some(pool), Some(queue)) = (&self.pool, self.queues.get(name)) else {
             return Ok(Expiry::Unchanged);
@@ -575,8 +588,9 @@ impl TableWatcher {
 
 /// Returns the index of the call that most likely changed a row.
 ///
-/// The best match is a call that mentions the row's ID. If there is no such call and the row is no
-/// longer in flight, a call from the row's last owner is chosen.
+/// The best match is a call that has the row's ID in its statements or replies. If there is no such
+/// call and the row is no longer in flight, the next best match is a call from the consumer that
+/// last received the row.
 fn find_by_evidence(
     possible: &[Candidate<'_>],
     queue: &TableQueue,
@@ -615,14 +629,15 @@ fn may_affect_tables(request: &PgRequest) -> bool {
     request.commits || request.statements.iter().any(may_write)
 }
 
-/// Moves `Sent` effects to the front. When a row moves between queues, it then enters the new queue
-/// before it leaves the old one.
+/// Moves the entries that start with a `Sent` effect to the front. If a row moves from one queue to
+/// another, it is then reported in the new queue before it is reported as deleted from the old one.
 fn sends_first(mut changes: CallEffects) -> CallEffects {
     changes.sort_by_key(|(_, effects)| !matches!(effects.first(), Some(QueueEffect::Sent(_))));
     changes
 }
 
-/// Parses a scan. Returns its buckets and the IDs of the rows that belong to no queue.
+/// Parses the result of a scan. Returns the scanned rows grouped by bucket, and the IDs of the rows
+/// that belong to no queue.
 fn parse_scan(
     result_rows: &[PgRow],
 ) -> Result<(HashMap<i32, ScannedBucket>, Vec<String>), sqlx::Error> {

@@ -56,7 +56,7 @@ fn commit_with_rollback_tag_is_not_durable() {
     assert!(durable.is_empty());
 }
 
-/// Runs the statements and returns whether a durable one matches `pattern`.
+/// Runs the statements and returns whether any statement that became durable matches `pattern`.
 fn is_durable(statements: &[&str], pattern: &str) -> bool {
     let mut transaction = Transaction::default();
     let mut durable = Vec::new();

@@ -7,7 +7,8 @@ use super::{fixed, from_binary, oid};
 /// The maximum number of elements to decode. Larger arrays are kept as raw bytes.
 const MAX_ELEMENTS: usize = 100_000;
 
-/// Formats a binary array, if its element type is known.
+/// Formats a binary array. Returns `None` if the array is malformed or too large, or if its
+/// elements cannot be decoded.
 pub(super) fn text(bytes: &[u8]) -> Option<String> {
     let mut reader = ArrayReader(bytes);
     let dimensions = usize::try_from(reader.number()?).ok()?;

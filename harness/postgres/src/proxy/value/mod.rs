@@ -1,5 +1,5 @@
-//! Converts values to the text that the server would print with `DateStyle = ISO` and `TimeZone =
-//! UTC`.
+//! Converts values to the text that the server would print for them. Dates and times use the ISO
+//! style and the UTC time zone.
 
 mod array;
 mod number;
@@ -38,7 +38,7 @@ pub(in crate::proxy) mod oid {
     pub(in crate::proxy) const JSONB: u32 = 3802;
     /// The types whose binary format is the same as their text format.
     pub(super) const TEXT_TYPES: [u32; 8] = [CHAR, NAME, TEXT, JSON, XML, UNKNOWN, BPCHAR, VARCHAR];
-    /// The first OID of user-defined types.
+    /// The lowest OID that a user-defined type can have.
     pub(in crate::proxy) const FIRST_USER_DEFINED: u32 = 16_384;
     /// The OIDs of arrays whose elements have one of the types above.
     pub(in crate::proxy) const ARRAY_TYPES: [u32; 22] = [
@@ -54,7 +54,8 @@ pub(super) fn decode(oid: u32, value: Value<'_>) -> Bind {
     };
     let text = match value.format {
         Format::Text => from_text(oid, bytes),
-        // A one-dimensional array of a user-defined type.
+        // The OID does not show whether a user-defined type is an array. Assume that it is if the
+        // value starts like a binary array with one dimension.
         Format::Binary if oid >= oid::FIRST_USER_DEFINED && bytes.starts_with(&[0, 0, 0, 1]) => {
             array::text(bytes)
         }

@@ -24,8 +24,8 @@ pub(super) fn float8(value: f64) -> String {
     )
 }
 
-/// Formats a float with the fewest digits that preserve its value. Like the server, it uses
-/// scientific notation if the exponent is outside `-4..max_exponent`.
+/// Formats a float with the fewest digits that preserve its value. Like the server, this function
+/// uses scientific notation if the exponent is less than -4 or at least `max_exponent`.
 fn format_shortest(
     nan: bool,
     infinite: bool,
@@ -62,8 +62,8 @@ fn format_shortest(
     }
 }
 
-/// Formats a binary `numeric`. It consists of groups of four decimal digits, and the first group is
-/// multiplied by 10000^`weight`.
+/// Formats a `numeric` that is in binary format. That format stores the number as digits in base
+/// 10000, called groups here. The first group has the place value 10000^`weight`.
 pub(super) fn numeric(bytes: &[u8]) -> Option<String> {
     let words: Vec<u16> = bytes
         .chunks_exact(2)

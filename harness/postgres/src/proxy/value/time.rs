@@ -5,7 +5,7 @@ const MICROS_PER_DAY: i64 = 86_400_000_000;
 /// Days from 0000-03-01 to 2000-01-01 in the Gregorian calendar.
 const EPOCH: i64 = 730_425;
 
-/// Formats a `date`, given in days.
+/// Formats a `date`, given in days since 2000-01-01.
 pub(super) fn date(days: i32) -> String {
     match days {
         i32::MAX => "infinity".to_owned(),
@@ -24,7 +24,7 @@ pub(super) fn time_of_day(micros: i64) -> Option<String> {
         .then(|| clock(micros))
 }
 
-/// Formats a `timestamp` or `timestamptz`, given in microseconds.
+/// Formats a `timestamp` or `timestamptz`, given in microseconds since 2000-01-01.
 pub(super) fn timestamp(micros: i64, zone: &str) -> String {
     match micros {
         i64::MAX => "infinity".to_owned(),
@@ -51,7 +51,7 @@ fn clock(micros: i64) -> String {
     format!("{clock}.{}", format!("{fraction:06}").trim_end_matches('0'))
 }
 
-/// Formats a date with its era. Year 0 is 1 BC.
+/// Formats a date, and appends `BC` if `year` is not positive. Year 0 is printed as 1 BC.
 fn with_era(year: i64, month_and_day: &str, clock: &str) -> String {
     if year > 0 {
         format!("{year:04}{month_and_day}{clock}")
@@ -60,8 +60,8 @@ fn with_era(year: i64, month_and_day: &str, clock: &str) -> String {
     }
 }
 
-/// Returns the year and `-MM-DD` for a day number. The calculation starts years in March, so that
-/// the leap day comes last.
+/// Converts days since 2000-01-01 to a year and a string of the form `-MM-DD`. The calculation
+/// treats March as the first month, so that the leap day is the last day of a year.
 fn calendar(days: i64) -> (i64, String) {
     let days = days + EPOCH;
     let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));

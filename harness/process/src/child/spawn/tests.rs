@@ -35,7 +35,9 @@ fn output(launch: Launch) -> io::Result<String> {
 
 fn script(path: &Path, text: &str, mode: u32) {
     fs::create_dir_all(path.parent().unwrap()).unwrap();
-    // Write from another process. Otherwise a concurrent test's child could inherit the open file.
+    // Let another process write the script. If this process opened the file, a child of a
+    // concurrent test could inherit the descriptor, and running the script would fail with
+    // `ETXTBSY`.
     let write = [
         "sh",
         "-c",
@@ -75,7 +77,7 @@ fn failed_spawn_leaves_no_child() {
     assert_eq!(kind(missing_directory), io::ErrorKind::NotFound);
     let nul = launch(&["true", "a\0b"], "/".as_ref(), None);
     assert_eq!(kind(nul), io::ErrorKind::InvalidInput);
-    // Some kernels do not provide this file.
+    // Some kernels do not provide `/proc/thread-self/children`.
     let children = fs::read_to_string("/proc/thread-self/children");
     assert_eq!(children.unwrap_or_default(), "");
 }

@@ -1,4 +1,4 @@
-//! Message contents for stubs to serve.
+//! The content that stubs serve when the system under test fetches a message's data.
 
 use bytes::Bytes;
 

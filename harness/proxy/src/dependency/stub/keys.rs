@@ -13,16 +13,16 @@ use crate::http::HttpRequest;
 pub(super) struct IdempotencyKeys(Mutex<HashMap<String, (HttpRequest, RouteOutcome)>>);
 
 impl IdempotencyKeys {
-    /// Returns the outcome of a write that uses `key`. The first request with this key is
-    /// performed. A later identical request gets the same response, and a different request is
-    /// rejected.
+    /// Returns the outcome of a write request that uses `key`. The first request with this key
+    /// performs the write. A later request with the same key gets the first response if the two
+    /// requests are identical, and is rejected otherwise.
     pub(super) fn deduplicate(
         &self,
         key: &str,
         request: &HttpRequest,
         outcome: RouteOutcome,
     ) -> RouteOutcome {
-        // Poisoning is harmless, because no update can panic halfway.
+        // A poisoned lock is safe to use, because a panic cannot leave the map half updated.
         let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match entries.entry(key.to_owned()) {
             Entry::Vacant(vacant) => {

@@ -48,7 +48,7 @@ struct Service {
 
 impl Stub {
     /// Listens on a free loopback port and serves each request with the first matching route.
-    /// `on_request` is called before each response, even if no route matches.
+    /// `on_request` is called before each response is sent, even if no route matches.
     ///
     /// # Errors
     /// Fails if no port is available.
@@ -103,8 +103,8 @@ impl Stub {
         self.service.log.writes_for(job_or_message)
     }
 
-    /// Forgets the idempotency keys of some writes. `predicate` selects the writes by job ID or
-    /// message name. Returns the number of keys removed.
+    /// Forgets the idempotency key of each write that has a job ID or message name for which
+    /// `predicate` returns `true`. Returns the number of keys removed.
     pub fn forget_keys(&self, predicate: impl Fn(&str) -> bool) -> usize {
         self.service.routes.forget_keys(predicate)
     }
@@ -114,7 +114,7 @@ impl Stub {
         self.service.log.client_ports()
     }
 
-    /// Stops listening, closes every connection and waits until all have ended.
+    /// Stops listening, closes every connection and waits until the connections have ended.
     pub async fn stop(&self) {
         self.accepting.cancel();
         self.closing.cancel();

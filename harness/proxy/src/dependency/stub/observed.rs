@@ -1,5 +1,5 @@
-//! Counts the writes to a real HTTP service by matching proxied requests against its routes in the
-//! manifest.
+//! Counts the writes to a real HTTP service. Each proxied request is matched against the routes
+//! that the manifest declares for the service.
 
 use std::sync::Arc;
 
@@ -9,7 +9,8 @@ use super::routes::{Routes, StubRoute};
 use crate::call::{Reply, Request};
 use crate::http::{self, HttpReply, HttpRequest};
 
-/// The routes of an external service, or of a process of the system under test.
+/// A real HTTP service whose writes are counted. It is either external or a process of the system
+/// under test.
 pub struct ObservedService {
     routes: Routes,
     is_internal: bool,
@@ -32,7 +33,7 @@ impl ObservedService {
         self.observe(request.get()?, reply.get::<HttpReply>()?.status)
     }
 
-    /// Returns the outcome of a request that got `status`.
+    /// Returns the outcome of a request to which the service responded with `status`.
     ///
     /// Returns `None` in these cases:
     /// - `status` is an error.

@@ -14,15 +14,16 @@ pub struct HandledRequest {
     pub request: HttpRequest,
     /// The matching route, such as `POST /parcels`.
     pub route: Option<String>,
-    /// The job ID that the route's selector found in the request.
+    /// The job ID that the route's `job` selector or `{job}` path parameter found in the request.
     pub job: Option<String>,
     /// Any further job IDs in the request.
     pub other_jobs: Vec<String>,
-    /// The job group that the route's selector found in the request.
+    /// The value that the route's `group` selector found in the request.
     pub group: Option<String>,
-    /// The message name, if the path contains it.
+    /// The message's name, such as `M1`, if the path contains it.
     pub message: Option<String>,
-    /// Whether a write was performed. Only these requests count as external writes.
+    /// Whether the request performed a write. The request counts as an external write only if this
+    /// is `true`.
     pub is_write: bool,
     /// Whether the write was skipped because an earlier write had the same idempotency key.
     pub is_deduplicated: bool,
@@ -63,8 +64,8 @@ impl HandledRequest {
         }
     }
 
-    /// Returns whether the request carries nothing that could identify a job. That is, it has no
-    /// path parameter, query, body or custom header.
+    /// Returns whether the request has no path parameter, query, body or custom header. Such a
+    /// request contains nothing that could identify a job.
     pub fn is_bare(&self) -> bool {
         let request = &self.request;
         let method_and_path = format!("{} {}", request.method, request.path);
@@ -105,7 +106,7 @@ impl RequestLog {
     }
 
     fn counts(&self) -> std::sync::MutexGuard<'_, RequestCounts> {
-        // Poisoning is harmless, because no update can panic halfway.
+        // A poisoned lock is safe to use, because a panic cannot leave the counts half updated.
         self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -14,7 +14,7 @@ use super::store::{self, Store};
 use crate::http::message::ResponseMessage;
 use crate::http::{HttpRequest, lookup, lookup_header};
 
-/// A manifest route with its settings resolved for one rehearsal.
+/// A route from the manifest, with its placeholders replaced by the values for one rehearsal.
 #[derive(Debug)]
 pub struct StubRoute {
     route: Route,
@@ -23,7 +23,7 @@ pub struct StubRoute {
     request_count: AtomicUsize,
 }
 
-/// An error while resolving a route's settings.
+/// An error from replacing the placeholders in a route.
 #[derive(Debug, thiserror::Error)]
 pub enum RouteError {
     /// A placeholder has no value.
@@ -33,20 +33,20 @@ pub enum RouteError {
         request_line: String,
         source: UnknownPlaceholder,
     },
-    /// The idempotency key header resolves to an invalid name.
+    /// After its placeholders were replaced, the name of the idempotency key header is invalid.
     #[error(
         "`{request_line}`: invalid idempotency key header `{header_name}`: expected an HTTP header name"
     )]
     KeyHeader {
         /// The route's method and path.
         request_line: String,
-        /// The header name after substituting the settings.
+        /// The header name after its placeholders were replaced.
         header_name: String,
     },
 }
 
 impl StubRoute {
-    /// Resolves the route's placeholders from the settings.
+    /// Replaces the route's placeholders with the values in `settings`.
     ///
     /// # Errors
     /// Fails if a value is missing or invalid.
@@ -251,8 +251,8 @@ impl Routes {
         outcome(route.is_write(&request.method) && !is_error, response)
     }
 
-    /// Handles a request to a route that has `store` set. The method determines whether content is
-    /// saved, deleted or returned.
+    /// Handles a request to a route that has `store` enabled. The request's HTTP method determines
+    /// whether content is saved, deleted or returned.
     fn handle_stored(
         &self,
         route: &Route,
@@ -261,8 +261,8 @@ impl Routes {
         (message, job): (Option<&str>, Option<&str>),
     ) -> Option<ResponseMessage> {
         let key = store::key(&route.path, &request.path, job);
-        // If the system under test can write to this path, a job has no content until the system
-        // stores some.
+        // If the system under test can write to this path, do not serve any initial content. A
+        // `GET` then finds nothing until the system has stored something.
         let is_written_by_system = message.is_none()
             && self.declared.iter().any(|StubRoute { route: other, .. }| {
                 matches!(other.method.as_str(), "PUT" | "POST" | "PATCH" | "*")

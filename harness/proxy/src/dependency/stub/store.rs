@@ -1,7 +1,8 @@
 //! A stub's key-value store, which `PUT`, `POST` and `DELETE` requests modify.
 //!
-//! The store initially holds the content of each declared message. Routes on which the system under
-//! test stores content by job ID start out empty.
+//! The store initially holds the content of each declared message. The exception is a path to which
+//! the system under test can write and that does not contain a message name. Such a path has no
+//! content until the system stores some.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -10,7 +11,7 @@ use rehearsal_core::url::match_path;
 
 use super::contents::StubContent;
 
-/// The content of one stub by key. `None` marks a deleted key.
+/// The content that requests have stored in one stub, by key. `None` marks a deleted key.
 #[derive(Default)]
 pub(super) struct Store(Mutex<BTreeMap<String, Option<StubContent>>>);
 
@@ -33,13 +34,14 @@ impl Store {
     }
 
     fn entries(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Option<StubContent>>> {
-        // Poisoning is harmless, because nothing panics while holding the lock.
+        // A poisoned lock is safe to use, because a panic cannot leave the map half updated.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Returns the store key for a request, which is normally its path. If `pattern` has no parameters,
-/// the job ID is appended. `POST /blobs` and `GET /blobs/{job}` therefore use the same key.
+/// Returns the store key for a request. The key is normally the request's path. If the route's path
+/// `pattern` has no parameters, the job ID is appended, so that `POST /blobs` and
+/// `GET /blobs/{job}` use the same key.
 pub(super) fn key(pattern: &str, path: &str, job: Option<&str>) -> String {
     let has_parameters = pattern
         .split('/')

@@ -66,8 +66,8 @@ fn values() -> impl Strategy<Value = RespValue> {
 }
 
 proptest! {
-    // Values are expensive to generate, so split each case in ten ways. That gives 100,000 inputs
-    // in total.
+    // Values are expensive to generate, so each case splits its bytes in ten different ways. That
+    // gives 100,000 inputs in total.
     #![proptest_config(ProptestConfig::with_cases(10_000))]
 
     #[test]

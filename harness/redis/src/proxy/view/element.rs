@@ -8,7 +8,7 @@ use rehearsal_core::ids::{CallId, Caller, ConnectionId};
 
 use super::{Item, QueueEffect};
 
-/// A queue element that is not finished yet.
+/// A queue element that is still waiting or being processed.
 #[derive(Clone, Debug)]
 pub(super) struct TrackedElement {
     pub(super) id: String,
@@ -18,12 +18,13 @@ pub(super) struct TrackedElement {
     pub(super) fields: Vec<(Bytes, Bytes)>,
     pub(super) entry: Option<Bytes>,
     pub(super) location: Location,
-    /// Set while a push of this element awaits its reply. Holds the pushing call and the element's
-    /// previous location.
+    /// Set while a call that pushes this element is waiting for its reply. The value is the call's
+    /// ID and the element's previous location, which is `None` for a new element.
     pub(super) pushing: Option<(CallId, Option<Location>)>,
     /// The number of deliveries so far.
     pub(super) deliveries: u32,
-    /// The caller that received the element last, or `None` if that caller has died or released it.
+    /// The caller that received the element last. This is `None` if that caller has died or the
+    /// element was returned to the queue.
     pub(super) owner: Option<Caller>,
 }
 
@@ -32,13 +33,14 @@ pub(super) struct TrackedElement {
 pub(super) enum Location {
     /// The element is in its queue, or is being pushed there.
     Waiting,
-    /// The element was popped and is not stored in any key. Holds the call that popped it and that
-    /// call's connection.
+    /// The element was popped and is not stored in any key. The fields identify the call that
+    /// popped the element and that call's connection.
     Popped(CallId, ConnectionId),
     /// The element is stored in keys that the manifest lists under `processing`. Each pair holds a
-    /// Redis key and a member name.
+    /// Redis key and the name under which the element is stored in that key, such as a hash field.
     Processing(BTreeSet<(Bytes, Bytes)>),
-    /// The element is still in its sorted set. A worker has claimed it by setting this key.
+    /// The element is still in its sorted set. A worker has claimed the element by setting this
+    /// Redis key, which acts as a lock.
     Claimed(Bytes),
     /// A consumer has read the stream entry but has not acknowledged it yet.
     Read {

@@ -1,9 +1,13 @@
 //! Tracks each queue element, based on the traffic of all proxies in a rehearsal.
 //!
-//! Redis does not report deliveries. This module infers an element's state from the keys that
-//! contain it, and reports each change as a *queue effect*. A *processing key* is a key in which
-//! workers store the elements that they are working on. An element's *owner* is the caller that
-//! received it last.
+//! Redis does not report deliveries. This module infers an element's state from the Redis keys that
+//! contain the element, and reports each change as a [`QueueEffect`]. It uses these terms:
+//!
+//! - A *processing key* is a Redis key in which workers store the elements that they are working
+//!   on.
+//! - A worker *claims* a member of a sorted set by setting a separate Redis key as a lock.
+//! - A *move* is a command such as `LMOVE`, which transfers an element from one list to another.
+//! - An element's *owner* is the caller that received the element last.
 //!
 //! ```text
 //! pushed ──▶ waiting ──popped, read, claimed──▶ in flight / processing ──removed──▶ done
@@ -12,9 +16,9 @@
 //! ```
 //!
 //! Pushes and moves are recorded before they are forwarded, because replies on different
-//! connections can arrive out of order. For example, a blocked pop returns as soon as another
-//! process pushes an element. The proxy may see the reply to the pop first, and the push is then
-//! called *overtaken*.
+//! connections can arrive out of order. For example, a waiting `BLPOP` returns as soon as another
+//! process pushes an element, so the proxy may see the reply to `BLPOP` before the reply to the
+//! push. A push or move whose reply is late in this way is called *overtaken*.
 
 mod element;
 mod removed;
@@ -54,7 +58,7 @@ pub use rehearsal_proxy::call::{Item, QueueEffect};
 pub(crate) struct QueueView {
     queues: IndexMap<String, RedisQueue>,
     state: Mutex<ViewState>,
-    /// Held while a script is running.
+    /// A lock that is held while a Lua script is running.
     scripts: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -94,7 +98,7 @@ impl QueueView {
         self.state().undo(call);
     }
 
-    /// Applies a call's reply and returns the resulting queue effects.
+    /// Updates the tracked elements from a call's reply, and returns the changes to the queues.
     pub(super) fn on_reply(
         &self,
         caller: &Caller,
@@ -130,8 +134,8 @@ impl QueueView {
         entry_id(&queue.name(), entry)
     }
 
-    /// Returns the copies of a stream entry in the stream's other consumer groups. Each copy is a
-    /// queue name and a message ID.
+    /// Returns the copies of a stream entry in the stream's other consumer groups, as
+    /// `(queue name, message ID)` pairs.
     pub(crate) fn sibling_messages(
         &self,
         queue: &RedisQueue,
@@ -165,9 +169,9 @@ impl QueueView {
         self.state().handle_orphan(receipt)
     }
 
-    /// Finishes the elements that `caller` popped but never stored in a processing key. If the
-    /// caller polls the same queue again on the same connection, it is assumed to be done with
-    /// them.
+    /// Marks as finished the elements that `caller` popped but never stored in a processing key.
+    /// This happens when `request` polls the same queue again on the same connection, because the
+    /// caller is then assumed to be done with those elements.
     fn finish_popped(
         &self,
         state: &mut ViewState,
@@ -215,7 +219,8 @@ impl QueueView {
         self.queues.values().filter(is_match).collect()
     }
 
-    /// Returns the queue whose claim pattern matches `key`, and the ID that the key contains.
+    /// If `key` matches the `claim` pattern of a sorted set queue, returns that queue and the ID
+    /// that `key` contains.
     fn claimed_by(&self, key: &[u8]) -> Option<(&RedisQueue, String)> {
         let key = String::from_utf8_lossy(key);
         self.queues.values().find_map(|queue| match &queue.kind {
@@ -253,8 +258,8 @@ impl QueueView {
             .collect()
     }
 
-    /// Returns the effects of an overtaken move, which were already inferred from another call's
-    /// reply.
+    /// Removes and returns the effects that were inferred for `call`, if it is an overtaken move of
+    /// the element `text`. Those effects were inferred earlier, from the reply to another call.
     fn take_overtaken(
         state: &mut ViewState,
         call: CallId,
@@ -273,11 +278,12 @@ impl QueueView {
         })
     }
 
-    /// Handles replies that arrive out of order. One call moved an element into the processing key
-    /// `key`. A second call took it out again, and its reply arrived first.
+    /// Handles replies that arrive out of order. A first call moved an element into the processing
+    /// key `key`, and a second call took the element out again. The reply to the second call has
+    /// arrived first.
     ///
-    /// Records that the first call delivered the element, and leaves the element in the waiting
-    /// state.
+    /// Records that the first call delivered the element, and returns the element's number. The
+    /// element's location remains [`Location::Waiting`].
     fn infer_delivery(&self, state: &mut ViewState, key: &Bytes, text: &Bytes) -> Option<u64> {
         let (at, number, queue) =
             state
@@ -343,16 +349,17 @@ impl QueueView {
         globs
     }
 
-    /// Waits until no script is running, and takes the script lock.
+    /// Waits until no script is running, and then locks `self.scripts`.
     pub(super) async fn lock_scripts(&self) -> OwnedMutexGuard<()> {
         Arc::clone(&self.scripts).lock_owned().await
     }
 
-    /// Waits for any running script before a reply is applied. Returns `None` if there are no
-    /// queues to track.
+    /// Waits until no script is running, so that a reply can be processed. Returns `None` if there
+    /// are no queues to track.
     ///
-    /// The elements that a script pushes are only known once its reply arrives. Without this lock,
-    /// the reply to a pop of those elements could be applied first.
+    /// The elements that a script pushes are only known once the script's reply arrives. Without
+    /// this lock, the proxy could process another client's pop of those elements before it knows
+    /// that they exist.
     pub(super) async fn lock_scripts_for_reply(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
         if self.queues.is_empty() {
             return None;
@@ -360,8 +367,9 @@ impl QueueView {
         Some(self.scripts.lock().await)
     }
 
-    /// Applies the effects of a script. A script that fails keeps the changes that it made before
-    /// the error.
+    /// Updates the tracked elements after a script has run, and returns the changes to the queues.
+    /// This is needed even if the script failed, because Redis keeps the changes that it made
+    /// before the error.
     pub(super) fn on_script_reply(
         &self,
         caller: &Caller,
@@ -397,8 +405,9 @@ impl QueueView {
         effects
     }
 
-    /// Attaches bodies to the elements that a script pushed. Some libraries push only a job ID. The
-    /// script argument that contains that ID is then used as the body.
+    /// Adds a `body` field to each element that a script pushed. Some libraries push only a job ID
+    /// and pass the job's data in another script argument. Each argument that contains the pushed
+    /// ID is therefore used as a body.
     fn attach_bodies(&self, call: CallId, script: &Command) {
         let values = LazyCell::new(|| TextIndex::from_texts(script.values()));
         let elements = &mut self.state().elements;
@@ -423,11 +432,12 @@ impl QueueView {
         number.is_some_and(|number| state.elements[number].owner.as_ref() == Some(caller))
     }
 
-    /// Translates the difference between two snapshots into plain commands.
+    /// Returns ordinary commands, such as `LPOP` and `RPUSH`, that have the same effect as the
+    /// change between two snapshots.
     ///
-    /// Returns `None` if the result is ambiguous. That happens if the script removed an element and
-    /// stored a value that does not match it in a processing key. The value may or may not
-    /// represent that element.
+    /// Returns `None` if the change is ambiguous. That happens if the script removed an element
+    /// from a queue, and also added a value to a processing key that matches no removed element.
+    /// The proxy cannot tell whether that value represents the removed element.
     fn diff_to_commands(
         &self,
         caller: &Caller,
@@ -436,7 +446,7 @@ impl QueueView {
     ) -> Option<Executions> {
         let identity = |member: &Member| (member.key.clone(), member.name.clone());
         let new = difference(after, before, identity);
-        // This also includes members whose score or value changed.
+        // Unlike `new`, `written` also includes existing members whose score or value changed.
         let written = difference(after, before, Member::clone);
         let is_processing = |member: &&Member| !self.queues_processing_at(&member.key).is_empty();
         let kept: Vec<&Member> = new.iter().copied().filter(is_processing).collect();
@@ -461,8 +471,8 @@ impl QueueView {
             let is_move = queued.contains(&name[..]);
             let from = self.queue_at(key).filter(|queue| is_popped(queue));
             match (from, stored_as(name)) {
-                // The script also added this element to a queue, so the removal is one half of a
-                // move.
+                // The script also added this element to a queue, so it moved the element rather
+                // than delivering it.
                 _ if is_move => steps.push(remove_step(member)),
                 (Some(from), Some(to)) => {
                     // If the processing key belongs to another queue, the script must have moved
@@ -478,7 +488,8 @@ impl QueueView {
                     }
                     steps.push(take_step(&[b"LPOP", last.key().as_bytes()]));
                 }
-                // The script took over the element from another worker.
+                // The script moved the element between processing keys in order to give it to a new
+                // worker.
                 (None, Some(to))
                     if is_processing(&member)
                         && (is_in_reply || !self.is_owned_by(caller, member)) =>
@@ -506,8 +517,9 @@ impl QueueView {
         Some(steps)
     }
 
-    /// Applies the commands of a call. All additions are applied before any removals. Otherwise an
-    /// element that a transaction moves between keys would appear to be finished.
+    /// Updates the tracked elements for each command of a call. All additions are processed before
+    /// any removals. Otherwise an element that a transaction moves between keys would briefly be in
+    /// no key, and would count as finished.
     fn apply(
         &self,
         state: &mut ViewState,
@@ -642,8 +654,8 @@ impl QueueView {
         }
     }
 
-    /// Tracks claims. A worker claims a member of a sorted set by setting a key that contains the
-    /// member's ID.
+    /// Records a delivery if the command claims a member of a sorted set. A worker claims a member
+    /// by setting a Redis key whose name contains the member's ID.
     fn track_claims(
         &self,
         state: &mut ViewState,
@@ -744,7 +756,7 @@ impl QueueView {
         }
     }
 
-    /// Tracks the removal of a member by name.
+    /// Tracks a command such as `LREM` or `HDEL` that removes `member_name` from `key`.
     fn track_removal(
         &self,
         state: &mut ViewState,
@@ -777,7 +789,8 @@ impl QueueView {
         let Some(number) = waiting.into_iter().chain(claimed).min() else {
             return;
         };
-        // If the sorted set has no claim keys, a worker receives a member by removing it.
+        // If the queue has no `claim` pattern, workers receive a member by removing it from the
+        // sorted set.
         if matches!(&queue.kind, KeyKind::Sorted { claim: None, .. }) {
             effects.extend(state.pop(queue, member_name, origin, None));
             return;
@@ -952,8 +965,8 @@ struct ViewState {
     /// All unfinished elements.
     elements: ElementTable,
     last_id: u64,
-    /// The IDs of finished stream entries. They are kept because the reply to an entry's `XADD` can
-    /// arrive after the entry is finished.
+    /// The IDs of finished stream entries. They are kept because a consumer can finish an entry
+    /// before the proxy sees the reply to the `XADD` that added it.
     finished: HashSet<String>,
     /// Moves that are waiting for their replies.
     pending_moves: Vec<PendingMove>,
@@ -981,9 +994,9 @@ impl ViewState {
 
     /// Records a push before it is forwarded.
     ///
-    /// The push normally creates a new element. It requeues an existing element with the same text
-    /// in these cases:
-    /// - The caller has the element in flight.
+    /// The push normally creates a new element. However, it requeues an existing element with the
+    /// same text in any of these cases:
+    /// - `caller` has received that element and has not finished it.
     /// - The element's owner has died.
     /// - The same call removes the element from another key.
     fn push(
@@ -1018,13 +1031,15 @@ impl ViewState {
         self.elements.add(element);
     }
 
-    /// Undoes any pushes and moves by `call` that its reply did not confirm.
+    /// Undoes the pushes and moves that were recorded for `call` but were not confirmed by its
+    /// reply.
     fn undo(&mut self, call: CallId) {
         self.clear_moves(call);
         for number in self.elements.matching(&IndexKey::PushedBy(call)).clone() {
             let is_kept = self.elements.update(number, |element| {
                 let Some((_, Some(previous_location))) = element.pushing.take() else {
-                    // If the element was already delivered, the push must have happened.
+                    // The element is new. Keep it only if it was already delivered, which proves
+                    // that the push happened.
                     return element.deliveries > 0;
                 };
                 element.location = previous_location;
@@ -1036,7 +1051,8 @@ impl ViewState {
         }
     }
 
-    /// Returns the element for a stream entry, and creates it if necessary.
+    /// Returns the number of the element that represents a stream entry. Creates the element if
+    /// necessary.
     fn entry(&mut self, queue: &RedisQueue, entry: &Bytes, fields: Vec<(Bytes, Bytes)>) -> u64 {
         let Some(number) = self
             .elements
@@ -1098,16 +1114,17 @@ impl ViewState {
         }
     }
 
-    /// Forgets the moves by `call`. Use this once the call has completed or was abandoned.
+    /// Forgets the moves that were recorded for `call`. Use this method once the call has completed
+    /// or was abandoned.
     fn clear_moves(&mut self, call: CallId) {
         self.pending_moves.retain(|pending| pending.call != call);
         self.overtaken.retain(|overtaken| overtaken.call != call);
     }
 
-    /// Handles replies that arrive out of order. One call moved an element into `queue`. A second
-    /// call popped it, and its reply arrived first.
+    /// Handles replies that arrive out of order. A first call moved an element into `queue`, and a
+    /// second call popped the element. The reply to the second call has arrived first.
     ///
-    /// Records the effect of the move and returns the element.
+    /// Records the effect of the first call, and returns the element's number.
     fn infer_move(&mut self, queue: &RedisQueue, text: &Bytes) -> Option<u64> {
         let (at, number) = self
             .pending_moves
@@ -1192,8 +1209,9 @@ impl ViewState {
         item
     }
 
-    /// Adds a stream entry to every consumer group if any group already knows it. A group can read
-    /// an entry before the proxy sees the reply to its `XADD`.
+    /// If a stream entry is known in any of `groups`, starts to track it in the other groups too.
+    /// This is needed because one group can read an entry before the proxy sees the reply to the
+    /// `XADD` that added it.
     fn add_to_all_groups(&mut self, groups: &[&RedisQueue], entry: &Bytes) {
         let (known, unknown): (Vec<&RedisQueue>, Vec<_>) = groups.iter().partition(|group| {
             let id = entry_id(&group.name(), entry);
@@ -1206,8 +1224,8 @@ impl ViewState {
         }
     }
 
-    /// Finishes stream entries. `XACK` affects only entries that were read. `XDEL` also affects
-    /// unread entries.
+    /// Marks the stream entries in an `XACK` or `XDEL` command as finished. `XACK` affects only
+    /// entries that were delivered to a consumer. `XDEL` also affects undelivered entries.
     fn finish_entries(
         &mut self,
         queues: &[&RedisQueue],
@@ -1228,7 +1246,7 @@ impl ViewState {
         }
     }
 
-    /// Confirms a push after its reply.
+    /// Completes a push that [`Self::push`] recorded, now that the reply shows that it succeeded.
     fn confirm_push(
         &mut self,
         queue: &RedisQueue,
@@ -1252,20 +1270,21 @@ impl ViewState {
                         element.queue = queue.name();
                         return Some(QueueEffect::Released(receipt));
                     }
-                    // The element was delivered again, which already ended the previous delivery.
+                    // The element was delivered again before this reply arrived. That already ended
+                    // the previous delivery, so there is no release to report.
                     None
                 }
                 None => Some(QueueEffect::Sent(element.item())),
             })
     }
 
-    /// Returns the earliest waiting element with this text. Creates a new element if none is
-    /// waiting.
+    /// Returns the number of the oldest waiting element with this text. Creates a new element if
+    /// there is none.
     fn waiting(&mut self, queue: &RedisQueue, text: &Bytes) -> u64 {
         let found = self
             .elements
             .first([IndexKey::ReadyWithText(queue.name(), text.clone())]);
-        // An element that is being pushed here may still be indexed under its previous queue.
+        // An element that is being pushed to `queue` may still be indexed under its previous queue.
         let pushed = || [None, Some(queue.name())].map(|to| IndexKey::Arriving(to, text.clone()));
         let found = found.or_else(|| self.elements.first(pushed()));
         let found = found.or_else(|| self.infer_move(queue, text));
@@ -1318,9 +1337,9 @@ impl ViewState {
         )])
     }
 
-    /// Removes an element from the processing key `key`. An element can be stored under several
-    /// member names. If no name is given, all of them are removed. The element is finished once no
-    /// key contains it.
+    /// Removes an element from the processing key `key`. An element can be stored in a key under
+    /// several member names. If `member_name` is `None`, the element is removed under all of those
+    /// names. Once no key contains the element, it counts as finished.
     fn leave_key(
         &mut self,
         number: u64,
@@ -1381,8 +1400,8 @@ enum MoveEffect {
     Returned,
     /// The move sent an element to another queue.
     Forwarded(Item),
-    /// The move delivered an element with this receipt handle. Another call then removed the
-    /// element from the processing key.
+    /// The move delivered the element, and the string is the receipt handle of that delivery.
+    /// Another call then removed the element from the processing key.
     Delivered(Item, String),
 }
 
@@ -1414,7 +1433,7 @@ impl Scores {
     }
 }
 
-/// Maps a score to an integer with the same ordering.
+/// Converts a score to an integer, such that the integers sort in the same order as the scores.
 fn rank(score: f64) -> u64 {
     // Adding zero turns -0.0 into 0.0.
     let score = score + 0.0;
@@ -1425,7 +1444,8 @@ fn rank(score: f64) -> u64 {
     }
 }
 
-/// Parses a score bound. The flag is `true` if the bound is exclusive.
+/// Parses the minimum or maximum of a score range, such as `5` or `(5`. The flag is `true` if the
+/// bound is exclusive.
 fn bound(text: &[u8]) -> Option<(f64, bool)> {
     match text.strip_prefix(b"(") {
         Some(rest) => Some((number(rest)?, true)),

@@ -1,5 +1,5 @@
-//! Detects requests that move an element. If one request both removes a member and pushes it, the
-//! push does not create a new element.
+//! Detects requests that move an element. If one request removes an element from one key and pushes
+//! it to a queue, the push does not create a new element.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -12,8 +12,8 @@ use super::removals;
 use super::table::{ElementTable, IndexKey};
 use super::text_index::{TextIndex, appears_in};
 
-/// The members that a request removes. This is only valid while the request's pushes are being
-/// recorded, because later changes to the elements make it stale.
+/// The members that a request removes. Use this value only while recording that request's pushes,
+/// because it becomes out of date when the elements change later.
 #[derive(Default)]
 pub(super) struct Removed {
     names: FxHashSet<Bytes>,
@@ -22,8 +22,9 @@ pub(super) struct Removed {
     /// The elements that the request removes from a queue's `processing` keys, indexed by their
     /// text.
     by_text: FxHashMap<Bytes, VecDeque<u64>>,
-    /// Member names that differ from the element's text, such as a hash field that holds only a job
-    /// ID. `aliased` maps each of these names to its element.
+    /// The names under which removed elements were stored, where the name differs from the
+    /// element's text. An example is a hash field that is named after the job ID. `aliased` maps
+    /// each entry in this index to its element's number.
     aliases: TextIndex,
     aliased: FxHashMap<u64, u64>,
 }
@@ -59,7 +60,8 @@ impl Removed {
         removed
     }
 
-    /// Returns the earliest removed element that matches a push of `text` to `queue`.
+    /// Finds a removed element that the request puts back by pushing `text` to `queue`. If several
+    /// elements qualify, returns the number of the oldest.
     pub(super) fn match_push(
         &mut self,
         elements: &ElementTable,
@@ -73,8 +75,8 @@ impl Removed {
             }
             equal.front().copied()
         });
-        // A worker may modify an element before pushing it back. It still matches if the new text
-        // contains the member name that it was stored under.
+        // A worker may modify an element before pushing it back. The element is still recognized if
+        // the pushed text contains the name under which the element was stored.
         let named = self.aliases.all(text);
         let rewritten = named
             .filter(|(_, name)| appears_in(name, text))

@@ -1,5 +1,5 @@
-//! Compares the snapshots from before and after a script, and turns the difference into plain
-//! commands. The script can then be tracked like a transaction.
+//! Compares the snapshots from before and after a script, and expresses the difference as ordinary
+//! commands such as `RPUSH`. The script can then be tracked like a transaction of those commands.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -14,12 +14,13 @@ use crate::proxy::value::RespValue;
 pub(super) type Executions = Vec<(Command, RespValue)>;
 
 /// Returns `true` if workers take an element by removing it from the queue. Returns `false` if they
-/// leave it in place and set a claim key.
+/// leave the element in the queue and set a separate Redis key to lock it.
 pub(super) fn is_popped(queue: &RedisQueue) -> bool {
     !matches!(queue.kind, KeyKind::Sorted { claim: Some(_), .. })
 }
 
-/// Returns the entries of `members` that are not in `others`. Duplicates are counted separately.
+/// Returns the entries of `members` that are not in `others`. Duplicates matter: if an entry is in
+/// `members` twice and in `others` once, it is returned once.
 pub(super) fn difference<'m, K: Eq + Hash>(
     members: &'m [Member],
     others: &[Member],
@@ -73,8 +74,8 @@ mod tests {
     use crate::proxy::script::Snapshots;
 
     /// Simulates one script for each entry in `states`, and returns the changes to the queues. Each
-    /// script is run by a different worker. A state lists the server's contents after the script,
-    /// in the form `type key member, …`.
+    /// script is run by a different worker. Each entry in `states` lists the server's contents
+    /// after that script, as comma-separated items of the form `TYPE KEY MEMBER`.
     fn effects(states: &[&'static str]) -> Vec<String> {
         let sorted = |key: &str, claim: Option<&str>| {
             let claim = claim.map(|claim| KeyPattern::parse(claim).unwrap());

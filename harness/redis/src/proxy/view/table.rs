@@ -1,7 +1,8 @@
 //! An indexed table of all unfinished queue elements.
 //!
 //! A push is *in progress* until the proxy sees its reply. A *processing key* is a Redis key in
-//! which workers store the elements that they are working on.
+//! which workers store the elements that they are working on. An element is *in flight* if its
+//! location is [`Location::Popped`] or [`Location::Processing`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,8 @@ use rustc_hash::FxHashMap;
 use super::element::{Location, TrackedElement};
 use super::text_index::TextIndex;
 
-/// A key by which elements are indexed. A `String` is a queue name unless stated otherwise.
+/// A condition by which elements can be looked up. Each variant describes the elements that it
+/// finds. A `String` field is a queue name unless stated otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum IndexKey {
     /// The element with this queue message ID.
@@ -21,33 +23,35 @@ pub(super) enum IndexKey {
     Entry(String, Bytes),
     /// Elements of this queue, wherever they currently are.
     Queue(String),
-    /// Elements in the queue's own Redis key: waiting, claimed or read.
+    /// Elements that are still stored in this queue's Redis key. Their location is
+    /// [`Location::Waiting`], [`Location::Claimed`] or [`Location::Read`].
     InQueueKey(String),
-    /// Waiting elements with this text.
+    /// Elements that are waiting in this queue and have this text.
     Waiting(String, Bytes),
-    /// Waiting elements that have no push in progress.
+    /// Elements that are waiting in this queue, excluding those whose push is still in progress.
     Ready(String),
-    /// Like `Ready`, with this text.
+    /// Like `Ready`, but only elements that have this text.
     ReadyWithText(String, Bytes),
-    /// Waiting elements with a push in progress. The queue name is `None` if the push moves an
-    /// existing element.
+    /// Waiting elements that have this text and whose push is still in progress. The queue name is
+    /// `None` if the push moves an existing element.
     Arriving(Option<String>, Bytes),
     PushedBy(CallId),
     PushedWithText(CallId, Bytes),
-    /// Elements that this caller has popped or is processing.
+    /// In-flight elements of this queue that this caller received.
     InFlight(Caller, String),
-    /// Popped or processing elements that have this text and no push in progress. The caller is
-    /// `None` if the process that received the element has died.
+    /// In-flight elements that this caller received and that have this text, excluding those that
+    /// are being pushed. The caller is `None` if the process that received the element has died.
     InFlightWithText(Option<Caller>, Bytes),
     /// Elements that were popped on this connection and are not stored in any key.
     Popped(Caller, ConnectionId, String),
     /// Elements in this processing key.
     Processing(Bytes),
-    /// Elements in this processing key under this member name.
+    /// Elements that are stored in a processing key (the first field) under a member name (the
+    /// second field).
     ProcessingWithName(Bytes, Bytes),
-    /// Elements that are claimed with this key.
+    /// Elements whose location is [`Location::Claimed`] with this Redis key as the lock.
     ClaimedAt(Bytes),
-    /// Claimed elements with this text.
+    /// Elements that have this text and whose location is [`Location::Claimed`].
     ClaimedWithText(Bytes),
 }
 
@@ -125,8 +129,8 @@ pub(super) struct ElementTable {
     all: BTreeMap<u64, TrackedElement>,
     added: u64,
     indexed: Index<IndexKey, u64>,
-    /// One text index for each index key. A text index is built on the first search and dropped
-    /// once it is empty.
+    /// The indexes that [`Self::find_by_text`] searches, one for each `IndexKey`. Each is built
+    /// when it is first searched, and dropped once it is empty.
     texts: FxHashMap<IndexKey, TextIndex>,
 }
 
@@ -204,13 +208,13 @@ impl ElementTable {
         self.indexed.get(index_key)
     }
 
-    /// Returns the earliest element that has any of these index keys.
+    /// Returns the number of the oldest element that matches any of `index_keys`.
     pub(super) fn first(&self, index_keys: impl IntoIterator<Item = IndexKey>) -> Option<u64> {
         let first = |index_key| self.matching(&index_key).first().copied();
         index_keys.into_iter().filter_map(first).min()
     }
 
-    /// Returns the earliest element that has this index key and satisfies the predicate.
+    /// Returns the number of the oldest element that matches `index_key` and satisfies `predicate`.
     pub(super) fn find(
         &self,
         index_key: &IndexKey,
@@ -220,8 +224,9 @@ impl ElementTable {
         numbers.find(|number| predicate(&self[*number]))
     }
 
-    /// Returns the earliest element under `index_key` whose text matches `other`. `other` is a
-    /// member name or a value from another Redis key.
+    /// Searches the elements that match `index_key`, and returns the number of the oldest one whose
+    /// text equals, contains or is contained in `other`. `other` is a member name or a value from
+    /// another Redis key.
     pub(super) fn find_by_text(&mut self, index_key: IndexKey, other: &[u8]) -> Option<u64> {
         let numbers = self.indexed.get(&index_key);
         if numbers.is_empty() {

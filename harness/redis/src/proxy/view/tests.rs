@@ -79,7 +79,7 @@ impl Fixture {
         effects.iter().map(format_effect).collect()
     }
 
-    /// Sends a call, applies its results, and describes the changes to the queues.
+    /// Simulates a call whose commands return `results`, and describes the changes to the queues.
     fn transaction(
         &mut self,
         caller: &Caller,

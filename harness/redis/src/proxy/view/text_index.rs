@@ -11,8 +11,8 @@ use rustc_hash::{FxBuildHasher, FxHashMap};
 
 /// The minimum length for a substring match. Shorter texts match by chance too often.
 const MIN_SUBSTRING_LEN: usize = 4;
-/// The maximum number of texts to search linearly. For so few texts, that is faster than indexing
-/// their words.
+/// The maximum number of texts that are searched linearly. With this few texts, a linear search is
+/// faster than maintaining a word index.
 const MAX_UNINDEXED: usize = 8;
 
 /// Returns `true` if two texts are equal or one contains the other.
@@ -40,19 +40,20 @@ fn words(text: &[u8]) -> IndexSet<u64, FxBuildHasher> {
         return IndexSet::from_iter([FxBuildHasher.hash_one((text, "whole"))]);
     }
     let words = text.split(|byte| !byte.is_ascii_alphanumeric());
-    // Add the empty word, so that a text without any words can still be indexed.
+    // Add an empty string as an extra word, so that a text without any words can still be indexed.
     let words = words.filter(|word| !word.is_empty()).chain([&b""[..]]);
     words.map(|word| FxBuildHasher.hash_one(word)).collect()
 }
 
-/// A collection of numbered texts that can be searched for matches.
+/// A searchable collection of texts, each identified by a number.
 #[derive(Debug, Default)]
 pub(super) struct TextIndex {
     by_number: FxHashMap<u64, Bytes>,
     /// The texts that are scanned linearly instead of being indexed by word.
     unindexed: BTreeSet<u64>,
     by_word: Index<u64, u64>,
-    /// Indexes each text under a single word: the word that was rarest when the text was inserted.
+    /// Maps a word hash to text numbers. Each text is listed under only one of its words: the one
+    /// that occurred in the fewest other texts when it was inserted.
     by_rarest: Index<u64, u64>,
 }
 
@@ -101,8 +102,8 @@ impl TextIndex {
         words.min_by_key(|word| self.by_word.get(word).len())
     }
 
-    /// Returns sets of texts to check against `other`. Every match is in at least one of these
-    /// sets.
+    /// Returns the numbers of the texts that might match `other`, as several sets. Every text that
+    /// does match is in at least one of the sets.
     fn candidates(&self, other: &[u8]) -> Vec<&BTreeSet<u64>> {
         let mut sets = vec![&self.unindexed];
         if self.by_number.len() > self.unindexed.len() {

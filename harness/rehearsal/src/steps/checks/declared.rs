@@ -14,7 +14,8 @@ pub(in crate::steps) fn check(
     let mut known = Declared::default();
     let mut errors = Vec::new();
     for (step, (expression, arguments)) in steps.iter().enumerate() {
-        // A custom step may declare messages. Later steps are checked at run time.
+        // A custom step may declare messages, so stop here. `check_now` checks the remaining steps
+        // at run time.
         if arguments.is_custom() {
             break;
         }
@@ -59,7 +60,7 @@ pub(in crate::steps) fn check_now(
     rows.try_for_each(|(_, message)| world.check_declared([&message]))
 }
 
-/// The declared messages, keyed by number.
+/// The declared messages, keyed by the number in their name (3 for `M3`).
 #[derive(Default)]
 struct Declared<'a>(BTreeMap<Option<u32>, &'a MessageName>);
 

@@ -18,7 +18,8 @@ pub(in crate::steps) fn check(
     let mut running: BTreeMap<RoleName, i64> = BTreeMap::new();
     let mut errors = Vec::new();
     for (step, (expression, arguments)) in steps.iter().enumerate() {
-        // A custom step may add instances. Later steps are checked at run time.
+        // A custom step may add instances, so stop here. `check_now` checks the remaining steps at
+        // run time.
         if arguments.is_custom() {
             break;
         }
@@ -67,7 +68,8 @@ pub(in crate::steps) fn check_now(
         .try_for_each(|(_, role, instance)| world.check_instance(&role, instance))
 }
 
-/// Returns the instances that a step refers to, each with its table row if it has one.
+/// Returns the instances that a step refers to, as `(row, role, instance)`. `row` is set if the
+/// reference is in the step's table.
 fn referenced_instances(
     arguments: &Arguments,
     table: Option<&Table>,

@@ -1,5 +1,5 @@
-//! The fast path for requests that refer to their queue only by `QueueUrl`, which covers nearly all
-//! requests. A single pass parses the body and locates the URL.
+//! The fast path for requests that refer to their queue only by `QueueUrl`, as nearly all requests
+//! do. A single pass parses the body and locates the URL.
 
 use std::fmt;
 
@@ -47,7 +47,8 @@ impl<'b> SimpleRequest<'b> {
             if let Some(new) = &new {
                 let text = self.text.as_bytes();
                 let at = url.as_ptr().addr() - text.as_ptr().addr();
-                // Both slices exclude the quotes around the URL.
+                // `before` and `after` exclude the quotes around the URL, because `to_writer`
+                // writes new ones.
                 let (before, after) = (&text[..at - 1], &text[at + url.len() + 1..]);
                 let mut whole = Vec::with_capacity(text.len() - url.len() + new.len());
                 whole.extend_from_slice(before);

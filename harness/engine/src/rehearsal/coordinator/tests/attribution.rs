@@ -1,4 +1,4 @@
-//! Correlating a call with a message: by ID, by the in-flight delivery, or not at all.
+//! Tests how a call is matched to a message, either by an ID or by the message that is in flight.
 
 use super::*;
 

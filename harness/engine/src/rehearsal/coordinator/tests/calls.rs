@@ -1,4 +1,4 @@
-//! Faults that target a call pattern.
+//! Tests faults that target the calls matching a pattern.
 
 use rehearsal_core::call::Side;
 use rehearsal_manifest::protocol::CallPattern;

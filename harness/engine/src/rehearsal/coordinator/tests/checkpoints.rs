@@ -1,4 +1,4 @@
-//! Invalid checkpoint requests get an error reply and are reported once.
+//! Tests that an invalid checkpoint request gets an error reply and is reported once.
 
 use super::*;
 
@@ -30,7 +30,8 @@ async fn misspelled_stage_gets_suggestion() {
     insta::assert_snapshot!(body);
     assert_eq!(ambiguities(&fixture), [body.trim_end()]);
     assert!(fixture.stage_hits().is_empty());
-    // Report it only once, because a system may send the same checkpoint for every message.
+    // The same error is reported only once, because a system may send the same checkpoint for every
+    // message.
     expect_not_found(&fixture, &fixture.checkpoint_call("weighting")).await;
     assert_eq!(ambiguities(&fixture).len(), 1);
     expect_not_found(&fixture, &fixture.checkpoint_call("wrapping")).await;

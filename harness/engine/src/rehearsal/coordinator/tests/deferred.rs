@@ -1,7 +1,7 @@
-//! Calls that arrive before the client has learned the job ID.
+//! Tests calls that arrive before the client has learned the job ID.
 //!
-//! The proxy does not hold these calls. They are correlated once the ID is known. Until then,
-//! faults act on the most likely message.
+//! The proxy does not hold these calls. They are matched to a message once the ID is known. Until
+//! then, the harness guesses the message to decide whether to inject a fault.
 
 use rehearsal_core::ids::MessageName;
 
@@ -32,7 +32,7 @@ impl Fixture {
             .arm(fault(Signal::SIGKILL, stage, Some(message), times));
     }
 
-    /// Inserts a row that has the job ID next to the message name.
+    /// Inserts a row that contains both the job ID and the message name.
     async fn store_job(&self, message: &str) {
         let job = format!("job-{message}");
         let sql = "insert into orders values ($1, $2, $3)";
@@ -57,7 +57,7 @@ impl Fixture {
         self.entries().into_iter().filter_map(ambiguity).collect()
     }
 
-    /// Returns the message of each delivery and deletion.
+    /// Returns the message that each delivery and each deletion is attributed to.
     fn queue_event_messages(&self) -> Vec<Option<String>> {
         let message_of = |entry: Entry| match entry.event {
             Event::Delivered { message, .. } | Event::Deleted { message, .. } => Some(message),

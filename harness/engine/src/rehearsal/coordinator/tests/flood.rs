@@ -1,4 +1,5 @@
-//! Kills a process under heavy traffic. Set `REHEARSE_KILLS` to change the default of 20 kills.
+//! Tests killing a process under heavy traffic. The test performs 20 kills unless the environment
+//! variable `REHEARSE_KILLS` sets another number.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -21,7 +22,8 @@ async fn no_bytes_pass_after_kill_triggers() {
     }
 }
 
-/// Returns the number of bytes written before the trigger and the number that the server received.
+/// Returns the number of bytes that were written before the kill was triggered, and the number of
+/// bytes that the server received.
 async fn kill_under_load() -> (usize, usize) {
     let fixture = Fixture::new().with_messages(&["M1"]);
     let gate = Arc::new(Gate::new());
@@ -66,7 +68,8 @@ async fn flood(
     let write = || async {
         client.writable().await?;
         let written = client.try_write(&[7; 100]).unwrap_or(0);
-        // Check after the write, so that a write that overlaps the trigger counts as late.
+        // Look for the trigger after writing. If the kill was triggered during the write, these
+        // bytes are not counted, and the test fails.
         if !history.read(|entries| entries.iter().any(is_trigger)) {
             bytes_before_trigger.fetch_add(written, Ordering::SeqCst);
         }

@@ -1,4 +1,4 @@
-//! When the system counts as idle, and the reasons why it does not.
+//! Tests when the system counts as idle, and which reasons are reported when it is not idle.
 
 use rehearsal_core::ids::RoleName;
 
@@ -22,7 +22,7 @@ fn must_tick(fixture: &Fixture, process: &Incarnation) -> bool {
     )
 }
 
-/// Returns a fixture whose packer has an open poll and no deliveries.
+/// Returns a fixture in which the `packer` process is waiting for messages and has none in flight.
 async fn idle() -> Fixture {
     let fixture = Fixture::new().with_messages(&["M1"]);
     let call = fixture.receive(&fixture.packer);
@@ -69,7 +69,7 @@ async fn consumer_must_poll_each_queue() {
     assert_eq!(fixture.reasons(&[]), Vec::<String>::new());
 }
 
-/// Returns a fixture whose packer has no `consumes` in the manifest.
+/// Returns a fixture in which the manifest has no `consumes` key for the `packer` process.
 fn undeclared_consumer() -> Fixture {
     let fixture = Fixture::with_manifest(|manifest| {
         let packer = manifest.processes.get_mut(&RoleName::new("packer"));
@@ -138,8 +138,8 @@ async fn not_idle_during_restart() {
         None,
         Some(ExitCause::Requested),
     );
-    // The coordinator sees no live process and no delivery. Only the supervisors know that a
-    // restart is in progress.
+    // The coordinator sees no live process and no delivery. It learns about the restart only from
+    // the list of starting processes that is passed to `pending_work`.
     assert_eq!(fixture.reasons(&[]), Vec::<String>::new());
     let starting = Reason::Starting {
         process: "packer-1".to_owned(),

@@ -1,4 +1,4 @@
-//! The effect of each fault on a single call, and when the fault is confirmed.
+//! Tests what each fault does to a single call, and when the fault is confirmed.
 
 use std::time::Duration;
 
@@ -96,7 +96,7 @@ async fn lost_request_does_not_reach_stage() {
         fixture.fault_entries(),
         ["triggered", "confirmed", "injected"]
     );
-    // The fault acts only once, so the retry and the other message's call both succeed.
+    // The fault is injected only once, so the retry for M1 and the call for M2 both succeed.
     for job in ["job-M1", "job-M2"] {
         assert!(matches!(
             fixture

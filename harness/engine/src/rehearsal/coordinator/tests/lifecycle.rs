@@ -1,4 +1,4 @@
-//! Processes that are suspended permanently, expected to exit, or partitioned.
+//! Tests processes that are suspended permanently, expected to exit, or partitioned.
 
 use rehearsal_checker::check::{Evidence, check_history};
 
@@ -26,8 +26,8 @@ async fn permanently_suspended_process_is_idle() {
             .processes()
             .are_all_left_suspended(&fixture.packer.role)
     );
-    // The process still has an open receive call. A message delivered to that call has no owner
-    // either.
+    // A suspended process may still have a poll open. If the queue answers that poll with a
+    // message, the process does not become the owner of the message.
     let _ = fixture.receive_messages(&fixture.packer, &["M1"]).await;
     assert_eq!(fixture.reasons(&[]), Vec::<String>::new());
 }

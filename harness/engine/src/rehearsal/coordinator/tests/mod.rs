@@ -43,7 +43,7 @@ use crate::fault::{Effect, Fault, Point, Times};
 use crate::rehearsal::Reason;
 use crate::rehearsal::tracking::lifecycles::Lifecycle;
 
-/// A coordinator with one running process, the packer.
+/// A coordinator with one running process, which has the role `packer`.
 struct Fixture {
     coordinator: Coordinator,
     injector: Arc<FakeInjector>,
@@ -51,7 +51,8 @@ struct Fixture {
     _directory: tempfile::TempDir,
 }
 
-/// An injector that records its requests. Signals complete only while it is unblocked.
+/// An injector that records what it is asked to do. A `signal` future stays pending while
+/// `unblocked` is false.
 struct FakeInjector {
     coordinator: Weak<CoordinatorInner>,
     signals: Mutex<Vec<(Incarnation, Signal)>>,
@@ -132,7 +133,8 @@ fn packer(start: u32) -> Incarnation {
     }
 }
 
-/// Returns a fault that sends a signal at a stage, for one message or for any.
+/// Returns a fault that sends a signal at a stage. If `message` is `None`, the fault applies to any
+/// message.
 fn fault(signal: Signal, stage: &str, message: Option<&str>, times: Times) -> Fault {
     Fault::new(
         Effect::Signal(signal),
@@ -178,7 +180,8 @@ impl Fixture {
         }
     }
 
-    /// Declares and accepts messages. The job ID of M1 is `job-M1`.
+    /// Declares the messages and records that the system accepted them. M1 gets the job ID
+    /// `job-M1`, and so on.
     fn with_messages(self, messages: &[&str]) -> Self {
         for message in messages {
             self.coordinator
@@ -272,8 +275,8 @@ impl Fixture {
         self.action(caller, "ReceiveMessage", json!({}))
     }
 
-    /// Receives messages with the queue message ID `copy-<message>` and receipt
-    /// `receipt-<message>`.
+    /// Simulates a call that receives these messages. M1 gets the queue message ID `copy-M1` and
+    /// the receipt handle `receipt-M1`, and so on.
     async fn receive_messages(&self, caller: &Incarnation, messages: &[&str]) -> ReplyAction {
         let call = self.receive(caller);
         let _ = self.coordinator.before(Arc::clone(&call)).await;
@@ -286,7 +289,7 @@ impl Fixture {
         self.coordinator.before(Arc::clone(call)).await
     }
 
-    /// Runs a call from its request to a successful reply.
+    /// Passes a call through the coordinator, followed by a successful reply.
     async fn complete_call(&self, call: &Arc<Call>) -> ReplyAction {
         assert!(matches!(self.before(call).await, RequestAction::Forward));
         self.coordinator

@@ -1,4 +1,4 @@
-//! Several faults that trigger at the same stage act in a fixed order.
+//! Tests that faults are applied in a fixed order when several are triggered at the same stage.
 
 use std::time::Duration;
 
@@ -158,7 +158,7 @@ async fn holds_wait_concurrently() {
     let mut before = fixture
         .coordinator
         .before(fixture.checkpoint_call("weighing"));
-    // Meet the conditions in the opposite order to the holds.
+    // The first hold waits for M1 and the second for M2. Meet the second condition first.
     for job in ["job-M2", "job-M1"] {
         assert!(is_pending(&mut before).await);
         let _ = fixture.complete_call(&fixture.insert("tries", job)).await;

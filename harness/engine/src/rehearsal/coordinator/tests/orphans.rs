@@ -1,4 +1,5 @@
-//! Which process owns a delivery, and when a delivery becomes an *orphan* with no owner.
+//! Tests which process owns a delivery, and when a delivery becomes an *orphan*, which no process
+//! owns.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Which calls an outage affects, and when it starts and ends.
+//! Tests which calls an outage affects, and when the outage starts and ends.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Replaying a history file gives the same model as the live run.
+//! Tests that a `Model` rebuilt from the history file equals the `Model` that was maintained during
+//! the run.
 
 use rehearsal_checker::history::SCHEMA;
 use rehearsal_checker::model::Model;
@@ -7,7 +8,8 @@ use super::*;
 use crate::fault::CallFilter;
 use crate::rehearsal::ExpectedExit;
 
-/// Replays the history file and asserts that the result equals the live model.
+/// Rebuilds the `Model` from the history file, and asserts that it equals the coordinator's own
+/// `Model`.
 fn replayed(fixture: &Fixture) -> Model {
     let entries = rehearsal_checker::history::read(fixture.coordinator.history().path()).unwrap();
     let replayed = Model::replay(fixture.coordinator.manifest(), &entries);

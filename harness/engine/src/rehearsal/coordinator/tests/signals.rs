@@ -1,4 +1,4 @@
-//! Signals that are sent before or after a call.
+//! Tests faults that send a signal before or after a call.
 
 use std::time::Duration;
 

@@ -1,8 +1,9 @@
-//! Terminal stages, with and without a row count that confirms the write.
+//! Tests stages that finish a job, both when the database reports how many rows were written and
+//! when it does not.
 
 use super::*;
 
-/// Commits one statement that reports `wrote` rows.
+/// Commits one statement. `wrote` is the row count that the database reports for it.
 async fn commit(fixture: &Fixture, sql: &str, binds: &[&str], wrote: Option<u64>) {
     let mut statement = statement(sql, binds);
     statement.row_count = wrote;
@@ -41,7 +42,7 @@ async fn duplicate_row_counts_as_two_hits() {
         (TUPLES, &["job-M1", "a", "job-M1", "b"], 2, 1),
         (MARKED, &["job-M1", "job-M1"], 2, 1),
         (INSERT_LIST, &["{job-M1,job-M1}", "{a,b}"], 2, 1),
-        // The second row hit a conflict.
+        // Only one row was written, because `on conflict do nothing` skipped the second.
         (INSERT_LIST, &["{job-M1,job-M1}"], 1, 1),
         // The duplicated value is not the ID of a message.
         (INSERT_LIST, &["{job-M1,other,other}"], 3, 1),
@@ -87,7 +88,8 @@ async fn terminal_hit_without_row_count_is_ambiguous() {
     let fixture = Fixture::new().with_messages(&["M1"]);
     commit(&fixture, cte_insert, &["job-M1"], None).await;
     insta::assert_snapshot!(ambiguities(&fixture)[0]);
-    // The repeated insert is assumed to have conflicted, so it does not reach the stage again.
+    // The job has already finished, so the harness assumes that the second insert wrote nothing.
+    // The stage is not reached again.
     commit(&fixture, cte_insert, &["job-M1"], None).await;
     assert_eq!(fixture.stage_hits(), [hit("shipped", Some("M1"))]);
     // A stage that is not terminal needs no row count.
@@ -97,7 +99,8 @@ async fn terminal_hit_without_row_count_is_ambiguous() {
     assert!(ambiguities(&fixture).is_empty());
 }
 
-/// Returns, for each time a stage was reached, whether the write repeated the previous one.
+/// Returns one flag for each stage hit. The flag is true if the write stored the same values as the
+/// previous write for that message.
 fn repetitions(fixture: &Fixture) -> Vec<bool> {
     let entries = fixture.entries().into_iter();
     let repeats = entries.filter_map(|entry| match entry.event {

@@ -1,4 +1,5 @@
-//! Uncorrelated traffic is reported at the end, once for each queue or route.
+//! Tests that traffic that matches no message is reported when the rehearsal ends, once for each
+//! queue or route.
 
 use rehearsal_proxy::dependency::stub::HandledRequest;
 use serde_json::{Value, json};
@@ -6,7 +7,7 @@ use serde_json::{Value, json};
 use super::*;
 
 impl Fixture {
-    /// Delivers this body to the packer under the given `MessageId`.
+    /// Delivers a queue message with this `MessageId` and body to the `packer` process.
     async fn receive_body(&self, message_id: &str, body: &str) {
         let message = json!({"MessageId": message_id, "ReceiptHandle": format!("r-{message_id}"), "Body": body});
         let call = self.receive(&self.packer);

@@ -31,7 +31,8 @@ fn member_moves_from_delay_set_to_list() {
         fixture.run(&first, "RPOPLPUSH jobs doing", text("a")),
         ["jobs delivered later-1~1"]
     );
-    // A member that is removed but not pushed anywhere is delivered and finished at once.
+    // If a worker removes a member and does not push it anywhere, the member counts as delivered
+    // and immediately deleted.
     fixture.run(&Caller::Client, "ZADD later 5 b", number(1));
     let taken = fixture.run(&first, "ZREM later b", number(1));
     assert_eq!(taken, ["later delivered later-2~1", "later-2~1 deleted"]);
