@@ -31,7 +31,7 @@ fn scenarios_have_expected_verdicts() {
         (
             "the worker uses an undeclared queue",
             "error",
-            json!({ "finding": "harness-error", "mentions": ["`other`", "`queues`"] }),
+            json!({ "finding": "harness-error", "mentions": ["`other`", "`dependencies.broker.queues`"] }),
         ),
     ];
     for (name, verdict, evidence) in &not_passed {

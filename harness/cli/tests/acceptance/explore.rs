@@ -242,7 +242,7 @@ fn merges_and_resumes_shards() {
     }
     let other = system.rehearse(&["explore", "--resume", &first, "--fault", "rejected"]);
     assert_eq!(other.status.code(), Some(2), "{}", output_text(&other));
-    let resumed = system.rehearse(&["explore", "--resume", &first]);
+    let resumed = system.rehearse(&["explore", "--resume", &first, "--shard", "1/2"]);
     assert!(
         output_text(&resumed).contains("seed 7"),
         "{}",
