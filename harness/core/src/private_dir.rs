@@ -43,8 +43,9 @@ pub enum PrivateDirError {
     )]
     Writable { path: PathBuf, mode: u32 },
     #[error(
-        "refusing to use {}: another user can replace it through {}; make that directory yours \
-         and run `chmod go-w` on it, or choose another location with TMPDIR or XDG_CACHE_HOME",
+        "refusing to use {}: another user can replace it by modifying {}; take ownership of that \
+         directory and run `chmod go-w` on it, or choose another location with TMPDIR or \
+         XDG_CACHE_HOME",
         path.display(),
         ancestor.display()
     )]

@@ -146,8 +146,8 @@ pub fn explain_unknown_checkpoint(
     match binding {
         Some(StageTrigger::Call { .. }) => {
             return format!(
-                "{prefix}, but that stage is bound to a call; use another name, or bind the stage \
-                 to a `checkpoint`"
+                "{prefix}, but the manifest defines that stage as a call; use another name, or \
+                 define the stage with `checkpoint`"
             );
         }
         Some(StageTrigger::Checkpoint(checkpoint)) => {

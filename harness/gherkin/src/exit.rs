@@ -56,7 +56,7 @@ impl Exit {
             Self::Invalid => "the command line, a feature file or the manifest is invalid",
             Self::HarnessError => "the harness or its environment failed",
             Self::Inconclusive => {
-                "a fault was not confirmed, or no calls from the system were observed"
+                "a fault was not seen to take effect, or no calls from the system were observed"
             }
             Self::Interrupted => "interrupted",
         }

@@ -62,7 +62,7 @@ pub enum Leftover {
 /// An error from registering a resource.
 #[derive(Debug, thiserror::Error)]
 pub enum RegistryError {
-    #[error("cannot write the run's cleanup record {}: {source}", path.display())]
+    #[error("cannot write the list of resources to clean up to {}: {source}", path.display())]
     Write { path: PathBuf, source: io::Error },
     #[error("cannot create directory {}: {source}", path.display())]
     Directory { path: PathBuf, source: io::Error },

@@ -167,7 +167,10 @@ fn parse_announcement(request: &RequestMessage, token: &str) -> Result<HttpReque
         let stage = recorded.path.rsplit('/').next().map(decode);
         let stage = stage.filter(|stage| !stage.is_empty());
         let label = stage.map_or_else(|| "a stage".to_owned(), |stage| format!("stage `{stage}`"));
-        return Err((403, format!("{label} was announced with the wrong token")));
+        return Err((
+            403,
+            format!("{label} was reported with the wrong checkpoint token"),
+        ));
     };
     if path.trim_start_matches('/').is_empty() {
         return Err((

@@ -14,7 +14,7 @@ pub struct ServeQueue {
     /// Port to listen on, or 0 to pick a free one
     #[arg(long, default_value_t = 9324)]
     pub port: u16,
-    /// Listen on all addresses. Use this only in a container on a private network
+    /// Listen on all network interfaces (safe only in a container on a private network)
     #[arg(long)]
     pub in_container: bool,
     /// Persist queue state in this directory so that it survives a crash

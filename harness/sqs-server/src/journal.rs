@@ -187,7 +187,7 @@ pub(crate) struct Journal {
 /// A failure to open a journal.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum JournalError {
-    #[error("another queue server is using it")]
+    #[error("another queue server is using the journal")]
     InUse,
     #[error("invalid line {line} in {FILE}: {reason}")]
     Damaged { line: usize, reason: String },

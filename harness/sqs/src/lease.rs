@@ -507,7 +507,9 @@ impl Queues for LeasedQueues {
                 return Ok(false);
             };
             if !self.has_admin_api {
-                return Err(admin_failure("this requires the embedded queue server"));
+                return Err(admin_failure(
+                    "this operation requires the embedded queue server",
+                ));
             }
             let action = match timer {
                 MessageTimer::Delay => "due",

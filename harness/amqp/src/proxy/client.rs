@@ -79,7 +79,7 @@ pub enum BrokerError {
     /// A request to the management API failed.
     #[error(
         "the management API at {0} {1}; the harness needs this API to create a virtual host for \
-         each rehearsal. Enable the `rabbitmq_management` plugin and give the `administrator` \
+         each scenario. Enable the `rabbitmq_management` plugin and give the `administrator` \
          tag to the user in `url`. Set `management_port` if the port is not 15672 (15671 with \
          TLS)"
     )]

@@ -1164,11 +1164,11 @@ pub(super) enum CloseReason {
     Closing,
     #[error("{} by a fault", if *.0 == CloseMode::Reset { "reset" } else { "closed" })]
     Discarded(CloseMode),
-    #[error("closed to requeue its deliveries")]
+    #[error("the proxy closed the connection to requeue unacknowledged messages")]
     Revoked,
-    #[error("closed after a black-hole fault dropped a call")]
+    #[error("the proxy closed the connection after a fault dropped a call")]
     BlackHoled,
-    #[error("the gate was closed")]
+    #[error("the proxy was blocking traffic")]
     GateClosed,
     #[error("the client sent invalid data: {0}")]
     Malformed(MalformedAmqp),

@@ -32,7 +32,7 @@ pub enum ReadHistoryError {
         source: serde_json::Error,
     },
     /// The file does not start with a `began` entry.
-    #[error("{path} is not a history: its first line must be a `began` entry")]
+    #[error("{path} is not a history file: its first line must be a `began` entry")]
     MissingHeader { path: PathBuf },
     /// The file has an unsupported schema version.
     #[error(

@@ -360,7 +360,7 @@ impl History {
         let _ = fs::remove_file(&probe);
         let error = written.err()?;
         Some(format!(
-            "{}: the disk, which also holds the process logs, is not writable: {error}",
+            "{}: cannot write to the disk that holds this file and the process logs: {error}",
             self.path.display()
         ))
     }

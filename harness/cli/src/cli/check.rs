@@ -13,7 +13,7 @@ pub(super) struct CheckArguments {
     selection: SelectionArguments,
     #[command(flatten)]
     manifest: ManifestArgument,
-    /// Skip validating the manifest's SQL queries, which requires starting a database
+    /// Do not start a database to validate the manifest's SQL queries
     #[arg(long = "static")]
     only_static: bool,
 }

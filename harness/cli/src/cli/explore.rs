@@ -41,7 +41,7 @@ pub(super) struct ExploreArguments {
     /// Split the tests into N shards and run only shard K (see `rehearse merge`)
     #[arg(long, value_name = "K/N")]
     shard: Option<Shard>,
-    /// Resume the interrupted run in this directory, using its original options
+    /// Resume the interrupted run that is saved in the directory RUN, using its original options
     #[arg(long, value_name = "RUN")]
     resume: Option<PathBuf>,
     #[command(flatten)]

@@ -19,7 +19,7 @@ use crate::shards::{Command, Shards};
 #[derive(Clone, Debug, Args)]
 #[command(mut_arg("driver", |driver| driver.hide(true)))]
 pub(super) struct MergeArguments {
-    /// Run directory of each shard, as a path or as a name in the reports directory
+    /// Results of each shard: a path, or the name of a subdirectory of the reports directory
     #[arg(value_name = "RUN", required = true)]
     runs: Vec<PathBuf>,
     #[command(flatten)]

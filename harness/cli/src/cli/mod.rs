@@ -175,13 +175,13 @@ enum Command {
     /// Validate the manifest and feature files without starting the system
     #[command(after_long_help = examples::CHECK)]
     Check(check::CheckArguments),
-    /// Check a saved history against the rules without starting the system
+    /// Check a scenario's saved event history for violations without starting the system
     #[command(after_long_help = examples::ANALYZE)]
     Analyze(analyze::AnalyzeArguments),
     /// Show the timeline of a scenario
     #[command(after_long_help = examples::SHOW)]
     Show(show::ShowArguments),
-    /// Explain a rule or diagnostic, and how to fix the problem it reports
+    /// Explain a rule or diagnostic and suggest a fix
     #[command(after_long_help = examples::EXPLAIN)]
     Explain(explain::ExplainArguments),
     /// Regenerate the reports of an earlier run
@@ -189,7 +189,7 @@ enum Command {
     Report(report::ReportArguments),
     /// Remove processes, containers and files left by earlier runs
     Clean,
-    /// Start only the embedded queue server or database, and run until you press Ctrl-C
+    /// Run the embedded queue server or database on its own until you press Ctrl-C
     #[command(after_long_help = examples::SERVE)]
     Serve(serve::ServeArguments),
     /// Print the JSON Schema of the manifest

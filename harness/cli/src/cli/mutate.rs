@@ -31,7 +31,7 @@ use crate::shards::{Command, ShardFile};
 /// The values of `--only`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Category {
-    /// Run each scenario without its faults, to check that it then fails
+    /// Remove each scenario's faults (a scenario that still passes does not test them)
     Controls,
     /// Enable the bugs listed under `mutants` in the manifest
     Code,
@@ -39,7 +39,7 @@ enum Category {
     Protocol,
     /// Change each numeric setting by 1
     Settings,
-    /// Add 1 to each total that the system reports
+    /// Add 1 to each total (a named count) that the system reports
     Totals,
 }
 
@@ -60,7 +60,7 @@ pub(super) struct MutateArguments {
     /// Scenarios to use [default: features/ next to the manifest]
     ///
     /// Each value is a feature file, a directory or `FILE:LINE`. Use @LIST to read the values from
-    /// the file LIST, one per line.
+    /// a file named LIST, one per line.
     #[arg(value_name = "SELECTION")]
     paths: Vec<String>,
     #[command(flatten)]
@@ -78,7 +78,7 @@ pub(super) struct MutateArguments {
     mutant: Vec<String>,
     /// Test each mutant only with the scenarios that are expected to catch it
     ///
-    /// A mutant that has no such scenarios is still tested with the others.
+    /// If no scenario is expected to catch a mutant, this option does not affect that mutant.
     #[arg(long)]
     targeted_only: bool,
     /// Time to wait for a mutated system to become idle
@@ -97,7 +97,8 @@ pub(super) struct MutateArguments {
     gate: AcceptArguments,
     /// Skip mutants that were already caught (requires --accept)
     ///
-    /// A mutant is tested again if the manifest or the scenario that caught it has changed.
+    /// A mutant is tested again if the scenario that caught it has changed, or if the manifest has
+    /// changed.
     #[arg(long, requires = "accept")]
     stale: bool,
     /// Check that the results saved in FILE are up to date, without running any tests

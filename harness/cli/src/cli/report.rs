@@ -19,7 +19,8 @@ pub(super) struct ReportArguments {
     run: PathBuf,
     /// Write only this report (can be repeated)
     ///
-    /// KIND is html, junit, json, markdown, messages or rerun. Use `-` as FILE to write to stdout.
+    /// KIND is html, junit, json, markdown, messages (Cucumber Messages) or rerun (a list of the
+    /// scenarios that did not pass). Use `-` as FILE to write to stdout.
     #[arg(long, value_name = "KIND=FILE")]
     report: Vec<String>,
 }

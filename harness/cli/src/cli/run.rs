@@ -33,11 +33,12 @@ pub(super) struct RunArguments {
     pub(super) profile: Option<String>,
     /// Number of scenarios to run in parallel [default: two per CPU core]
     ///
-    /// Without this option, up to four extra scenarios can start while running scenarios are
-    /// waiting.
+    /// By default, up to four more scenarios can start when a CPU core is idle.
     #[arg(long, short, value_name = "N", value_parser = super::number::parse_positive)]
     jobs: Option<NonZeroUsize>,
-    /// Stop starting new scenarios once N scenarios have not passed (N defaults to 1)
+    /// Stop starting new scenarios after N failures (N defaults to 1)
+    ///
+    /// Any verdict other than `passed` counts as a failure.
     #[arg(
         long,
         value_name = "N",
@@ -52,17 +53,17 @@ pub(super) struct RunArguments {
     repeat: NonZeroUsize,
     /// Write an additional report (can be repeated)
     ///
-    /// KIND is html, junit, json, markdown, messages or rerun. Use `-` as FILE to write to stdout.
+    /// KIND is html, junit, json, markdown, messages (Cucumber Messages) or rerun (a list of the
+    /// scenarios that did not pass). Use `-` as FILE to write to stdout.
     #[arg(long, value_name = "KIND=FILE")]
     report: Vec<String>,
-    /// Scenarios whose full logs and history are kept: all, failed or none
+    /// Choose how much output to keep for passing scenarios: all, failed or none
     ///
-    /// This option affects only passing scenarios; the files of other scenarios are always kept.
-    /// With `failed`, a passing scenario keeps its compressed history and its report data. With
-    /// `none`, it keeps only its report data.
+    /// `all` keeps every file. `failed` keeps only the timeline and a compressed history. `none`
+    /// keeps only the timeline. Scenarios that do not pass always keep every file.
     #[arg(long, value_name = "WHICH", default_value = "failed")]
     keep: Keep,
-    /// Wait for visibility timeouts and similar delays in real time instead of skipping ahead
+    /// Wait for visibility timeouts and similar delays in real time instead of skipping them
     #[arg(long)]
     real_time: bool,
     /// List the selected scenarios without running them
@@ -71,7 +72,7 @@ pub(super) struct RunArguments {
     /// Output format for --list
     #[arg(long, value_name = "FORMAT", default_value = "text", requires = "list")]
     format: list::Format,
-    /// Show SQL statements in full, and the totals of passing scenarios
+    /// Show full SQL statements, and show totals even for passing scenarios
     #[arg(long, short)]
     verbose: bool,
     /// Show only the summary and the scenarios that did not pass

@@ -16,7 +16,7 @@ pub(super) struct SelectionArguments {
     /// Scenarios to select [default: features/ next to the manifest]
     ///
     /// Each value is a feature file, a directory or `FILE:LINE`. Use @LIST to read the values from
-    /// the file LIST, one per line.
+    /// a file named LIST, one per line.
     #[arg(value_name = "SELECTION")]
     paths: Vec<String>,
     /// Select scenarios by tag expression, such as '@slow and not @docker'

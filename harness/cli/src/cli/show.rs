@@ -32,7 +32,8 @@ pub(super) struct ShowArguments {
     message: Option<String>,
     /// Show only timeline entries for this process (steps are always shown)
     ///
-    /// NAME is a role (worker), an instance (worker-1) or an incarnation (worker-1#2).
+    /// Use `worker` for all instances of that process, `worker-1` for its first instance, or
+    /// `worker-1#2` for that instance after its first restart.
     #[arg(long, value_name = "NAME")]
     process: Option<String>,
     /// Show all timeline entries around sequence number SEQ

@@ -15,7 +15,7 @@ pub(super) struct StepsArguments {
     manifest: ManifestArgument,
     /// Show only steps that match every word
     ///
-    /// The words also filter the list of names from the manifest, such as stages and processes.
+    /// The output also lists matching names from the manifest, such as stages and processes.
     #[arg(value_name = "WORD")]
     words: Vec<String>,
     /// Print the steps as JSON

@@ -70,8 +70,8 @@ pub enum ExploreError {
     },
     /// No state can be compared, so every test would pass regardless of what the system does.
     #[error(
-        "cannot detect lost messages: processing a message changes none of the compared tables, \
-         services or queues, and the manifest has no terminal state"
+        "cannot detect lost messages: the manifest has no terminal state, and the system did not \
+         change any table, service or queue that `explore` checks"
     )]
     NothingToCompare,
     /// There is nothing to test.

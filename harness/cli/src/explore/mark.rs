@@ -81,8 +81,8 @@ impl Mark {
             Self::Survived | Self::Unreached | Self::Inconclusive | Self::Error => None,
             Self::Lost => Some("commit the work before you acknowledge the message or request"),
             Self::Duplicated => Some(
-                "make the write idempotent, or commit a record of it first so that a retry can \
-                 detect it",
+                "make the write idempotent, or record the message ID so that a retry can skip the \
+                 write",
             ),
             Self::Stuck => {
                 Some("make sure that another instance or a restart picks up unfinished work")

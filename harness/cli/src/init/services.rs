@@ -92,8 +92,8 @@ impl<'c> Converter<'c> {
                 ServiceUsage::Unsupported(protocol_name) => {
                     return Err(InitError::new(
                         format!("cannot test service `{name}`: {protocol_name} is not supported"),
-                        "the harness has no proxy for it; see docs/reference/queues.md for the \
-                         supported servers",
+                        "the harness has no proxy for this protocol; see docs/reference/queues.md \
+                         for the supported servers",
                     ));
                 }
                 ServiceUsage::Dependency(kind) => {

@@ -51,7 +51,7 @@ pub enum MutateError {
     #[error("mutant `{name}` targets `{selector}`, which matches no scenario")]
     UnknownScenario { name: String, selector: String },
     /// The manifest does not say how to enable a code mutant.
-    #[error("mutant `{name}` has no effect: it sets neither `environment` nor `build`")]
+    #[error("mutant `{name}` changes nothing because it sets neither `environment` nor `build`")]
     NoEffect { name: String },
     #[error("found no mutants to test")]
     NoMutants,

@@ -285,7 +285,7 @@ pub(super) fn add_stages_with_suggestion(
     // These stages were already reported in an earlier round.
     added.clear();
     if let Some(terminal) = proposed.terminal {
-        let comment = "the system did not pass with it, even without faults";
+        let comment = "with this terminal state, the system failed even without faults";
         added.push(add_suggested_terminal(editor, &terminal, comment));
     }
     added

@@ -31,7 +31,7 @@ pub enum RehearsalError {
     /// The stable address of a process could not be bound.
     #[error("cannot open a port for connections between processes: {0}")]
     Forwarder(std::io::Error),
-    #[error("cannot start a thread for a rehearsal: {0}")]
+    #[error("cannot start a thread to run the scenario: {0}")]
     Thread(std::io::Error),
     #[error("cannot start the stub for `{dependency}`: {source}")]
     Stub {

@@ -66,7 +66,7 @@ pub enum OperatorError {
     /// A process returned an error response.
     #[error("{0}")]
     Response(String),
-    #[error("{0} has no job ID because it was not accepted")]
+    #[error("{0} has no job ID because the system did not accept the submission")]
     NoJob(MessageName),
 }
 

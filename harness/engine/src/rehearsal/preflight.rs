@@ -62,7 +62,7 @@ fn redrive_warnings(manifest: &Manifest, plan: &Plan) -> Vec<String> {
                 format!(
                     "maxReceiveCount is {allowed} on {queue}, but a message may need {needed} \
                      receives; increase `max_receives` (attempts: {attempts}, giving up: 1, extra \
-                     receives: {}), or a message can reach {} without failing",
+                     receives: {}), or else a message that has not failed can end up in {}",
                     expected + injected,
                     policy.queue
                 )

@@ -29,8 +29,8 @@ pub enum ProcessError {
     },
     /// The process exited repeatedly before it was ready or had made a call.
     #[error(
-        "`{process}` is in a crash loop: it exited {times} times in a row without doing any \
-         work, and most recently it {outcome}\nlast output ({log}):{output}"
+        "`{process}` is in a crash loop: it exited {times} times in a row without doing any work; \
+         the last time, it {outcome}\nlast output ({log}):{output}"
     )]
     CrashLoop {
         process: String,

@@ -868,7 +868,10 @@ impl Processes {
                 }
                 Err(reason) => {
                     self.0.coordinator.history().append(Event::HarnessError {
-                        reason: format!("cannot make a delivery of {owner} visible: {reason}"),
+                        reason: format!(
+                            "cannot return a message that {owner} held to its queue: \
+                            {reason}"
+                        ),
                     });
                 }
             }

@@ -230,7 +230,10 @@ pub enum ManifestErrorKind {
     ))]
     QueueType,
     #[error("queue `{queue}` and its dead-letter queue `{target}` have different types")]
-    #[diagnostic(help("SQS requires both to be FIFO queues or both to be standard queues"))]
+    #[diagnostic(help(
+        "in SQS, a queue and its dead-letter queue must both be FIFO or both be \
+        standard"
+    ))]
     DeadLetterType { queue: String, target: String },
     #[error("queue `{queue}` cannot be its own dead-letter queue")]
     #[diagnostic(help("use a different queue"))]
@@ -241,7 +244,10 @@ pub enum ManifestErrorKind {
          through a process"
     ))]
     MissingInsert { queue: String },
-    #[error("`row` cannot be used with `before`: a row change is only visible after it happens")]
+    #[error(
+        "`row` cannot be used with `before`: the harness cannot detect a row change in \
+        advance"
+    )]
     #[diagnostic(help("use `after`, or match the `statement` that changes the row"))]
     RowBefore,
     #[error("invalid condition `{written}`: expected `COLUMN = VALUE`")]
@@ -281,9 +287,7 @@ pub enum ManifestErrorKind {
     #[error("no route of `{dependency}` contains the path segment `{{{segment}}}`")]
     #[diagnostic(help("add the segment to a route, as in `on: GET /items/{}`", format_args!("{{{segment}}}")))]
     UnknownSegment { dependency: String, segment: String },
-    #[error(
-        "cannot reply with `body: message`: requests to this route do not say which message they are for"
-    )]
+    #[error("cannot reply with `body: message`: requests to this route do not identify a message")]
     #[diagnostic(help(
         "{}",
         "add `{message}` or `{job}` to the path, or add `job` to the route"
@@ -347,7 +351,8 @@ pub enum ManifestErrorKind {
     ))]
     NotObserved { total: String },
     #[error(
-        "stage `{stage}` cannot be terminal because it is reached before its call takes effect"
+        "stage `{stage}` cannot be a terminal state because the stage is reached before its call \
+         takes effect"
     )]
     #[diagnostic(help("define the stage with `after` instead of `before`"))]
     TerminalBeforeCall { stage: String },

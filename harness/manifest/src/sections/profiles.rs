@@ -50,7 +50,7 @@ keys! {
     /// The number of scenarios to run in parallel.
     JOBS("jobs") {
         shape: Integer,
-        default: Described("two per core, plus up to four while running scenarios are waiting"),
+        default: Described("two per core, plus up to four more when a core is idle"),
         example: "2",
     }
     /// Stops starting new scenarios after this many have not passed.

@@ -30,7 +30,7 @@ pub const DECODERS: &[&str] = &["base64", "json", "gzip", "zlib", "form"];
 /// The error returned when a pipeline is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PipelineError {
-    #[error("`|` needs a step on each side")]
+    #[error("`|` needs a JSON path or a decoder on each side")]
     Empty,
     #[error("unknown decoder `{written}`")]
     Unknown {

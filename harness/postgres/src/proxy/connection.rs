@@ -1220,7 +1220,7 @@ fn reason(end: &CloseReason) -> String {
         CloseReason::Upstream(reason) => format!("the dependency {reason}"),
         CloseReason::Discarded(CloseMode::Close) => "a fault closed the connection".to_owned(),
         CloseReason::Discarded(CloseMode::Reset) => "a fault reset the connection".to_owned(),
-        CloseReason::GateClosed => "the gate was closed".to_owned(),
+        CloseReason::GateClosed => "the proxy was blocking traffic".to_owned(),
         CloseReason::Malformed(malformed) => format!("the proxy rejected the client: {malformed}"),
     }
 }

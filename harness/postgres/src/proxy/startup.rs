@@ -102,7 +102,7 @@ pub(super) async fn serve(
     };
     if context.proxy.gate.is_closed() {
         drain(&mut client, &context).await;
-        return "the gate was closed".to_owned();
+        return "the proxy was blocking traffic".to_owned();
     }
     let upstream = tokio::select! {
         connected = context.proxy.connect() => connected,
@@ -296,7 +296,7 @@ async fn cancel(
         return "ignored a cancel request for an unknown connection".to_owned();
     }
     if context.proxy.gate.is_closed() {
-        return "dropped a cancel request because the gate was closed".to_owned();
+        return "dropped a cancel request because the proxy was blocking traffic".to_owned();
     }
     let upstream = match context.proxy.connect().await {
         Ok(upstream) => upstream,
@@ -309,7 +309,7 @@ async fn cancel(
     upstream.drain().await;
     match forwarded {
         Ok(Extent::Full) => "forwarded a cancel request".to_owned(),
-        Ok(_) => "dropped a cancel request because the gate was closed".to_owned(),
+        Ok(_) => "dropped a cancel request because the proxy was blocking traffic".to_owned(),
         Err(error) => format!("cannot forward a cancel request: {error}"),
     }
 }

@@ -82,7 +82,7 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
     /// Fails if only the dependency can produce that reply.
     fn fake_success(&self) -> Result<Reply, String> {
         Err(format!(
-            "cannot fake a success reply to {}",
+            "fake success replies are not supported for {}",
             self.describe()
         ))
     }

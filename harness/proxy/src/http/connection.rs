@@ -740,7 +740,7 @@ impl ConnectionEnd {
     }
 
     pub(crate) fn gate_closed() -> Self {
-        Self::new(ClientClose::AwaitExit, "the gate was closed")
+        Self::new(ClientClose::AwaitExit, "the proxy was blocking traffic")
     }
 
     pub(crate) fn with_close(reason: impl Into<String>) -> Self {

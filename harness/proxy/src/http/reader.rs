@@ -37,7 +37,7 @@ pub(crate) enum MalformedHttp {
     HeadTooLong,
     #[error("the body is longer than {MAX_BODY_LEN} bytes and cannot be streamed")]
     BodyTooLong,
-    #[error("content-length is not a single number")]
+    #[error("the Content-Length header is not a single number")]
     Length,
     #[error("both content-length and transfer-encoding are set")]
     ConflictingLengths,

@@ -94,7 +94,7 @@ pub(super) async fn serve(
             () = client.drain() => {}
             () = context.closing.cancelled() => {}
         }
-        return "the gate was closed".to_owned();
+        return "the proxy was blocking traffic".to_owned();
     }
     let upstream = tokio::select! {
         connected = context.proxy.connect() => connected,
@@ -610,7 +610,7 @@ fn reason(cause: &CloseReason) -> String {
         CloseReason::Upstream(reason) => format!("the dependency {reason}"),
         CloseReason::Discarded(CloseMode::Close) => "a fault closed the connection".to_owned(),
         CloseReason::Discarded(CloseMode::Reset) => "a fault reset the connection".to_owned(),
-        CloseReason::GateClosed => "the gate was closed".to_owned(),
+        CloseReason::GateClosed => "the proxy was blocking traffic".to_owned(),
         CloseReason::Malformed(malformed) => format!("the client sent invalid data: {malformed}"),
     }
 }

@@ -329,7 +329,7 @@ async fn closed_gate_blocks_traffic() {
     assert!(fixture.query_directly("LLEN jobs").await.starts_with(":0"));
     assert_eq!(
         fixture.events().last().unwrap(),
-        "closed: the gate was closed"
+        "closed: the proxy was blocking traffic"
     );
 }
 

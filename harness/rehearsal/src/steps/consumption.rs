@@ -190,7 +190,7 @@ fn check_barrier_size(messages: usize) -> StepResult {
         return Ok(());
     }
     let message = format!(
-        "too many messages wait for each other: got {messages}, the maximum is {MAX_BARRIER_SIZE}"
+        "this step supports at most {MAX_BARRIER_SIZE} messages, but {messages} were given"
     );
     Err(StepError::invalid(message).with_help("use fewer messages"))
 }

@@ -346,7 +346,8 @@ fn check_reachable(manifest: &Manifest, name: &StageName, fault: &Fault) -> Step
     );
     if too_early && stage.is_at_receive(Side::After) {
         return Err(StepError::invalid(format!(
-            "cannot inject `{}` at `{name}`: the message is not known until the receive returns",
+            "cannot inject `{}` at `{name}`: the message is not known until the receive call \
+             returns",
             fault.effect
         ))
         .with_help(

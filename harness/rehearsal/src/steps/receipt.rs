@@ -12,7 +12,7 @@ use super::{Messages, ScenarioWorld, Step};
 pub(super) fn definitions() -> Vec<Step> {
     vec![
         StepDefinition::then("the {process} stopped polling after {signal}")
-            .doc("Checks that no incarnation of the process started a receive after getting the \
+            .doc("Checks that no incarnation of the process polled the queue after getting the \
              signal. If none got the signal, the scenario is inconclusive.")
             .example("Then the worker stopped polling after SIGTERM")
             .run(async |world: &mut ScenarioWorld, role: RoleName, signal: Signal| {
@@ -20,7 +20,8 @@ pub(super) fn definitions() -> Vec<Step> {
                 match history.read(|entries| received_after(entries, &role, signal.as_str())) {
                     (0, _) => Err(StepError::inconclusive(format!("cannot check polling after {signal}: the {role} never got that signal"))),
                     (_, None) => Ok(()),
-                    (_, Some(seq)) => Err(StepError::failed(format!("the {role} started a receive after {signal} (history: {seq})"))),
+                    (_, Some(seq)) => Err(StepError::failed(format!("the {role} polled the queue \
+                        after {signal} (history: {seq})"))),
                 }
             }),
         StepDefinition::then("no receipt handle was used after a delete or release")

@@ -86,8 +86,8 @@ impl ScenarioWorld {
     pub(super) fn declare_enqueued(&mut self, message: &MessageName) -> Result<(), StepError> {
         if self.declared().contains(message) {
             return Err(StepError::invalid(format!(
-                "{message} is already declared as a client message; use another name for this \
-                 queue message"
+                "{message} is already declared as a message that the client submits; use another \
+                 name for the message that you put on the queue"
             )));
         }
         self.plan.declare_enqueued(message);
@@ -307,7 +307,7 @@ impl ScenarioWorld {
         };
         if count == 0 || count > max as usize {
             return Err(StepError::invalid(format!(
-                "cannot choose {count} of {max}; use a number from 1 to {max}"
+                "cannot choose {count} out of {max} at random; use a count from 1 to {max}"
             )));
         }
         let mut random = StdRng::seed_from_u64(self.info.seed);

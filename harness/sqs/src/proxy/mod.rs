@@ -64,7 +64,9 @@ pub async fn open_with_signer(
                 Err(error) => return format!("the client disconnected immediately: {error}"),
             };
             if signer.is_some() && !sockets::is_trusted_peer(stream.peer_addr(), proxy).await {
-                return "refused to sign requests for another user".to_owned();
+                return "the proxy refused to sign requests from another operating system \
+                user"
+                    .to_owned();
             }
             let dialect = SqsDialect {
                 proxy: if stream.is_encrypted() {

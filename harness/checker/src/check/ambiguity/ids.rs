@@ -105,7 +105,8 @@ fn writes_without_job(ledger: &Ledger) -> Option<Finding> {
         .collect();
     (!seqs.is_empty()).then(|| {
         let text = format!(
-            "cannot determine the job of {} (history: {}); set `job` or `group` on the route, count the writes with a `global: true` stage, or set `write: false`",
+            "cannot match {} to a job (history: {}); set `job` or `group` on the route, count the \
+             writes with a `global: true` stage, or set `write: false`",
             plural(seqs.len(), "external write"),
             format_entries(&seqs)
         );

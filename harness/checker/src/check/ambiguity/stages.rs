@@ -162,8 +162,8 @@ fn undeclared_terminal_calls(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Fin
         (observed > 0 && reported > observed && is_explained).then(|| {
             let text = format!(
                 "the system reports {reported} for `{name}`, but the harness observed {observed} and \
-                 never saw {} finish; if a call other than {} finishes messages, give it a \
-                 stage and list that under `terminal`",
+                 never saw {} finish; if a call other than {} finishes messages, define a stage \
+                 for that call and list the stage under `terminal`",
                 format_messages(&unsettled),
                 describe_stage(evidence, terminal_stage)
             );
@@ -393,8 +393,12 @@ pub(super) fn misspelled_stages(evidence: Evidence<'_>) -> Vec<Finding> {
                 stage.roles.contains(role) && normalized.dependency == *dependency
             })
         };
-        let candidates: Vec<&NormalizedCall> = role_calls().map(|((_, normalized), _)| *normalized).collect();
-        let suggestion = CallPattern::parse(&pattern.to_step_syntax()).ok()?.correct_typo(&candidates)?;
+        let candidates: Vec<&NormalizedCall> = role_calls()
+            .map(|((_, normalized), _)| *normalized)
+            .collect();
+        let suggestion = CallPattern::parse(&pattern.to_step_syntax())
+            .ok()?
+            .correct_typo(&candidates)?;
         let calls: Vec<u64> = role_calls()
             .filter(|((_, normalized), _)| suggestion.matches(normalized))
             .map(|(_, first)| *first)
@@ -403,15 +407,19 @@ pub(super) fn misspelled_stages(evidence: Evidence<'_>) -> Vec<Finding> {
         let has_own_stage = |other: &Stage| match &other.trigger {
             StageTrigger::Call {
                 side: at, pattern, ..
-            } => at == side && other.when.is_empty() && pattern.to_step_syntax() == suggestion.to_string(),
+            } => {
+                at == side
+                    && other.when.is_empty()
+                    && pattern.to_step_syntax() == suggestion.to_string()
+            }
             StageTrigger::Checkpoint(_) => false,
         };
         if manifest.stages.values().any(has_own_stage) {
             return None;
         }
         let text = format!(
-            "stage `{name}` ({}) was never reached, but the system called \"{suggestion}\"; fix the \
-             spelling, or give that call its own stage if it is a different one",
+            "stage `{name}` ({}) was never reached, but the system called \"{suggestion}\"; fix \
+             the spelling, or add a separate stage if these are different calls",
             pattern.describe()
         );
         Some(Finding::new(FindingKind::MisspelledStage, text, calls))

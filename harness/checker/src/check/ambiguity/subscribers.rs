@@ -36,8 +36,8 @@ fn ambiguous_subscriber(
         ),
         Event::Sent { queue, .. } | Event::Delivered { queue, .. } => format!(
             "{message} was sent to `{}` by a process that held messages from several \
-             subscribers; add this queue to the right `subscriber` under \
-             `terminal`",
+             subscribers; list this queue in the `subscriber` key of the terminal state that it \
+             belongs to",
             queue_name(evidence.manifest, queue)
         ),
         _ => return None,

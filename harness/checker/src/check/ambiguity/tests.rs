@@ -173,7 +173,7 @@ fn write_without_job_is_ambiguous() {
                 status: 202,
             })
     };
-    insta::assert_snapshot!(assert_ambiguous(&with_write(None), FindingKind::WriteWithoutJob), @"cannot determine the job of 1 external write (history: 14); set `job` or `group` on the \
+    insta::assert_snapshot!(assert_ambiguous(&with_write(None), FindingKind::WriteWithoutJob), @"cannot match 1 external write to a job (history: 14); set `job` or `group` on the \
      route, count the writes with a `global: true` stage, or set `write: false`");
     assert_eq!(with_write(Some("another")).check().verdict, Verdict::Failed);
 }
@@ -262,7 +262,7 @@ fn detects_misspelled_stage() {
     let finding = found
         .iter()
         .find(|it| it.kind == FindingKind::MisspelledStage);
-    insta::assert_snapshot!(finding.unwrap().text, @r#"stage `tried` (a transaction with `insert into tries`) was never reached, but the system called "insert into trie"; fix the spelling, or give that call its own stage if it is a different one"#);
+    insta::assert_snapshot!(finding.unwrap().text, @r#"stage `tried` (a transaction with `insert into tries`) was never reached, but the system called "insert into trie"; fix the spelling, or add a separate stage if these are different calls"#);
     for other in ["insert into tries (job)", "insert into labels (job)"] {
         assert!(ambiguities(&shipped_after(other)).is_empty(), "{other}");
     }
@@ -281,7 +281,7 @@ fn detects_undeclared_terminal_call() {
     };
     insta::assert_snapshot!(assert_ambiguous(&reporting(2), FindingKind::UndeclaredTerminalCall), @"the system reports 2 for `shipments`, but the harness observed 1 and never saw M1 finish; \
      if a call other than `shipped` (a transaction with `insert into shipments`) finishes \
-     messages, give it a stage and list that under `terminal`");
+     messages, define a stage for that call and list the stage under `terminal`");
     assert_eq!(reporting(1).check().verdict, Verdict::Failed);
     assert_eq!(reporting(3).check().verdict, Verdict::Failed);
 }

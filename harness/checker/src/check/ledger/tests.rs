@@ -289,7 +289,7 @@ fn multi_job_message_counts_for_each_job() {
     assert!(correct.violated_rules().is_empty());
     let early = ship(first.deleted("M1", "both"), "M2").idle();
     assert_eq!(early.violated_rules(), [crate::check::Rule::EarlyDelete]);
-    insta::assert_snapshot!(early.check().violations[0].text, @"M2 was deleted from the queue before it reached a terminal state; commit the result before \
+    insta::assert_snapshot!(early.check().violations[0].text, @"M2 was deleted from the queue before the job reached a terminal state; commit the result before \
      you delete the message");
 }
 

@@ -37,8 +37,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 );
                 let differ = names.iter().any(|name| *name != names[0]);
                 if differ && view.subscriber.is_none() && hops.has_several_queues(view.message) {
-                    text += "; if each queue has its own work, give each a terminal state with \
-                     `subscriber` (see docs/reference/queues.md)";
+                    text += "; if the queues are independent subscribers, define a terminal state \
+                        for each and set its `subscriber` (see docs/reference/queues.md)";
                 }
                 violations.push(Violation {
                     rule: Rule::DuplicateTerminalState,

@@ -66,9 +66,9 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
         let deletions = view.account.deletions.iter();
         for deletion in deletions.filter(|delete| is_early(view, delete)) {
             let before = if is_forwarded_late(view, deletion) {
-                "it was forwarded; send the new message before you delete the old one"
+                "the job was forwarded; send the new message before you delete the old one"
             } else {
-                "it reached a terminal state; commit the result before you delete the message"
+                "the job reached a terminal state; commit the result before you delete the message"
             };
             violations.push(Violation {
                 rule: Rule::EarlyDelete,
@@ -184,7 +184,8 @@ mod tests {
             .sent_by(&packer(1), "second", "M1", "onward")
             .delivered_from("second", "M1", "onward");
         let texts = violation_texts(&finished(history, "onward"));
-        insta::assert_snapshot!(texts.join("\n"), @"M1 was deleted from the queue before it was forwarded; send the new message before you \
+        insta::assert_snapshot!(texts.join("\n"), @"M1 was deleted from the queue before the job \
+            was forwarded; send the new message before you \
          delete the old one");
     }
 
@@ -200,7 +201,8 @@ mod tests {
             .delivered("M2", "other")
             .deleted("M2", "other")
             .idle();
-        insta::assert_snapshot!(violation_texts(&history).join("\n"), @"M2 was deleted from the queue before it reached a terminal state; commit the result \
+        insta::assert_snapshot!(violation_texts(&history).join("\n"), @"M2 was deleted from the \
+            queue before the job reached a terminal state; commit the result \
          before you delete the message");
     }
 

@@ -45,8 +45,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         .map(|(settled_at, uses)| Violation {
             rule: Rule::StaleReceiptReused,
             text: format!(
-                "a receipt was used {} times after its message was deleted or released; stop \
-                 extending the visibility timeout once the work is done",
+                "a receipt handle was used {} times after its message was deleted or released; \
+                 stop extending the visibility timeout once the work is done",
                 uses.len()
             ),
             evidence: std::iter::once(settled_at)

@@ -232,7 +232,7 @@ fn subscribers_finish_independently() {
 fn terminal_state_covers_only_its_subscriber() {
     let dropped = fanned_out_in_one_call().packs().drops("auditor", "audit");
     insta::assert_snapshot!(report(&[], dropped), @r"
-    early-delete: M1 (subscriber `queue/audit`) was deleted from the queue before it reached a terminal state; commit the result before you delete the message
+    early-delete: M1 (subscriber `queue/audit`) was deleted from the queue before the job reached a terminal state; commit the result before you delete the message
     message-lost: M1 (subscriber `queue/audit`) was accepted, but was deleted from the queue and never reached a terminal state
     ");
     for fan_out in [fanned_out_in_one_call, fanned_out_in_two_calls] {
@@ -329,7 +329,7 @@ fn event_for_either_subscriber_is_ambiguous() {
     );
     let later = both.sends("clerk", &["later"]).deletes("clerk", "audit");
     insta::assert_snapshot!(ambiguous(later.clone()), @"M1 was sent to `queue/later` by a process that held messages from several \
-     subscribers; add this queue to the right `subscriber` under `terminal`");
+     subscribers; list this queue in the `subscriber` key of the terminal state that it belongs to");
     let declared = [(
         "subscriber: queue/audit",
         "subscriber: [queue/audit, queue/later]",
@@ -447,8 +447,7 @@ fn duplicate_terminal_state_overrides_ambiguity() {
 #[test]
 fn job_without_subscribers_finishes_once() {
     let unrelated = fanned_out_in_two_calls().packs().audits();
-    insta::assert_snapshot!(report(NO_SUBSCRIBERS, unrelated), @"duplicate-terminal-state: M1 reached a terminal state 2 times: shipped, audited; if each \
-     queue has its own work, give each a terminal state with `subscriber` (see \
+    insta::assert_snapshot!(report(NO_SUBSCRIBERS, unrelated), @"duplicate-terminal-state: M1 reached a terminal state 2 times: shipped, audited; if the queues are independent subscribers, define a terminal state for each and set its `subscriber` (see \
      docs/reference/queues.md)");
     let in_steps = accepted()
         .sends("shop", &["audit"])
@@ -561,7 +560,7 @@ fn relay_must_delete_after_last_send() {
             .deletes("shop", "intake")
     };
     let late = half().sends("shop", &["audit"]).packs().audits();
-    insta::assert_snapshot!(report(&[], late), @"early-delete: M1 was deleted from the queue before it was forwarded; send the new message \
+    insta::assert_snapshot!(report(&[], late), @"early-delete: M1 was deleted from the queue before the job was forwarded; send the new message \
      before you delete the old one");
     let packed = || {
         half()

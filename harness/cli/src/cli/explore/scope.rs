@@ -35,13 +35,13 @@ pub(super) struct ScopeArguments {
     /// Number of messages to submit in each test
     #[arg(long, value_name = "N", default_value = "1")]
     messages: NonZeroUsize,
-    /// Message whose processing the faults interrupt
+    /// Inject faults while this message is being processed
     #[arg(long, value_name = "MESSAGE", default_value = "M1")]
     target: String,
     /// Number of faults per test: 1, or 2 to also test pairs of faults
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=2))]
     depth: u8,
-    /// Maximum number of fault pairs to test, chosen at random
+    /// Test at most N randomly chosen pairs of faults
     ///
     /// This limit does not apply if --for is given.
     #[arg(long, value_name = "N", default_value_t = 400)]
@@ -54,7 +54,7 @@ pub(super) struct ScopeArguments {
     /// Use `every` to simulate a poison message.
     #[arg(long, value_name = "TIMES", default_value = "once")]
     times: Frequency,
-    /// Test every crash point separately instead of merging equivalent ones
+    /// Test every crash point, including equivalent ones that are normally tested only once
     #[arg(long)]
     unmerged: bool,
     /// Seed for the random number generator

@@ -261,7 +261,7 @@ impl FaultEffects {
                 }
                 let id = call.id;
                 Err(format!(
-                    "cannot apply `{effect}`: another fault already acted on {id}"
+                    "cannot apply `{effect}`: another fault was already injected into {id}"
                 ))
             }
         };

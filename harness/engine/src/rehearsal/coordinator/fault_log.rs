@@ -113,7 +113,10 @@ impl FaultLog {
             return;
         };
         let result = if broken {
-            Err(format!("one of the two copies of {} got no reply", call.id))
+            Err(format!(
+                "{} was sent twice, but one of the two requests got no reply",
+                call.id
+            ))
         } else {
             Ok(format!("forwarded the request twice ({})", call.id))
         };

@@ -86,8 +86,8 @@ impl QueueRecorder {
             }
             ConfirmedEffect::Unobservable { queue, command } => {
                 state.journal.record_ambiguous_once(&format!(
-                    "cannot tell which messages {command} by {} added to or removed from the \
-                     queue `{queue}`, because the reply does not show them",
+                    "cannot tell how {command} from {} changed the queue `{queue}`, because the \
+                     reply does not list the affected messages",
                     call.caller
                 ));
                 return None;

@@ -128,11 +128,14 @@ impl ExpireError {
             }
             Self::NoVisibilityTimeout(queue) => format!(
                 "cannot redeliver {subject}: `{queue}` has no visibility timeout that the harness \
-                 can end; pause the consumer until the system reclaims the message, or set \
-                 `expire` if the queue is a table"
+                 can expire early; pause the consumer until the system reclaims the message, or \
+                 set `expire` if the queue is a table"
             ),
             Self::StillOwned => {
-                format!("cannot redeliver {subject}: the queue left it with its current consumer")
+                format!(
+                    "cannot redeliver {subject}: the message is still assigned to its current \
+                    consumer"
+                )
             }
         }
     }

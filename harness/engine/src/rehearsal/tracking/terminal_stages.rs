@@ -189,7 +189,7 @@ impl TerminalStages {
             if self.manifest.is_terminal(&stage) && self.manifest.is_verified(&stage) {
                 self.journal.record_ambiguous_once(&format!(
                     "cannot tell whether the stage `{stage}` was reached, because its statement \
-                     is inside a DO block; run the statement on its own, or bind the stage to \
+                     is inside a DO block; run the statement on its own, or define the stage with \
                      another statement"
                 ));
             }
@@ -328,7 +328,7 @@ fn unknown_rows_message(stage: &StageName, sql: &str) -> String {
     format!(
         "cannot tell which rows `{sql}` wrote, if any, for the terminal stage `{stage}`; add \
          an `observation` to the terminal state, add a `reported` query to a total that counts \
-         this stage, or bind the stage to a plain write statement"
+         this stage, or define the stage with a plain write statement"
     )
 }
 
