@@ -206,10 +206,10 @@ fn rejects_fault_unsupported_by_stage() {
 fn rejects_unknown_setting() {
     assert_rejected(
         "unknown_setting",
-        "Given the timeout is 3
+        "Given the batch size is 3
          And the message M1
          When all messages are submitted",
-        &["a.feature:3"],
+        &["a.feature:3:15", "`batch size`"],
     );
 }
 

@@ -68,10 +68,8 @@ fn validates_queries_against_prepared_database() {
         .replace("from pg_class", "from parcels")
         .replace("processes:", "prepare: [\"true\"]\nprocesses:");
     let (code, text) = run_check(&prepared, &[]);
-    assert!(
-        code == Some(2) && text.contains("totals.parcels.reported"),
-        "{text}"
-    );
+    assert_eq!(code, Some(2), "{text}");
+    assert_mentions(&text, &["totals.parcels.reported", "relation \"parcels\""]);
     let invalid = MANIFEST
         .replace("where relname = 'parcels'", "where relnam = 'parcels'")
         .replace("select relname from", "select relname, oid from");

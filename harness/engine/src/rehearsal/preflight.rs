@@ -61,8 +61,8 @@ fn redrive_warnings(manifest: &Manifest, plan: &Plan) -> Vec<String> {
             (allowed < needed).then(|| {
                 format!(
                     "maxReceiveCount is {allowed} on {queue}, but a message may need {needed} \
-                     receives; increase `max_receives` (attempts: {attempts}, giving up: 1, extra \
-                     receives: {}), or else a message that has not failed can end up in {}",
+                     receives (attempts: {attempts}, giving up: 1, extra receives: {}), so it can \
+                     reach {} without failing; increase `max_receives`",
                     expected + injected,
                     policy.queue
                 )

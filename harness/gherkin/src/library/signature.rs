@@ -7,6 +7,7 @@ use std::any::type_name;
 use std::slice;
 
 use rehearsal_core::message_filter::MessageFilter;
+use rehearsal_core::text::plural;
 
 use super::arguments::Arguments;
 use super::definition::Attachment;
@@ -109,9 +110,10 @@ impl Signature {
     pub(super) fn mismatch(&self, parameters: &[Parameter]) -> Option<String> {
         let slots: Vec<&Slot> = self.0.iter().filter(|it| !it.kinds.is_empty()).collect();
         if slots.len() != parameters.len() {
-            let (parameter_count, argument_count) = (parameters.len(), slots.len());
+            let parameters = plural(parameters.len(), "parameter");
+            let argument_count = slots.len();
             return Some(format!(
-                "the expression has {parameter_count} parameters, but its handler takes {argument_count}"
+                "the expression has {parameters}, but its handler takes {argument_count}"
             ));
         }
         let mut pairs = slots.iter().zip(parameters);

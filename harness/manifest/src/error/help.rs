@@ -71,7 +71,7 @@ pub(crate) fn duration_reason(error: DurationError) -> &'static str {
 
 pub(crate) fn for_route(error: &RouteError) -> String {
     match error {
-        RouteError::Format => "use a method and a path, such as `GET /items/{message}`",
+        RouteError::Format => "use a request such as `GET /items/{message}`",
         RouteError::Method(_) => "use an uppercase method, such as `GET` or `POST`",
         RouteError::NotGet(_) => "use a read-only request, such as `GET /jobs/${message.job}`",
         RouteError::NoSlash => "add `/` at the start of the path",
@@ -127,7 +127,7 @@ pub(crate) fn for_missing_key(key: &str) -> String {
 
 pub(crate) fn for_unknown_name(noun: Noun, nearest: Option<&str>, known: &[String]) -> String {
     if known.is_empty() {
-        return format!("the manifest does not define any {noun} yet; add one");
+        return format!("no {noun} is defined in the manifest; add one");
     }
     suggest(nearest, known, "expected one of")
 }

@@ -113,7 +113,7 @@ pub enum ManifestErrorKind {
         table: String,
     },
     #[error("`{key}` is not allowed in {table}")]
-    #[diagnostic(help("it only applies to {applies_to}"))]
+    #[diagnostic(help("remove `{key}`; it only applies to {applies_to}"))]
     KeyNotAllowed {
         key: &'static str,
         table: String,
@@ -130,7 +130,7 @@ pub enum ManifestErrorKind {
     #[diagnostic(help("add a value"))]
     Empty { key_path: String },
     #[error("{key_path}: expected an integer from {min} to {max}, found `{written}`")]
-    #[diagnostic(help("use a value in that range"))]
+    #[diagnostic(help("use an integer in that range"))]
     OutOfRange {
         key_path: String,
         written: String,
@@ -193,7 +193,7 @@ pub enum ManifestErrorKind {
         written: String,
         error: TemplateError,
     },
-    #[error("unknown placeholder `${{{name}}}`")]
+    #[error("placeholder `${{{name}}}` is not defined here")]
     #[diagnostic(help("{}", help::for_placeholder(nearest.as_deref(), known)))]
     UnknownPlaceholder {
         name: String,
@@ -269,7 +269,7 @@ pub enum ManifestErrorKind {
         dependency: String,
         protocol: &'static dyn Protocol,
     },
-    #[error("{key_path} requires protocol {needed}, but `{dependency}` uses {protocol}")]
+    #[error("{key_path} requires the {needed} protocol, but `{dependency}` uses {protocol}")]
     #[diagnostic(help("use a dependency with `protocol: {}`", needed.key()))]
     WrongProtocol {
         key_path: String,
@@ -383,7 +383,7 @@ pub enum ManifestErrorKind {
 }
 
 /// The message for YAML that exceeds the parser's size limits.
-pub(crate) const TOO_LARGE: &str = "the file is too large";
+pub(crate) const TOO_LARGE: &str = "the file is too large once its aliases are expanded";
 
 /// Returns the parser's error message without its location.
 pub(crate) fn yaml_message(error: &serde_yaml::Error) -> String {

@@ -3,7 +3,7 @@
 /// The error returned when a command line cannot be split.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CommandLineError {
-    #[error("no program is given")]
+    #[error("the command is empty")]
     Empty,
     #[error("unclosed quote")]
     UnclosedQuote,

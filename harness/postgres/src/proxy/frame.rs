@@ -15,7 +15,9 @@ pub(super) const HEADER_LEN: usize = 5;
 pub(super) enum MalformedPg {
     #[error("unknown PostgreSQL message type 0x{0:02x}")]
     Tag(u8),
-    #[error("invalid length {length} for a `{tag}` message: expected 4 to {MAX_FRAME_LEN} bytes")]
+    #[error(
+        "invalid length {length} for message type `{tag}`: expected 4 to {MAX_FRAME_LEN} bytes"
+    )]
     Length { tag: char, length: usize },
     #[error("a `{tag}` message ends in the middle of {field}")]
     Truncated { tag: char, field: &'static str },

@@ -232,9 +232,9 @@ pub(super) async fn open(host: &str) -> Result<Docker, EngineError> {
     };
     let request_error =
         |error: ApiError| match EngineError::from_api(host, "report its version", &error) {
-            EngineError::Request { reason, .. } => {
-                unreachable(format!("the socket is not a container engine: {reason}"))
-            }
+            EngineError::Request { reason, .. } => unreachable(format!(
+                "the server on this socket is not a container engine: {reason}"
+            )),
             other => other,
         };
     if !Path::new(path).exists() {

@@ -41,17 +41,15 @@ pub enum EngineError {
     )]
     NoImage { image: String, reason: String },
     /// A built-in image could not be built.
-    #[error(
-        "cannot build image `{image}` with docker/build: {output}\nfix the error above, {WITHOUT_CONTAINERS}"
-    )]
+    #[error("cannot build image `{image}`: {output}\nfix the error above, {WITHOUT_CONTAINERS}")]
     Build {
         image: String,
         /// The last lines of the build output.
         output: String,
     },
     #[error(
-        "the container engine is out of disk space ({reason}); free some with `docker image \
-         prune`, {WITHOUT_CONTAINERS}"
+        "the container engine is out of disk space ({reason}); check usage with `docker system \
+         df` and free some with `docker image prune`, {WITHOUT_CONTAINERS}"
     )]
     NoSpace { reason: String },
     /// A dependency's container exited or never accepted connections.

@@ -31,7 +31,7 @@ pub(crate) enum MalformedHttp {
     Http2,
     #[error("unexpected TLS handshake; use an http:// URL, or add `tls: true` to the dependency")]
     Tls,
-    #[error("invalid HTTP/1.1: {0}")]
+    #[error("malformed HTTP/1.1 message: {0}")]
     Syntax(httparse::Error),
     #[error("the headers are longer than {MAX_HEAD_LEN} bytes")]
     HeadTooLong,

@@ -14,7 +14,7 @@ use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::http::HTTP;
 
 use super::fault::{arm, check_code, fault_step};
-use super::parameters::Frequency;
+use super::parameters::{Frequency, Occurrences};
 use super::{Messages, ScenarioWorld, Step, StepResult, ensure};
 
 /// The delay between a client's retries.
@@ -112,7 +112,7 @@ pub(super) fn submissions() -> Vec<Step> {
             .alias("the client submits {message} {int} times concurrently")
             .doc("Sends N concurrent submissions with the same idempotency key.")
             .example("When the client submits M1 20 times at once")
-            .run(async |world: &mut ScenarioWorld, message: MessageName, times: usize| {
+            .run(async |world: &mut ScenarioWorld, message: MessageName, Occurrences(times): Occurrences| {
                 world.check_declared([&message])?;
                 let responses = world.running().await?.submit_concurrently(&message, times).await;
                 world.record_responses(responses.map_err(StepError::harness_error)?);

@@ -140,7 +140,7 @@ fn limit_per_rule(all: impl Iterator<Item = (Violation, usize)>) -> Vec<(Violati
     {
         let more = count - MAX_PER_RULE;
         let text = &mut kept[last].0.text;
-        *text = format!("{text}; {more} more omitted (run `rehearse analyze` to list them)");
+        *text = format!("{text}; and {more} more like this (run `rehearse analyze` to list them)");
     }
     kept
 }

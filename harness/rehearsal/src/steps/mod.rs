@@ -142,13 +142,26 @@ fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
     groups.into_iter().flat_map(|(heading, definitions)| {
         definitions.into_iter().map(move |mut step| {
             heading.clone_into(&mut step.definition.group);
-            if let Some(start) = step.expression.strip_suffix("{count} time(s)") {
-                let alias = format!("{start}{{once_or_twice}}");
-                step.definition.aliases.push(alias);
-            }
+            let aliases: Vec<String> = std::iter::once(&step.expression)
+                .chain(&step.aliases)
+                .filter_map(|expression| once_or_twice_alias(expression))
+                .collect();
+            step.definition.aliases.extend(aliases);
             step
         })
     })
+}
+
+/// Returns the expression with `once` or `twice` in place of `N times`, if it contains that phrase.
+fn once_or_twice_alias(expression: &str) -> Option<String> {
+    [
+        ("{count} time(s)", "{once_or_twice}"),
+        ("{int} time(s)", "{times_word}"),
+        ("{int} times", "{times_word}"),
+    ]
+    .into_iter()
+    .find(|(number, _)| expression.contains(*number))
+    .map(|(number, word)| expression.replace(number, word))
 }
 
 /// Marks the steps as faults, except those that already have a category.

@@ -53,7 +53,7 @@ pub(super) fn from_manifest(manifest: &Manifest) -> Parameters {
         .with("observation", manifest.observations.keys())
 }
 
-fn parameter_types() -> [ParameterType; 5] {
+fn parameter_types() -> [ParameterType; 6] {
     [
         ParameterType {
             kind: "target",
@@ -90,6 +90,17 @@ fn parameter_types() -> [ParameterType; 5] {
             parse: |text| {
                 let count = text.replace("once", "1").replace("twice", "2");
                 (count != text && COUNT_REGEX.is_match(&count)).then_some(Value::Text(count))
+            },
+        },
+        ParameterType {
+            kind: "times_word",
+            display_name: "number of times",
+            pattern: "(?:once|twice)".to_owned(),
+            expected: "`once`, `twice` or `3 times`",
+            parse: |text| match text {
+                "once" => Some(Value::Int(1)),
+                "twice" => Some(Value::Int(2)),
+                _ => None,
             },
         },
         ParameterType {
@@ -149,6 +160,17 @@ impl Argument for Count {
 
     fn take(inputs: &mut Inputs<'_>) -> Option<Self> {
         inputs.text()?.parse().ok()
+    }
+}
+
+/// A number of times that cannot be a range: `3 times`, `once` or `twice`.
+pub(super) struct Occurrences(pub(super) usize);
+
+impl Argument for Occurrences {
+    const KINDS: &[&str] = &["int", "times_word"];
+
+    fn take(inputs: &mut Inputs<'_>) -> Option<Self> {
+        <usize as Argument>::take(inputs).map(Self)
     }
 }
 

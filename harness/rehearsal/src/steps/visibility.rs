@@ -7,6 +7,7 @@ use rehearsal_engine::rehearsal::ExpireError;
 use rehearsal_gherkin::{StepDefinition, StepError};
 use rehearsal_manifest::Manifest;
 
+use super::parameters::Occurrences;
 use super::{Messages, ScenarioWorld, Step};
 
 pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
@@ -14,7 +15,7 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
         StepDefinition::when("the visibility timeout of {message} has been extended {int} time(s)")
             .doc("Waits until the visibility timeout of the message has been extended N times.")
             .example("When the visibility timeout of M1 has been extended 2 times")
-            .run(async |world: &mut ScenarioWorld, message: MessageName, times: usize| {
+            .run(async |world: &mut ScenarioWorld, message: MessageName, Occurrences(times): Occurrences| {
                 let timeout = world.wait_timeout();
                 let rehearsal = world.running().await?;
                 if tokio::time::timeout(timeout, rehearsal.wait_for_extensions(&message, times)).await.is_ok() {

@@ -7,6 +7,7 @@ use rehearsal_core::ids::StageName;
 use rehearsal_engine::rehearsal::RehearsalError;
 use rehearsal_gherkin::{StepDefinition, StepError, StepKind};
 
+use super::parameters::Occurrences;
 use super::{Messages, ScenarioWorld, Step, StepResult, ensure};
 
 /// The polling interval for state that the harness cannot subscribe to.
@@ -22,7 +23,9 @@ pub(super) fn definitions() -> Vec<Step> {
         StepDefinition::when("{messages} has/have reached {stage} {int} times")
             .doc("Waits until each message has reached the stage N times.")
             .example("When M1 has reached received 2 times")
-            .run(wait_for_stage),
+            .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName, Occurrences(times): Occurrences| {
+                wait_for_stage(world, messages, stage, times).await
+            }),
         StepDefinition::then("{messages} reach/reaches {stage} within {duration}")
             .also(StepKind::When)
             .with_synonyms("soon quickly promptly deadline limit by itself at most")
@@ -37,7 +40,9 @@ pub(super) fn definitions() -> Vec<Step> {
             .doc("Waits until each message has reached the stage N times. Fails if that takes longer \
              than the duration.")
             .example("Then M1 reaches received 2 times within 10s")
-            .run(expect_within),
+            .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName, Occurrences(times): Occurrences, timeout: Duration| {
+                expect_within(world, messages, stage, times, timeout).await
+            }),
     ]
 }
 

@@ -477,7 +477,7 @@ fn rejects_invalid_subscriber_declarations() {
     subscribers.yaml:31:3: stage `shipped` belongs to two subscribers; give each subscriber its own stages and queues; a subscriber is identified by the first queue in its `subscriber` key
     `subscribers.yaml` has 2 errors
     subscribers.yaml:29:1: `queue/orders` is the only subscriber, but a fan-out needs at least two; add `subscriber` to the terminal states for the other queues, or remove the existing `subscriber` key
-    subscribers.yaml:31:30: `every_job` is not allowed in `terminal.audited`; it only applies to a terminal state with `subscriber`
+    subscribers.yaml:31:30: `every_job` is not allowed in `terminal.audited`; remove `every_job`; it only applies to a terminal state with `subscriber`
     `subscribers.yaml` has 1 error
     subscribers.yaml:29:1: `queue/audit` is the only subscriber, but a fan-out needs at least two; add `subscriber` to the terminal states for the other queues, or remove the existing `subscriber` key
     ");
@@ -498,9 +498,9 @@ fn warns_about_subscriber_queue_not_consumed() {
         ),
     ];
     insta::assert_snapshot!(warnings(&swapped), @r"
-    subscribers.yaml:7:3: no process is given the address of `queue`, so nothing of it is seen: put `${queue.url}` into an environment, or remove it
-    subscribers.yaml:30:3: the end `shipped` is of `queue/audit`, and whoever passes its stage consumes `queue/orders` instead: look at its `of`
-    subscribers.yaml:31:3: the end `audited` is of `queue/orders`, and whoever passes its stage consumes `queue/audit` instead: look at its `of`
+    subscribers.yaml:7:3: dependency `queue` is never used; pass `${queue.url}` to a process in its `environment`, or remove it
+    subscribers.yaml:30:3: terminal state `shipped` may have the wrong subscriber; its `subscriber` is `queue/audit`, but the process that reaches it consumes `queue/orders`
+    subscribers.yaml:31:3: terminal state `audited` may have the wrong subscriber; its `subscriber` is `queue/orders`, but the process that reaches it consumes `queue/audit`
     ");
 }
 

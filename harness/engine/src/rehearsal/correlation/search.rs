@@ -319,7 +319,7 @@ fn describe_bytes(known: &KnownIds, bytes: &[u8], depth: usize) -> String {
         }
     }
     match text {
-        Some(text) => format!("text of {} characters", text.chars().count()),
+        Some(text) => format!("<string, {} characters>", text.chars().count()),
         None => format!("{} bytes", bytes.len()),
     }
 }

@@ -263,14 +263,12 @@ impl<'a> Diagnosis<'a> {
             TrafficKind::Delivered { queue } => {
                 let queue = self.queue_in_manifest(dependency, queue);
                 format!(
-                    "queue `{queue}` of `{dependency}` delivered an unknown message to {callers} {times}"
+                    "queue `{dependency}/{queue}` delivered an unknown message {times} to {callers}"
                 )
             }
             TrafficKind::Sent { queue } => {
                 let queue = self.queue_in_manifest(dependency, queue);
-                format!(
-                    "{callers} sent an unknown message to queue `{queue}` of `{dependency}` {times}"
-                )
+                format!("{callers} sent an unknown message to queue `{dependency}/{queue}` {times}")
             }
             TrafficKind::Written { route } => {
                 format!("`{dependency}` handled `{route}` for an unknown message {times}")

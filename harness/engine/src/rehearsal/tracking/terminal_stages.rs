@@ -83,7 +83,7 @@ impl TerminalStages {
         if has_no_ids && candidates.iter().all(Option::is_none) {
             let hint = manifest.stage_correlation_hint(stage);
             self.journal.record_ambiguous_once(&format!(
-                "the terminal stage `{stage}` was reached by a call that identifies no message; {hint}"
+                "the terminal stage `{stage}` was reached by a call that could not be correlated with a message; {hint}"
             ));
         }
         let candidates = match &subject.effect {

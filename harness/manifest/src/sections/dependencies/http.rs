@@ -124,7 +124,11 @@ fn read_route<'n>(
                 .as_ref()
                 .is_none_or(|(method, _)| is_write_by_default(method, store == Some(true)));
             if write.is_some_and(|write| !write.unwrap_or(by_method)) {
-                table.reject(cx, &[RouteKeys::IDEMPOTENCY], "a route that is a write");
+                table.reject(
+                    cx,
+                    &[RouteKeys::IDEMPOTENCY],
+                    "a route that counts as an external write",
+                );
             }
             read_idempotency(cx, node, &table.key_path(RouteKeys::IDEMPOTENCY)).map(Some)
         }

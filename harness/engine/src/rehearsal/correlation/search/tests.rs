@@ -111,7 +111,7 @@ fn structure_hides_values() {
     assert_eq!(
         describe_structure(&known(), body.to_string().as_bytes()),
         format!(
-            r#"{{"job": "{JOB}" (M1), "more": {{"a": [boolean]}}, "n": number, "secret": text of 7 characters}}"#
+            r#"{{"job": "{JOB}" (M1), "more": {{"a": [boolean]}}, "n": number, "secret": <string, 7 characters>}}"#
         )
     );
     let wrapped = BASE64_STANDARD.encode(json!({"a": 1}).to_string());
