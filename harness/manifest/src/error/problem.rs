@@ -113,7 +113,7 @@ pub enum ManifestErrorKind {
         table: String,
     },
     #[error("`{key}` is not allowed in {table}")]
-    #[diagnostic(help("it only applies to {applies_to}"))]
+    #[diagnostic(help("remove `{key}`; it only applies to {applies_to}"))]
     KeyNotAllowed {
         key: &'static str,
         table: String,
@@ -130,7 +130,7 @@ pub enum ManifestErrorKind {
     #[diagnostic(help("add a value"))]
     Empty { key_path: String },
     #[error("{key_path}: expected an integer from {min} to {max}, found `{written}`")]
-    #[diagnostic(help("use a value in that range"))]
+    #[diagnostic(help("use an integer in that range"))]
     OutOfRange {
         key_path: String,
         written: String,
@@ -193,7 +193,7 @@ pub enum ManifestErrorKind {
         written: String,
         error: TemplateError,
     },
-    #[error("unknown placeholder `${{{name}}}`")]
+    #[error("placeholder `${{{name}}}` is not defined here")]
     #[diagnostic(help("{}", help::for_placeholder(nearest.as_deref(), known)))]
     UnknownPlaceholder {
         name: String,
@@ -230,7 +230,10 @@ pub enum ManifestErrorKind {
     ))]
     QueueType,
     #[error("queue `{queue}` and its dead-letter queue `{target}` have different types")]
-    #[diagnostic(help("SQS requires both to be FIFO queues or both to be standard queues"))]
+    #[diagnostic(help(
+        "in SQS, a queue and its dead-letter queue must both be FIFO or both be \
+        standard"
+    ))]
     DeadLetterType { queue: String, target: String },
     #[error("queue `{queue}` cannot be its own dead-letter queue")]
     #[diagnostic(help("use a different queue"))]
@@ -241,7 +244,10 @@ pub enum ManifestErrorKind {
          through a process"
     ))]
     MissingInsert { queue: String },
-    #[error("`row` cannot be used with `before`: a row change is only visible after it happens")]
+    #[error(
+        "`row` cannot be used with `before`: the harness cannot detect a row change in \
+        advance"
+    )]
     #[diagnostic(help("use `after`, or match the `statement` that changes the row"))]
     RowBefore,
     #[error("invalid condition `{written}`: expected `COLUMN = VALUE`")]
@@ -263,7 +269,7 @@ pub enum ManifestErrorKind {
         dependency: String,
         protocol: &'static dyn Protocol,
     },
-    #[error("{key_path} requires protocol {needed}, but `{dependency}` uses {protocol}")]
+    #[error("{key_path} requires the {needed} protocol, but `{dependency}` uses {protocol}")]
     #[diagnostic(help("use a dependency with `protocol: {}`", needed.key()))]
     WrongProtocol {
         key_path: String,
@@ -281,9 +287,7 @@ pub enum ManifestErrorKind {
     #[error("no route of `{dependency}` contains the path segment `{{{segment}}}`")]
     #[diagnostic(help("add the segment to a route, as in `on: GET /items/{}`", format_args!("{{{segment}}}")))]
     UnknownSegment { dependency: String, segment: String },
-    #[error(
-        "cannot reply with `body: message`: requests to this route do not say which message they are for"
-    )]
+    #[error("cannot reply with `body: message`: requests to this route do not identify a message")]
     #[diagnostic(help(
         "{}",
         "add `{message}` or `{job}` to the path, or add `job` to the route"
@@ -347,7 +351,8 @@ pub enum ManifestErrorKind {
     ))]
     NotObserved { total: String },
     #[error(
-        "stage `{stage}` cannot be terminal because it is reached before its call takes effect"
+        "stage `{stage}` cannot be a terminal state because the stage is reached before its call \
+         takes effect"
     )]
     #[diagnostic(help("define the stage with `after` instead of `before`"))]
     TerminalBeforeCall { stage: String },
@@ -378,7 +383,7 @@ pub enum ManifestErrorKind {
 }
 
 /// The message for YAML that exceeds the parser's size limits.
-pub(crate) const TOO_LARGE: &str = "the file is too large";
+pub(crate) const TOO_LARGE: &str = "the file is too large once its aliases are expanded";
 
 /// Returns the parser's error message without its location.
 pub(crate) fn yaml_message(error: &serde_yaml::Error) -> String {

@@ -31,13 +31,13 @@ pub(crate) enum MalformedHttp {
     Http2,
     #[error("unexpected TLS handshake; use an http:// URL, or add `tls: true` to the dependency")]
     Tls,
-    #[error("invalid HTTP/1.1: {0}")]
+    #[error("malformed HTTP/1.1 message: {0}")]
     Syntax(httparse::Error),
     #[error("the headers are longer than {MAX_HEAD_LEN} bytes")]
     HeadTooLong,
     #[error("the body is longer than {MAX_BODY_LEN} bytes and cannot be streamed")]
     BodyTooLong,
-    #[error("content-length is not a single number")]
+    #[error("the Content-Length header is not a single number")]
     Length,
     #[error("both content-length and transfer-encoding are set")]
     ConflictingLengths,

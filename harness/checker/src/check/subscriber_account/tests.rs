@@ -236,7 +236,7 @@ fn subscribers_finish_independently() {
 fn terminal_state_covers_only_its_subscriber() {
     let dropped = fanned_out_in_one_call().packs().drops("auditor", "audit");
     insta::assert_snapshot!(report(&[], dropped), @r"
-    early-delete: M1 (subscriber `queue/audit`) was deleted from the queue before it reached a terminal state; commit the result before you delete the message
+    early-delete: M1 (subscriber `queue/audit`) was deleted from the queue before the job reached a terminal state; commit the result before you delete the message
     message-lost: M1 (subscriber `queue/audit`) was accepted, but was deleted from the queue and never reached a terminal state
     ");
     for fan_out in [fanned_out_in_one_call, fanned_out_in_two_calls] {
@@ -333,7 +333,7 @@ fn event_for_either_subscriber_is_ambiguous() {
     );
     let later = both.sends("clerk", &["later"]).deletes("clerk", "audit");
     insta::assert_snapshot!(ambiguous(later.clone()), @"M1 was sent to `queue/later` by a process that held messages from several \
-     subscribers; add this queue to the right `subscriber` under `terminal`");
+     subscribers; list this queue in the `subscriber` key of the terminal state that it belongs to");
     let declared = [(
         "subscriber: queue/audit",
         "subscriber: [queue/audit, queue/later]",
@@ -451,8 +451,7 @@ fn duplicate_terminal_state_overrides_ambiguity() {
 #[test]
 fn job_without_subscribers_finishes_once() {
     let unrelated = fanned_out_in_two_calls().packs().audits();
-    insta::assert_snapshot!(report(NO_SUBSCRIBERS, unrelated), @"duplicate-terminal-state: M1 reached a terminal state 2 times: shipped, audited; if each \
-     queue has its own work, give each a terminal state with `subscriber` (see \
+    insta::assert_snapshot!(report(NO_SUBSCRIBERS, unrelated), @"duplicate-terminal-state: M1 reached a terminal state 2 times: shipped, audited; if the queues are independent subscribers, define a terminal state for each and set its `subscriber` (see \
      docs/reference/queues.md)");
     let in_steps = accepted()
         .sends("shop", &["audit"])
@@ -482,7 +481,7 @@ fn rejects_invalid_subscriber_declarations() {
     subscribers.yaml:31:3: stage `shipped` belongs to two subscribers; give each subscriber its own stages and queues; a subscriber is identified by the first queue in its `subscriber` key
     `subscribers.yaml` has 2 errors
     subscribers.yaml:29:1: `queue/orders` is the only subscriber, but a fan-out needs at least two; add `subscriber` to the terminal states for the other queues, or remove the existing `subscriber` key
-    subscribers.yaml:31:30: `every_job` is not allowed in `terminal.audited`; it only applies to a terminal state with `subscriber`
+    subscribers.yaml:31:30: `every_job` is not allowed in `terminal.audited`; remove `every_job`; it only applies to a terminal state with `subscriber`
     `subscribers.yaml` has 1 error
     subscribers.yaml:29:1: `queue/audit` is the only subscriber, but a fan-out needs at least two; add `subscriber` to the terminal states for the other queues, or remove the existing `subscriber` key
     ");
@@ -503,9 +502,9 @@ fn warns_about_subscriber_queue_not_consumed() {
         ),
     ];
     insta::assert_snapshot!(warnings(&swapped), @r"
-    subscribers.yaml:7:3: no process is given the address of `queue`, so nothing of it is seen: put `${queue.url}` into an environment, or remove it
-    subscribers.yaml:30:3: the end `shipped` is of `queue/audit`, and whoever passes its stage consumes `queue/orders` instead: look at its `of`
-    subscribers.yaml:31:3: the end `audited` is of `queue/orders`, and whoever passes its stage consumes `queue/audit` instead: look at its `of`
+    subscribers.yaml:7:3: dependency `queue` is never used; pass `${queue.url}` to a process in its `environment`, or remove it
+    subscribers.yaml:30:3: terminal state `shipped` may have the wrong subscriber; its `subscriber` is `queue/audit`, but the process that reaches it consumes `queue/orders`
+    subscribers.yaml:31:3: terminal state `audited` may have the wrong subscriber; its `subscriber` is `queue/orders`, but the process that reaches it consumes `queue/audit`
     ");
 }
 
@@ -565,7 +564,7 @@ fn relay_must_delete_after_last_send() {
             .deletes("shop", "intake")
     };
     let late = half().sends("shop", &["audit"]).packs().audits();
-    insta::assert_snapshot!(report(&[], late), @"early-delete: M1 was deleted from the queue before it was forwarded; send the new message \
+    insta::assert_snapshot!(report(&[], late), @"early-delete: M1 was deleted from the queue before the job was forwarded; send the new message \
      before you delete the old one");
     let packed = || {
         half()
