@@ -1,9 +1,8 @@
 //! The HTTP client for the external service. Each job sends the service one request that has a side
 //! effect, called the *write*.
 //!
-//! The client never retries or follows redirects. It also opens a new connection for each request,
-//! because the server might close a reused connection just as a request is sent. The client could
-//! then not tell whether the write happened.
+//! The client never retries or follows redirects. It also opens a new connection for each request.
+//! A reused connection could close mid-request and leave the write's outcome unknown.
 
 use std::error::Error;
 use std::io::ErrorKind;

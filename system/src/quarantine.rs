@@ -31,7 +31,7 @@ pub(crate) enum QuarantineOutcome {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Grounds {
     pub(crate) label: &'static str,
-    /// The job's failure count at the time when the caller decided to quarantine it.
+    /// The failure count that led to this decision.
     pub(crate) failures: i64,
 }
 

@@ -1,6 +1,6 @@
-//! Reads and writes *accepted results*, which are the results of an earlier run that later runs are
-//! expected to match. `--accept` saves them to a file, and `--check` compares new results with that
-//! file. In this module, `mark` means the result of one test, such as `survived` or `caught`.
+//! Reads and writes *accepted results*: saved results that later runs must match. `--accept` saves
+//! them to a file, and `--check` compares new results with that file. In this module, `mark` means
+//! the result of one test, such as `survived` or `caught`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -87,9 +87,8 @@ impl<S: EntryKind> Accepted<S> {
         write_json(path, self)
     }
 
-    /// Lists the entries in `current_results` that are worse than the accepted ones. An accepted
-    /// entry that is missing from `current_results` is also a regression if `is_required` returns
-    /// true for that entry.
+    /// Lists the entries in `current_results` that are worse than the accepted ones. A missing
+    /// entry also counts if `is_required` returns true for it.
     pub fn regressions(
         &self,
         current_results: &Self,

@@ -24,8 +24,8 @@ pub enum Side {
 #[serde(rename_all = "kebab-case")]
 pub enum Extent {
     Full,
-    /// An unknown number of bytes arrived, possibly all of them. The proxy was still writing the
-    /// request when it was told to stop or when the connection broke.
+    /// An unknown number of bytes arrived, possibly all of them. A stop request or a broken
+    /// connection interrupted the proxy's write.
     Partial,
     Nothing,
 }

@@ -3,10 +3,8 @@
 //! A [`Redactor`] replaces three things:
 //!
 //! - Registered secrets and the password of any URL become `***`.
-//! - If the name of a JSON member is registered as sensitive, the member's value is replaced with a
-//!   *digest*, which is a short keyed hash.
-//! - Once a value has appeared in a sensitive JSON member, column or header, that value is replaced
-//!   with its digest everywhere else too.
+//! - The value of a sensitive JSON member becomes a *digest*, which is a short keyed hash.
+//! - Values from sensitive members, columns and headers become digests everywhere else too.
 //!
 //! Digests are computed with a random key that is never stored. Within one harness process, equal
 //! values have equal digests. Without the key, even a short value cannot be recovered by brute
@@ -33,18 +31,15 @@ const DIGEST_PREFIX: &str = "digest:";
 const ELLIPSIS: &[u8] = "…".as_bytes();
 /// The marker that PostgreSQL appends when it truncates a value in an error message.
 const DOTS: &[u8] = b"...";
-/// The number of bytes at the start of a pattern that are hashed for `State::filter`. No pattern
-/// may be shorter.
+/// The prefix length, in bytes, that `State::filter` hashes. No pattern may be shorter.
 const MIN_PATTERN_LEN: usize = 3;
 /// The minimum length of a value that is masked wherever it appears. A shorter value is masked only
-/// in quotes or after its name, as in `password=abc`. If a value was truncated, the remaining part
-/// is masked only if it has at least this length.
+/// in quotes or after its name, as in `password=abc`. The same minimum applies to truncated values.
 const MIN_BARE_LEN: usize = 6;
 /// Like `MIN_BARE_LEN`, but for lowercase words and numbers, which are more likely to occur by
 /// chance.
 const MIN_BARE_WORD_LEN: usize = 12;
-/// The maximum number of bytes that `Redactor::drain` holds back while it waits for the rest of a
-/// possible secret.
+/// The most bytes that `Redactor::drain` holds back for a possibly incomplete secret.
 const MAX_PENDING: usize = 64 * 1024;
 const FILTER_BITS: usize = 1 << 16;
 const URL_RESERVED: &AsciiSet = &NON_ALPHANUMERIC
@@ -86,8 +81,7 @@ pub struct Redactor {
 
 struct State {
     patterns: BTreeMap<Vec<u8>, Rule>,
-    /// A bitset that is indexed by the hash of a pattern's first `MIN_PATTERN_LEN` bytes. If the
-    /// bit for a position in the input is not set, no pattern starts at that position.
+    /// A bitset of hashed pattern prefixes. The scan skips input positions whose bit is not set.
     filter: Vec<u64>,
     names: BTreeMap<Source, BTreeSet<String>>,
 }
@@ -250,8 +244,8 @@ impl Redactor {
         self.json_except(json, &[])
     }
 
-    /// Like [`json`](Self::json), but never uses digests in the top-level members that
-    /// `identifiers` names.
+    /// Like [`json`](Self::json), but never uses digests in the top-level members listed in
+    /// `identifiers`.
     ///
     /// These members hold IDs. The redactor may learn partway through a run that an ID is a
     /// sensitive value. Without this exception, the same ID would appear as plain text early in a
@@ -432,8 +426,7 @@ impl State {
         let pattern = pattern.into_bytes();
         let bit = filter_bit(&pattern);
         self.filter[bit / 64] |= 1 << (bit % 64);
-        // A value that should become a digest may equal a member name or a password that is already
-        // registered. Keep the existing rule in that case.
+        // A digest rule never replaces an existing rule, such as one for a password.
         if !matches!(rule, Rule::Digest(_)) || !self.patterns.contains_key(&pattern) {
             self.patterns.insert(pattern, rule);
         }

@@ -112,8 +112,8 @@ impl Encryption {
         relays
     }
 
-    /// Opens a relay that accepts TLS connections from the manifest's `prepare` commands and
-    /// forwards them to a database. Returns `None` unless the database's proxies offer TLS.
+    /// Opens a TLS relay to a database, for the manifest's `prepare` commands. Returns `None`
+    /// unless the database's proxies offer TLS.
     pub(crate) async fn open_prepare_relay(
         &self,
         name: &DependencyName,

@@ -100,8 +100,7 @@ impl Servers {
         Ok(())
     }
 
-    /// Finds an embedded server that is already running for another dependency with the same
-    /// protocol, so that the dependency `name` can use it too.
+    /// Finds a running embedded server with the same protocol, so that `name` can share it.
     fn find_embedded(&self, name: &DependencyName) -> Option<Arc<dyn Server>> {
         let kind = |name: &DependencyName| {
             let dependency = &self.context.manifest.dependencies[name];

@@ -23,8 +23,8 @@ pub struct StageHit {
 
 /// Returns the stages whose pattern matches `call` and for which `is_selected` is true.
 ///
-/// The result can include both stages that are defined as before the call and stages that are
-/// defined as after it. If `reply` is `None`, the patterns are matched against the request alone.
+/// The result can include both `before` and `after` stages. If `reply` is `None`, only the request
+/// is matched.
 pub fn hits(
     manifest: &Manifest,
     call: &Call,
@@ -176,9 +176,8 @@ pub fn explain_unknown_checkpoint(
 
 type BoundStage<'m> = (&'m StageName, &'m Stage, &'m Pattern);
 
-/// Returns the stages that are defined for the role that made `call` and for the dependency that
-/// received it. If `only_side` is set, returns only the stages on that side of the call (before or
-/// after).
+/// Returns the stages for the role and dependency of `call`. `only_side` limits them to `before` or
+/// `after` stages.
 fn bound_stages<'m>(
     manifest: &'m Manifest,
     call: &'m Call,

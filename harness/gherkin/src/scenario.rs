@@ -112,8 +112,7 @@ pub struct Scenario {
     pub(crate) line_ranges: LineRanges,
 }
 
-/// The ranges of lines that belong to a scenario. A `FILE:LINE` argument can select the scenario if
-/// `LINE` is in one of these ranges. The fields are ordered from innermost to outermost.
+/// The line ranges through which `FILE:LINE` can select a scenario, from innermost to outermost.
 #[derive(Clone, Debug)]
 pub(crate) struct LineRanges {
     /// The `Examples` block that contains the scenario's row.
@@ -221,20 +220,19 @@ impl Table {
 pub struct DocString {
     /// The media type after the opening delimiter, such as `json`.
     pub media_type: Option<String>,
-    /// The text between the delimiters, with the indentation of the opening delimiter removed from
-    /// each line. It excludes the line breaks next to the delimiters.
+    /// The lines between the delimiters, with the opening delimiter's indentation removed.
     pub content: String,
 }
 
 impl DocString {
     /// Reads the first doc string at or after the byte offset `start`.
     ///
-    /// The doc string that the Gherkin parser returns cannot be used. It includes the media type
-    /// and the line breaks next to the delimiters, and it loses the indentation.
+    /// The Gherkin parser's own result is unusable. It loses the indentation, and includes the
+    /// media type and extra line breaks.
     pub(crate) fn read(text: &str, start: usize) -> Option<Self> {
         let rest = &text[start..];
-        // Search line by line. A search of the whole remaining file for a delimiter that it does
-        // not contain would be repeated for every doc string, which takes quadratic time.
+        // Search line by line. Scanning the rest of the file for each doc string would take
+        // quadratic time.
         let mut offset = 0;
         let (opening, fence) = rest.split_inclusive('\n').find_map(|line| {
             let line_offset = offset;

@@ -289,8 +289,8 @@ impl Editor {
         }
     }
 
-    /// Returns the byte offset at which a block-style mapping ends. `from` is the offset of the key
-    /// that holds the mapping, and `parent` is the column of that key.
+    /// Returns the offset at which a block mapping ends. `from` and `parent` are the offset and
+    /// column of its parent key.
     fn end_of_block(&self, from: usize, parent: Option<usize>) -> usize {
         // In YAML, a line that consists of `...` marks the end of the content.
         self.end_of(from, parent.is_some(), |column, line| match parent {

@@ -68,8 +68,8 @@ pub(crate) enum DefaultValue {
     Required,
     /// The key has this YAML value.
     Literal(&'static str),
-    /// The default is computed by the code that reads the key. The string is a Markdown description
-    /// of the default for `docs/reference/manifest.md`.
+    /// The reading code computes the default. This Markdown text describes it in
+    /// `docs/reference/manifest.md`.
     Described(&'static str),
     /// There is no default, usually because the key is one of several alternatives.
     Unset,
@@ -131,9 +131,8 @@ impl ValueType {
 /// This defines `LimitsKeys::ALL`, which is a [`Keys`], and `LimitsKeys::STEP`, which is the name
 /// of the key.
 ///
-/// Sometimes several tables have the same key, and one function reads it from all of them. In that
-/// case, write the key's name as a string in only one table. In the other tables, refer to the
-/// constant of that first table, as in `QUERY(QueryKeys::QUERY)`.
+/// If tables share a key, spell its name only once. The other tables reuse the constant, as in
+/// `QUERY(QueryKeys::QUERY)`.
 macro_rules! keys {
     (
         $owner:ident: $table:literal, $title:literal;

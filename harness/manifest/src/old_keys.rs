@@ -18,18 +18,16 @@ pub(crate) const MUTANTS_FILE: &[&str] = &["mutants", "named"];
 /// The scope of a queue profile file, which has the same format as a dependency's `queues`.
 pub(crate) const QUEUE_PROFILES: &[&str] = &["dependencies", "*", "queues"];
 
-/// One place in a file where the old name of a renamed key or placeholder is used.
+/// One use of an old key name or placeholder name.
 pub(crate) struct OldKey {
     pub(crate) rename: &'static Rename,
     pub(crate) span: Span,
-    /// The span of the key with the new name, if the same mapping uses both the old and the new
-    /// name.
+    /// The span of the new name, if the same mapping uses both names.
     pub(crate) conflict: Option<Span>,
 }
 
 impl OldKey {
-    /// Formats a warning that says that the key was renamed. The warning starts with the key's
-    /// location.
+    /// Formats the "renamed" warning, starting with the key's location.
     pub(crate) fn warning(&self, path: &Path, source: &Source<'_>) -> String {
         let SourceLocation { line, column, .. } =
             source.locate(source.narrow(self.span, self.rename.old));

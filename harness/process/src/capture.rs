@@ -21,9 +21,8 @@ static PIPES: Mutex<Vec<Weak<LogPipe>>> = Mutex::new(Vec::new());
 /// An unmasked copy of a process's output, in memory.
 pub(crate) type RawOutput = Arc<Mutex<Vec<u8>>>;
 
-/// A writer that appends to a log and masks secrets. A secret can be split across two writes. If
-/// the last bytes of a write could be the start of a secret, they are therefore buffered until the
-/// next write or until the writer is dropped.
+/// A writer that appends to a log and masks secrets. A secret can be split across two writes, so
+/// the writer buffers anything that could start one.
 #[derive(Debug)]
 pub(crate) struct LogWriter {
     file: File,

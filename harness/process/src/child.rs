@@ -155,9 +155,8 @@ pub(crate) struct Shared {
     pub(crate) logs: Logs,
     pub(crate) control: Box<dyn Control>,
     pub(crate) state: watch::Sender<ProcessState>,
-    /// Whether the process has been reaped. After that, the kernel can give its PID to another
-    /// process. This lock is held while sending a signal and while reaping, so that a signal never
-    /// reaches that other process.
+    /// Whether the process has been reaped. After that, the kernel can reuse its PID. Signaling and
+    /// reaping both hold this lock, so a signal never reaches the wrong process.
     pub(crate) reaped: Mutex<bool>,
 }
 
@@ -433,8 +432,8 @@ impl Shared {
                     }
                 }
                 Err(Errno::EINTR) => {}
-                // The process exited. This includes the error `EINVAL`, which `nix` returns if the
-                // process was killed by a signal that `nix` does not know.
+                // The process exited. `nix` returns `EINVAL` if an unknown signal killed the
+                // process.
                 Ok(_) | Err(_) => break,
             }
         }
@@ -449,8 +448,7 @@ impl Shared {
     }
 
     /// Kills the other processes in the process group, and any descendants that left the group.
-    /// Otherwise a surviving descendant could keep doing the work of a process that is supposed to
-    /// be dead.
+    /// Otherwise a descendant could continue the dead process's work.
     ///
     /// The process group ID equals `self.pid`. The kernel cannot have reused that number, because
     /// the process has not been reaped yet.

@@ -49,7 +49,7 @@ impl Descendant {
     /// Finds the descendant of `parent` that holds `connection`. This function blocks.
     ///
     /// # Errors
-    /// Fails if `parent` itself holds the connection, or unless exactly one descendant holds it.
+    /// Fails unless exactly one descendant holds the connection and `parent` does not.
     pub fn find_by_connection(
         parent: &Child,
         connection: Endpoints,

@@ -82,8 +82,7 @@ fn field<'s>(status: &'s str, name: &str) -> Option<&'s str> {
         .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
 }
 
-/// Returns whether the signal mask in the field named `set` contains `signal`. Returns `None` if
-/// `status` has no such field.
+/// Returns whether `signal` is in the mask named `set`, or `None` if that mask is missing.
 fn mask_contains(status: &str, set: &str, signal: Signal) -> Option<bool> {
     let mask = u64::from_str_radix(field(status, set)?.trim(), 16).ok()?;
     Some(mask >> (signal as i32 - 1) & 1 == 1)

@@ -42,9 +42,8 @@ pub enum Leftover {
         /// The start time, which guards against PID reuse.
         started: StartTime,
     },
-    /// All processes that run `program` with `directory` as their working directory. Some servers
-    /// can only be found this way, because their processes leave the process group and overwrite
-    /// the environment variable that holds the run ID.
+    /// All processes that run `program` in `directory`. This finds servers that leave their process
+    /// group and erase the run ID from their environment.
     Server {
         name: String,
         program: PathBuf,
@@ -118,9 +117,8 @@ impl Registry {
         &self.0.directory
     }
 
-    /// Returns the directory with the TLS certificates that the run's processes should trust, or
-    /// `None` if it has not been created. Containers mount the directory at the same path as on the
-    /// host.
+    /// Returns the directory of trusted TLS certificates, if it has been created. Containers mount
+    /// the directory at the same path as on the host.
     pub(crate) fn certificates(&self) -> Option<PathBuf> {
         let certificates = self.0.certificates.lock();
         certificates.unwrap_or_else(PoisonError::into_inner).clone()

@@ -22,8 +22,8 @@ use crate::watchdog::{Watchdog, WatchdogCommand};
 #[derive(Clone, Debug)]
 pub struct RunOptions {
     pub run: RunId,
-    /// The directory that contains the record of each run. It is created if missing. All runs that
-    /// one user starts must use the same directory, so that a sweep can find their records.
+    /// The directory that contains the record of each run. It is created if missing. A user's runs
+    /// must all share this directory, so a sweep can find them.
     pub state_root: PathBuf,
     /// The harness's environment. Processes inherit only the variables on the allow list.
     pub environment: Variables,
@@ -119,8 +119,8 @@ impl RunGuard {
             },
         };
         PrivateDir::create(&state_root)?;
-        // Hold `root_lock` until the `harness` file is locked. Otherwise a sweep could conclude
-        // that the harness of the new run has exited, and remove `directory`.
+        // Hold `root_lock` until the `harness` file is locked. Otherwise a sweep could mistake this
+        // run for a dead one.
         let root_lock = sweep::lock_root(&state_root).map_err(failed)?;
         let created = fs::DirBuilder::new().mode(0o700).create(&directory);
         created.map_err(failed)?;

@@ -90,8 +90,8 @@ pub fn sweep(state_root: &Path) -> io::Result<SweepReport> {
 
 enum Claim {
     Alive,
-    /// The harness has exited. The value is the run's `harness` file, which is now locked so that
-    /// no other sweep cleans up the same run. The value is `None` if that file was never created.
+    /// The harness has exited. Holds the run's `harness` file, if it exists. The file is locked to
+    /// keep other sweeps away.
     Dead(Option<File>),
 }
 
@@ -130,8 +130,8 @@ fn run_id(directory: &Path) -> RunId {
 
 /// Kills a run's processes, removes its other resources, and then removes its record.
 ///
-/// The caller must have exclusive access to the record. The caller must also either be the harness
-/// that started the run, or know that this harness has exited.
+/// The caller must have exclusive access to the record. The run's harness must be the caller or
+/// must have exited.
 pub(crate) fn clean(directory: &Path) -> SweptRun {
     let run = run_id(directory);
     let mut swept = SweptRun {
@@ -197,9 +197,8 @@ fn read(path: &Path) -> (Vec<Leftover>, Vec<String>) {
         return (Vec::new(), Vec::new());
     };
     let (mut leftovers, mut problems) = (Vec::new(), Vec::new());
-    // A killed harness can leave an incomplete last line, which is safe to ignore. That line
-    // describes either a resource that had not been created yet, or a process. Processes can also
-    // be found by the run ID in their environment.
+    // Ignore an incomplete last line from a killed harness. Only processes exist before they are
+    // recorded, and cleanup also finds them by run ID.
     let complete_lines = text.rfind('\n').map_or("", |end| &text[..end]);
     for line in complete_lines.lines() {
         match serde_json::from_str(line) {
@@ -346,8 +345,7 @@ fn remove_shared_memory(data: &Path) {
     }
 }
 
-/// Returns whether `path` belongs to this user and is in a location where the harness creates
-/// directories.
+/// Returns whether `path` belongs to this user and has an allowed parent directory.
 fn is_removable(path: &Path, record: &Path) -> bool {
     let temporary = std::env::temp_dir();
     // The watchdog runs without `TMPDIR`, so `temporary` may differ from the harness's temporary

@@ -1,5 +1,5 @@
-//! The HTTP endpoint for checkpoints. A checkpoint is a stage at which a process makes no call that
-//! a proxy could see, so the process must announce that it has reached the stage.
+//! The HTTP endpoint for checkpoints. A checkpoint is a stage that no proxy can see, so the process
+//! must announce it.
 //!
 //! A process announces a stage with `POST $REHEARSE_CHECKPOINT_URL/STAGE`. It can say which job or
 //! queue message it is working on, either in query parameters or in a JSON body:
@@ -9,14 +9,13 @@
 //!
 //! The interceptor sees an announcement as a call to a dependency named `checkpoint`. This module
 //! invokes [`Interceptor::before`] when the announcement arrives, and [`Interceptor::on_forwarded`]
-//! once the stage counts as reached. It never invokes [`Interceptor::after`], because there is no
-//! server whose reply could be intercepted.
+//! once the stage counts as reached. No server replies, so [`Interceptor::after`] is never invoked.
 //!
 //! The URL contains a token, so that other programs on the machine cannot announce stages. The
 //! token is left out of the recorded path. A request with a wrong token gets a 403 response.
 //!
-//! Every invalid announcement is reported to the interceptor. An invalid announcement does not
-//! trigger the faults at its stage, and without the report the user would not know why.
+//! Invalid announcements are reported to the interceptor, so the user learns why a fault was not
+//! triggered.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -28,8 +28,7 @@ pub struct Machine {
     /// The harness's environment variables. The system's processes inherit only an allow-listed
     /// subset.
     pub variables: Variables,
-    /// The directory in which each run records the resources that it started, so that they can be
-    /// cleaned up if the run is killed.
+    /// The directory where each run lists its resources, for cleanup if the run is killed.
     pub state_root: PathBuf,
     /// The harness executable, which is re-executed to start helper processes.
     pub program: PathBuf,

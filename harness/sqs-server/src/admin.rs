@@ -25,9 +25,9 @@ use crate::journal::Record;
 /// The path prefix of the admin API.
 pub const PREFIX: &str = "/_rehearsal/";
 
-/// The response header that lists the actual outcome of each deletion that was reported as
-/// successful, in request order. An outcome is `deleted`, `gone` (the message no longer existed) or
-/// `kept` (the message still exists). SQS reports all three as success.
+/// The response header that lists the real outcome of each successful deletion, in request order.
+/// An outcome is `deleted`, `gone` (the message no longer existed) or `kept` (the message still
+/// exists). SQS reports all three as success.
 pub const DELETIONS: &str = "x-rehearsal-deletions";
 
 /// The client ports from which a queue was accessed, excluding the harness's own ports.

@@ -21,8 +21,7 @@ use super::time::{Clock, Timestamp};
 pub(crate) struct Broker {
     inner: Mutex<BrokerState>,
     clock: Clock,
-    /// Wakes the [`Self::run_timer`] task when an event is scheduled before that task's current
-    /// deadline.
+    /// Wakes [`Self::run_timer`] when an earlier deadline is scheduled.
     timer_wakeup: Notify,
 }
 
@@ -244,8 +243,7 @@ impl Broker {
     /// Wakes one long poll for each message that became visible. Also wakes the timer task if
     /// something is now due before that task's current deadline.
     ///
-    /// This runs after every operation, so to stay fast it inspects only the queues that the
-    /// operation accessed.
+    /// For speed, inspects only the queues that the last operation accessed.
     fn wake_waiters(&self, inner: &mut BrokerState) {
         let touched = inner.state.take_touched();
         if inner.wait_lists.is_empty() {

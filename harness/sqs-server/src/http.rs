@@ -92,8 +92,8 @@ pub(crate) async fn handle(
     Ok(json_response(result))
 }
 
-/// Returns the scheme and host that queue URLs start with. The host comes from the `Host` header,
-/// so that a client that connected through a proxy keeps using that proxy.
+/// Returns the scheme and host for queue URLs. Uses the `Host` header, so a proxied client keeps
+/// using its proxy.
 fn base(host: Option<&HeaderValue>, shared: &Shared) -> String {
     match host.and_then(|host| host.to_str().ok()) {
         Some(host) if !host.is_empty() => format!("http://{host}"),

@@ -21,8 +21,7 @@ use rehearsal_proxy::dependency::{
 
 use super::lease::LeasedQueues;
 
-/// The environment variable that is set when the harness starts its own binary as the embedded
-/// server.
+/// The environment variable that makes the harness binary act as the embedded server.
 pub const QUEUE_SERVER_VARIABLE: &str = "REHEARSAL_QUEUE_SERVER";
 
 /// How long the server may take to start.

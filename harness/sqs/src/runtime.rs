@@ -45,9 +45,8 @@ impl ProtocolRuntime for Runtime {
         dependency: &Dependency,
         registry: &Registry,
     ) -> BoxFuture<'static, io::Result<Proxy>> {
-        // This opens the local proxy through which the harness itself reaches a remote server over
-        // TLS. Use the run ID as the name prefix, so that this proxy can only access the queues of
-        // this run.
+        // The harness reaches a remote TLS server through this local proxy. The run ID prefix
+        // limits the proxy to this run's queues.
         let names = Arc::new(QueueNames::with_prefix(registry.run().as_str()));
         let signer = Signer::for_dependency(dependency, registry).unwrap_or_default();
         Box::pin(open_with_signer(context, names, signer))

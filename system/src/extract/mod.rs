@@ -1,8 +1,7 @@
 //! Extracts text from documents.
 //!
 //! The third-party parsers run on untrusted input, so a bad document can crash the process. Such a
-//! crash must not count as a failed attempt for the other jobs that the worker was processing at
-//! the time.
+//! crash must not count against the worker's other jobs.
 
 mod html;
 mod pdf;

@@ -25,13 +25,13 @@ pub(crate) struct Received<'a> {
     pub(crate) receive_count: Option<i32>,
 }
 
-/// The result of a database update that applies only if the attempt is open and its owner is alive.
+/// The result of an update that requires an open attempt with a live owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StepOutcome {
     /// The update is committed.
     Applied,
-    /// The update was not applied, because the owner lost the database lock or lease that shows it
-    /// is alive. The attempt is still open.
+    /// The update was not applied, because the owner lost its lock or lease. The attempt is still
+    /// open.
     LeaseLost,
     /// The update was not applied, because the attempt has already been closed.
     Superseded,

@@ -9,8 +9,8 @@ impl Store {
     /// Commits the result, provided that the job is pending, the attempt is still open and the
     /// worker's lease is valid.
     ///
-    /// Set `is_retry` if an earlier call failed. That call may have committed even though its reply
-    /// was lost, so this function first checks whether the result is already committed.
+    /// Set `is_retry` if an earlier call failed. That call may still have committed, so this
+    /// function checks first.
     pub(crate) async fn commit_result(
         &self,
         attempt: &AttemptKey,

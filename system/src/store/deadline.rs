@@ -27,9 +27,8 @@ impl Deadline {
         &self,
         work: impl Future<Output = Result<T, sqlx::Error>>,
     ) -> Result<T, sqlx::Error> {
-        // Do not drop `work` until `last_timeout` is updated. Dropping `work` returns its
-        // connection to the pool, which calls `ping_if_suspect`, and that function reads
-        // `last_timeout`.
+        // Update `last_timeout` before dropping `work`. The drop makes the pool call
+        // `ping_if_suspect`, which reads that value.
         let mut work = pin!(work);
         let outcome = tokio::time::timeout(self.timeout, &mut work).await;
         outcome.unwrap_or_else(|_| {
@@ -41,8 +40,8 @@ impl Deadline {
     /// Pings a connection, with a timeout, if any operation has timed out since the connection was
     /// opened.
     ///
-    /// The pool itself pings each connection that is returned to it, but without a timeout. Without
-    /// this earlier ping, an unresponsive connection would occupy a slot in the pool forever.
+    /// The pool's own ping has no timeout, so an unresponsive connection would occupy its slot
+    /// forever.
     pub(super) async fn ping_if_suspect(
         &self,
         connection: &mut PgConnection,

@@ -124,7 +124,7 @@ from_row!(JobRow: state, document, series);
 impl Store {
     /// Decides what to do with `attempt` and commits the decision.
     ///
-    /// Set `probed` if the dependency that caused the job's last failure has passed a health probe.
+    /// Set `probed` if the dependency behind the job's last failure passed a health probe.
     pub(crate) async fn decide(
         &self,
         attempt: &AttemptKey,
@@ -230,8 +230,8 @@ async fn apply(
     step_back(connection, attempt, reason).await
 }
 
-/// Returns whether workers have recently crashed on enough different jobs to trigger a health check
-/// of the dependencies. Ignores crashes from before the last health check.
+/// Returns whether recent crashes involve enough different jobs to trigger a health check. Ignores
+/// crashes from before the last health check.
 pub(super) async fn has_several_crashes(
     connection: &mut PgConnection,
     thresholds: Thresholds,

@@ -45,9 +45,9 @@ pub(crate) enum Blame {
 impl Store {
     /// Records a failed dependency call, and ends the attempt if `outcome` is given.
     ///
-    /// Set `confirmed` if a health probe of the dependency also failed. This function declares an
-    /// outage if `confirmed` is set, or if calls have failed for `threshold` different jobs since
-    /// the last successful call.
+    /// Set `confirmed` if a health probe also failed. That declares an outage immediately.
+    /// Otherwise, an outage requires failures for `threshold` different jobs since the last
+    /// success.
     pub(crate) async fn record_dependency_failure(
         &self,
         attempt: &AttemptKey,
@@ -160,9 +160,10 @@ async fn declare(connection: &mut PgConnection, dependency: Dependency) -> Resul
     .map(|_| ())
 }
 
-/// Stops counting attempts that failed because of `dependency` toward the attempt limit. This
-/// applies to attempts that ended after the last successful call to the dependency, or that started
-/// before its last outage ended.
+/// Stops counting failures caused by `dependency` toward the attempt limit. An attempt qualifies if
+/// it either:
+/// - ended after the dependency's last successful call
+/// - started before the dependency's last outage ended
 async fn uncount_failures(
     connection: &mut PgConnection,
     dependency: Dependency,

@@ -14,8 +14,7 @@ use super::crashes::{close_dead_attempts, close_undecoded_attempt, declare_dead}
 use super::decision::{Thresholds, has_several_crashes};
 use super::{Context, Store, StoreError};
 
-/// The pause reason that is used when workers have crashed on several different jobs within a short
-/// time.
+/// The pause reason after workers crash on several different jobs in a short time.
 pub(crate) const SEVERAL_CRASHES: &str = "several crashes";
 /// The pause reason set by `operator pause`.
 pub(crate) const OPERATOR: &str = "operator";
@@ -261,9 +260,8 @@ impl Store {
 
     /// Resumes a stopped or paused fleet at an operator's request.
     ///
-    /// The fleet also stops when too high a percentage of recent jobs is quarantined. To avoid
-    /// stopping again at once, jobs that finished before this call no longer count toward that
-    /// percentage. If a trial is in progress, it continues.
+    /// Resets the percentage of quarantined jobs, so that the fleet does not stop again at once. A
+    /// trial in progress continues.
     pub(crate) async fn resume_fleet(&self) -> Result<(), StoreError> {
         self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;

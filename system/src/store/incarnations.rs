@@ -12,8 +12,8 @@ use super::{Context, Store, StoreError};
 
 /// The timeout for releasing the lock on a connection that may be broken.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(200);
-/// An advisory lock is identified by two integers, and this is the first one for every incarnation.
-/// It must match the SQL function `lock_is_held` in the migrations.
+/// The first of the two integers that identify an incarnation's advisory lock. It must match the
+/// SQL function `lock_is_held` in the migrations.
 const LOCK_NAMESPACE: i32 = 7301;
 
 /// An incarnation and the connection that holds its lock. PostgreSQL releases the lock within
@@ -165,14 +165,12 @@ async fn lock(connection: &mut PgConnection, number: i32) -> Result<(), sqlx::Er
 
 /// Renews the lease.
 ///
-/// If another process wrongly declared this process dead, it also closed this process's attempts as
-/// crashes. This function stops counting those attempts toward the attempt limit, unless their job
-/// or message has already been quarantined.
+/// If this process was wrongly declared dead, its attempts were closed as crashes. Renewal stops
+/// counting them as failures, unless their job or message is already quarantined.
 ///
-/// The three SQL statements are sent in one round trip, so no rows stay locked if this process is
-/// suspended. The first two statements only take row locks, which makes them wait for any
-/// transaction that is declaring this process dead or quarantining its jobs. The third statement
-/// does the update, and sees the changes that those transactions made.
+/// The three SQL statements share one round trip, so suspending this process leaves no rows locked.
+/// The first two take row locks, to wait for any concurrent death declaration or quarantine. The
+/// third then sees those changes and does the update.
 async fn renew_lease(
     connection: &mut PgConnection,
     incarnation: Uuid,

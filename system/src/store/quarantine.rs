@@ -8,8 +8,7 @@ use super::fleet::stop;
 use super::{Context, Store, StoreError};
 use crate::config;
 
-/// The minimum number of finished jobs before the percentage of quarantined jobs is checked against
-/// its limit.
+/// The quarantine percentage is checked only after this many jobs have finished.
 const MIN_SAMPLE_SIZE: i64 = 10;
 
 /// The result of trying to write a quarantine record.
@@ -34,7 +33,7 @@ pub(crate) struct NewRecord<'a> {
     pub(crate) content: &'a [u8],
     pub(crate) media_type: Option<&'a str>,
     pub(crate) diagnostics: &'a str,
-    /// The job's failure count at the time when the caller decided to quarantine it.
+    /// The failure count that led to this decision.
     pub(crate) failures: i64,
 }
 
@@ -59,10 +58,8 @@ impl Store {
                 transaction.rollback().await?;
                 return Ok(RecordOutcome::Written);
             };
-            // Lock the failed attempts. If a worker was wrongly declared dead, it stops counting
-            // its attempts as failures the next time it renews its lease. The lock makes that
-            // worker wait until this transaction commits. The worker then sees the quarantine
-            // record and leaves its attempts counted.
+            // Lock the failed attempts. Otherwise a worker that was wrongly declared dead could
+            // renew its lease and remove them from the count before this record commits.
             let counted = sqlx::query(
                 "select 1 from attempts where job_id = $1 and series = $2 and counted for update",
             )

@@ -29,8 +29,8 @@ impl Store {
     /// Closes the job's attempts that belong to dead workers. Then marks the job as `failed` if it
     /// is pending and no worker can still finish it.
     ///
-    /// The job's row stays locked for the whole transaction. So a worker that is finishing the job
-    /// at the same time either commits first, or sees that the job has been marked as `failed`.
+    /// The transaction locks the job's row. A concurrent worker therefore either commits first or
+    /// sees the `failed` state.
     pub(crate) async fn reconcile(
         &self,
         delivery: &Delivery,

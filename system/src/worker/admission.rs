@@ -13,8 +13,7 @@ use crate::store::StoreError;
 use crate::store::dependencies::Dependency;
 use crate::store::fleet::{Fleet, OPERATOR, SEVERAL_CRASHES};
 
-/// The number of messages in flight, and whether the fleet was in trial mode when the worker last
-/// read the mode.
+/// The number of messages in flight, and whether the last known fleet mode was trial.
 #[derive(Default)]
 pub(super) struct InFlight {
     count: AtomicUsize,

@@ -265,9 +265,8 @@ impl Worker {
         .await
     }
 
-    /// Runs a database update that succeeds only while this worker holds its liveness lock and
-    /// lease. If the worker has lost either one, this function reacquires it and retries the
-    /// update.
+    /// Runs a database update that requires this worker's liveness lock and lease. If either was
+    /// lost, reacquires it and retries.
     async fn step<F>(&self, mut run: impl FnMut() -> F) -> StepResult<()>
     where
         F: Future<Output = Result<StepOutcome, StoreError>>,

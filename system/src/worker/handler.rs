@@ -127,8 +127,8 @@ impl Worker {
 
     /// Returns the message's job ID. If there is no usable ID, returns what to do with the message.
     ///
-    /// If decoding the body has crashed workers as many times as the attempt limit allows, the body
-    /// is not decoded again. The job ID is looked up in the outbox instead.
+    /// Once decoder crashes reach the attempt limit, the job ID comes from the outbox instead of
+    /// the body.
     async fn resolve_job(
         &self,
         delivery: &Delivery,

@@ -61,9 +61,8 @@ async fn request_stop(worker: &Worker) {
 
 /// Receives messages until `stop` is canceled.
 ///
-/// An unfinished receive call is kept across loop iterations instead of being restarted. If it were
-/// dropped, SQS might already have taken messages for it, and they would stay invisible until their
-/// visibility timeout expires.
+/// An unfinished receive call is kept across loop iterations. Dropping it could leave messages
+/// invisible until their visibility timeout expires.
 async fn receive(
     worker: &Arc<Worker>,
     stop: &CancellationToken,
@@ -113,8 +112,8 @@ async fn wait_for_batch(pending: &mut Option<PendingReceive>) -> ReceiveResult {
     }
 }
 
-/// Releases the messages in `batch` that would put the worker over its limit on messages in flight.
-/// That limit can drop during a receive, for example if all workers are paused.
+/// Releases the messages in `batch` that exceed the worker's in-flight limit. That limit can drop
+/// during a receive, for example if all workers are paused.
 async fn release_excess(worker: &Worker, batch: &mut Vec<Delivery>) -> Result<(), StoreError> {
     let free_slots = worker.free_slots().await?;
     for surplus in batch.split_off(free_slots.min(batch.len())) {

@@ -260,8 +260,8 @@ impl AmqpConnection {
         }
     }
 
-    /// Processes all buffered input. While a write to the broker is blocked, more input can arrive
-    /// in the buffers, so this method repeats until it completes a pass without a write.
+    /// Processes all buffered input. More input can arrive during a write to the broker, so this
+    /// method repeats until a pass writes nothing.
     async fn process_input(&mut self) -> Result<(), CloseReason> {
         loop {
             self.wrote_to_broker = false;
@@ -528,9 +528,8 @@ impl AmqpConnection {
                 return Ok(Some(current));
             }
         };
-        // `complete_call` reserved a position for the reply with `Outbound::Reply`. Search for that
-        // placeholder from the back, because it is followed only by frames that arrived while the
-        // reply was held.
+        // `complete_call` left an `Outbound::Reply` placeholder near the end of the queue, so
+        // search from the back.
         let mut from_back = self.to_client.iter_mut().rev();
         if current.is_deliverable
             && !current.reply_bytes.is_empty()
@@ -982,9 +981,8 @@ impl AmqpConnection {
     async fn close(&mut self, cause: &CloseReason) {
         let _closed_guard = self.disconnector.closed.clone().drop_guard();
         if let CloseReason::Revoked = cause {
-            // Close the connection to the broker before waiting for decisions. A decision may
-            // depend on the fault that requested this close, and that fault is waiting for the
-            // close.
+            // Close the broker connection first, to avoid a deadlock. A decision may wait for a
+            // fault that is itself waiting for this close.
             self.close_broker(false).await;
             self.finish_decisions().await;
             return self.close_client(cause).await;

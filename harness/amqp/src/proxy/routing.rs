@@ -73,9 +73,8 @@ pub(super) struct DeclaredQueue {
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Route {
     pub(super) queues: BTreeSet<String>,
-    /// The name of an exchange that the message passes through, if the harness cannot predict how
-    /// that exchange routes messages. Either a plugin defines the exchange's type, or the proxy did
-    /// not see the exchange being declared.
+    /// An exchange on this route whose behavior the harness cannot predict. Either a plugin defines
+    /// its type, or the proxy did not see its declaration.
     pub(super) unknown: Option<String>,
 }
 
@@ -180,8 +179,7 @@ impl Topology {
         route
     }
 
-    /// Returns the queues to which the broker sends a message after a consumer of `queue` has
-    /// rejected the message.
+    /// Returns where the broker sends a message that was rejected from `queue`.
     pub(super) fn dead_letter(&self, queue: &str, key: &str, headers: &Table) -> Route {
         let Some(exchange) = self.argument(queue, DEAD_LETTER_EXCHANGE) else {
             return Route::default();

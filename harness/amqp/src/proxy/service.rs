@@ -20,9 +20,8 @@ use super::view::BrokerView;
 
 /// How long to wait for a message that is in transit between queues or to a consumer.
 ///
-/// The broker does not count messages in transit, so its counts can be lower than the harness
-/// expects. If they stay lower for this long while the proxies see no change to any queue, the
-/// harness assumes that the missing messages are gone.
+/// The broker does not count messages in transit, so its counts can be too low. After this long
+/// without queue activity, the harness assumes that the missing messages are gone.
 const TRANSIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The delay before the queues are counted again.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -184,9 +183,8 @@ impl Broker {
         }
     }
 
-    /// Publishes a message to a queue and returns the ID that the harness gave to the message. If
-    /// an earlier message had the same body, the new message gets the headers and properties of the
-    /// earlier one.
+    /// Publishes a message to a queue and returns its harness ID. Reuses the headers and properties
+    /// of an earlier message with the same body, if any.
     pub(crate) async fn put(&self, queue: &str, body: &str) -> Result<String, BrokerError> {
         let mut client = self.client().await?;
         let previous = self.view.queues().find_by_body(body);
@@ -240,9 +238,8 @@ impl Broker {
             .all(|other| other.dead_letter.as_deref() != Some(queue))
     }
 
-    /// Returns the number of messages that are in transit, or that the broker will move later
-    /// without a call, for example out of a delay queue. Call [`Self::counts`] first to update this
-    /// number.
+    /// Returns the number of messages in transit. This includes those that the broker will move by
+    /// itself, for example out of a delay queue. Call [`Self::counts`] first to update this number.
     pub(crate) fn in_transit(&self) -> usize {
         self.state().in_transit + Arc::strong_count(&self.view.in_transit) - 1
     }

@@ -35,9 +35,8 @@ pub(crate) struct BrokerView {
     /// method's changes are recorded. It takes the write lock to process broker frames, except for
     /// confirms and heartbeats.
     pub(super) order: tokio::sync::RwLock<()>,
-    /// Counts the unfinished calls that add or remove queue messages. Each such call holds a clone
-    /// of this `Arc` until the call's outcome is recorded, so the reference count shows how many
-    /// there are.
+    /// Counts the unfinished calls that add or remove queue messages. Each call holds a clone of
+    /// this `Arc` until its outcome is recorded.
     pub(super) in_transit: Arc<()>,
     queues: Mutex<QueueTracker>,
 }
@@ -78,8 +77,8 @@ struct Unacknowledged {
     disconnector: Disconnector,
     /// The call that delivered the message, or `None` until `record_delivery` has run.
     call: Option<Arc<Call>>,
-    /// The receipt of this message's previous delivery, if the broker delivered the message again
-    /// before the harness knew that it had been requeued.
+    /// The receipt of the previous delivery, if the redelivery arrived before the harness saw the
+    /// requeue.
     displaced: Option<String>,
 }
 
@@ -182,9 +181,8 @@ impl QueueTracker {
         })
     }
 
-    /// Applies a change that the broker accepted. Returns `QueueEffect::Unobservable` if the change
-    /// purges or deletes a queue that has messages, because the broker does not say which messages
-    /// it dropped.
+    /// Applies a change that the broker accepted. Purging or deleting a non-empty queue returns
+    /// `QueueEffect::Unobservable`, because the broker does not name the dropped messages.
     pub(super) fn apply_change(
         &mut self,
         change: TopologyChange,

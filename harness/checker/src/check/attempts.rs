@@ -14,12 +14,10 @@ use rustc_hash::FxHashMap;
 use super::{Evidence, read_counter};
 use crate::history::{Captured, Entry, Event};
 
-/// Returns the messages that used up all their attempts in their current generation. Such a message
-/// has reached the terminal state that the manifest names under `attempts.exhausted`. Each value is
-/// the sequence number of the entry at which that happened.
+/// Returns the messages that reached the `attempts.exhausted` terminal state in their current
+/// generation. Each value is the sequence number of that event.
 ///
-/// If `attempts.exhausted` also specifies a label, a message is included only if the terminal stage
-/// captured that label from the call.
+/// If `attempts.exhausted` has a label, the terminal stage must also have captured that label.
 pub fn exhausted(evidence: Evidence<'_>) -> BTreeMap<MessageName, u64> {
     let mut attempts = Attempts::new(evidence.manifest);
     for entry in evidence.entries {
@@ -42,8 +40,8 @@ pub(super) struct Attempts<'m> {
     /// The roles and dependencies whose calls can start an attempt.
     starting: BTreeSet<(&'m RoleName, &'m DependencyName)>,
     by_message: FxHashMap<MessageName, Generation>,
-    /// The calls that may have started an attempt and have no reply yet, each with its sequence
-    /// number. `open_at` contains the same sequence numbers in ascending order.
+    /// The sequence number of each unanswered call that may have started an attempt. `open_at`
+    /// holds the same numbers in ascending order.
     open: FxHashMap<CallId, u64>,
     open_at: Vec<u64>,
     /// The entries at which an attempt started for an unknown message, in order.
@@ -182,9 +180,8 @@ impl<'m> Attempts<'m> {
         self.by_message.get(message)?.exhausted_at
     }
 
-    /// Returns the number of attempts that certainly started for `message`, and the number of
-    /// further attempts that may have started. An attempt is uncertain if the call that would start
-    /// it got no reply, or if the harness does not know which message the attempt was for.
+    /// Returns the numbers of certain and uncertain attempts for `message`. An attempt is uncertain
+    /// if its starting call got no reply or its message is unknown.
     pub(super) fn started(&self, message: &MessageName) -> Option<(i64, i64)> {
         self.counter?;
         let generation = self.by_message.get(message)?;

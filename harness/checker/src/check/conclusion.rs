@@ -55,8 +55,8 @@ fn apply_conclusion(result: &mut CheckResult, seq: u64, verdict: Conclusion, rea
     }
 }
 
-/// Recomputes the last recorded value of each total that the harness observed, using the earlier
-/// entries of the history. Reports each total for which the two values differ.
+/// Recomputes each observed total from the history, and reports those that differ from their last
+/// recorded value.
 fn recount_totals(evidence: Evidence<'_>) -> Vec<Finding> {
     let mut errors = Vec::new();
     let observed = last_snapshot(evidence)

@@ -1,9 +1,9 @@
 //! Tracks jobs that are forwarded from one queue message to another.
 //!
-//! A consumer *forwards* a job by sending a new queue message for the job before it deletes the
-//! queue message that it received. The job is then not lost, provided that the send goes through a
-//! proxy. Pipelines forward a job to pass it to the next queue, and some libraries forward a job to
-//! retry it. Operators do the same to move a job out of a dead-letter queue.
+//! A consumer *forwards* a job by sending a new queue message before it deletes the old one. The
+//! job is then not lost, provided that the send goes through a proxy. Pipelines forward a job to
+//! pass it to the next queue, and some libraries forward a job to retry it. Operators do the same
+//! to move a job out of a dead-letter queue.
 
 use rehearsal_core::ids::{CallId, Caller, MessageName, RoleName};
 use rustc_hash::FxHashMap;
@@ -105,12 +105,11 @@ impl<'e> Hops<'e> {
             .any(|send| send.at > deletion.started_at)
     }
 
-    /// Returns whether a role deleted the queue message that it had received, and only afterwards
-    /// sent the job to `subscriber` for the first time. A crash between these two calls would have
-    /// lost the job.
+    /// Returns whether a role deleted its queue message before it first sent the job to
+    /// `subscriber`. A crash between these two calls would have lost the job.
     ///
-    /// Returns `false` if the role had received another queue message for the same job and had not
-    /// deleted it. The job would have survived the crash in that queue message.
+    /// Returns `false` if the role still held another copy of the job, which would have survived
+    /// the crash.
     pub(super) fn is_fanned_out_late(
         &self,
         subscriber: SubscriberAccount<'_>,
@@ -138,11 +137,10 @@ impl<'e> Hops<'e> {
             && !job.sent.keys().any(is_held)
     }
 
-    /// Returns the sends that forward the job from the queue message that `deletion` deleted. A
-    /// send counts only if it happened after the first delivery of that queue message.
+    /// Returns the sends that forward the job after the deleted queue message was first delivered.
     ///
-    /// A send back to the queue that held the deleted message counts only if the sender's role had
-    /// received that message. Otherwise the original publisher has just sent the job twice.
+    /// A send to the same queue counts only if the sender's role had received the deleted message.
+    /// Otherwise the original publisher has just sent the job twice.
     fn forwards(
         &self,
         message: &MessageName,

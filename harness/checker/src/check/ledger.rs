@@ -27,10 +27,8 @@ use crate::model::Deliveries;
 pub struct Ledger {
     /// The accounts, sorted by message name.
     pub accounts: IndexMap<MessageName, Account, FxBuildHasher>,
-    /// External writes that could not be matched to a message. Each element contains the write's
-    /// sequence number and the job ID in the request, if any. The set omits writes that are not
-    /// meant for a single job: those that belong to a group of jobs or match a `global: true`
-    /// stage.
+    /// External writes that match no message, each with its sequence number and job ID, if any.
+    /// Group writes and writes that match a `global: true` stage are omitted.
     pub(crate) unattributed_writes: BTreeSet<(u64, Option<Text>)>,
     /// The sequence number of the last entry that was read.
     last_read: u64,
@@ -57,9 +55,8 @@ struct QueueMessage {
     /// delete used the receipt handle of an expired delivery. The queue reports success for such a
     /// delete even if it keeps the message.
     uncertain: bool,
-    /// The events of this queue message that cannot be assigned to a job yet. If the queue message
-    /// contains several job IDs, this list is never cleared, because each job that is identified
-    /// later needs a copy of the events.
+    /// The events that cannot be assigned to a job yet. A queue message with several job IDs keeps
+    /// this list, because each job needs a copy.
     pending_events: Vec<QueueEvent>,
     /// The jobs identified so far, if the queue message contains several job IDs.
     jobs: Option<BTreeSet<MessageName>>,

@@ -108,8 +108,7 @@ fn counted_hits<'e>(
     })
 }
 
-/// Maps each label of a total to its count and the sequence number of the entry that recorded the
-/// count.
+/// Maps each label of a total to `(count, sequence number)`.
 pub(super) type SnapshotValues<'a> = BTreeMap<&'a str, (i64, u64)>;
 
 /// Returns the totals that were recorded when the system was last idle. The outer key is the

@@ -104,8 +104,8 @@ impl CheckResult {
 /// Checks a complete history.
 ///
 /// The verdict is `Failed` if there is a violation. Otherwise, `Error` takes precedence over
-/// `Inconclusive`. There is one exception: if the harness saw something that it could not
-/// interpret, a violation that reports a missing event leads to `Error` instead of `Failed`.
+/// `Inconclusive`. There is one exception: in an ambiguous history, a missing event leads to
+/// `Error` instead of `Failed`.
 pub fn check_history(evidence: Evidence<'_>) -> CheckResult {
     check_with_ledger(evidence, &Ledger::new(evidence))
 }

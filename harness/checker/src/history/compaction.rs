@@ -70,9 +70,8 @@ impl RoutineCall {
 }
 
 impl Compactor {
-    /// Drops the entries that are no longer needed. A call that completed after sequence number
-    /// `until` stays until the next compaction, because entries that refer to the call may still be
-    /// appended.
+    /// Drops the entries that are no longer needed. Keeps calls that completed after `until`,
+    /// because new entries may still refer to them.
     pub(crate) fn compact(&mut self, entries: &mut Vec<Entry>, until: u64) {
         let mut first = u64::MAX;
         let mut closed = FxHashSet::default();

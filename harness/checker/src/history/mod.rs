@@ -1,7 +1,7 @@
 //! The append-only log of everything that the harness observed and did.
 //!
-//! All entries are in a single order. When an entry describes a call or a reply, the entry is
-//! written to the file before the proxy forwards that call or reply.
+//! All entries are in a single order. Each call or reply is written to the file before the proxy
+//! forwards it.
 
 mod blob;
 mod blob_store;

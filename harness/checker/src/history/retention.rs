@@ -1,7 +1,6 @@
 //! Decides whether a message's calls must stay in memory when a long history is compacted.
 //!
-//! If a queue delivers a message twice, the checker needs these calls to see which process kept
-//! working on the message.
+//! The checker uses these calls to find out which process kept working on a redelivered message.
 
 use rehearsal_core::ids::MessageName;
 use rustc_hash::FxHashMap;

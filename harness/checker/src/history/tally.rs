@@ -19,8 +19,8 @@ pub struct Tally {
     stage_hits: HashMap<MessageName, Vec<StageHits>>,
     extensions: HashMap<MessageName, usize>,
     calls: HashMap<RoleName, usize>,
-    /// The calls of each process. Repeats of the same call have the same `kind` field in
-    /// [`Event::Called`], which is the key of the inner map.
+    /// The calls of each process, grouped by the `kind` field of [`Event::Called`]. Repeats of a
+    /// call have the same `kind`.
     call_groups: IndexMap<Incarnation, IndexMap<NonZeroU32, StoredCallGroup>>,
     jobs: HashMap<MessageName, Text>,
     aliases: HashMap<MessageName, Text>,
@@ -104,8 +104,8 @@ impl Tally {
         }
     }
 
-    /// Adds an entry to the counts. Entries normally arrive in order. However, if the harness
-    /// learns later which message an entry belongs to, that entry is passed to this method again.
+    /// Adds an entry to the counts. Entries normally arrive in order, but an entry arrives again if
+    /// its message is identified later.
     pub(super) fn apply(&mut self, entry: &Entry) {
         match &entry.event {
             Event::Stage { stage, message, .. } => {

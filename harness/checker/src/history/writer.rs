@@ -27,8 +27,8 @@ use super::{Blob, Content, Entry, Event, StringList, Tally, Text, late_attributi
 const FIRST_COMPACTION: usize = 100_000;
 /// The number of entries to append after one compaction before the next one starts.
 const COMPACTION_INTERVAL: usize = 10_000;
-/// The number of most recent entries that compaction treats as too new to drop. A call that
-/// completed in one of these entries is kept, because a future entry may still refer to the call.
+/// The number of recent entries whose calls survive compaction. A future entry may still refer to
+/// those calls.
 const RECENT_ENTRIES: u64 = 5_000;
 
 /// The initial size of a line buffer in bytes. Most lines fit.

@@ -92,9 +92,8 @@ impl Delivery {
 pub enum DeliveryState {
     /// The owner holds the message.
     Held,
-    /// The visibility timeout was changed. The owner may have extended the timeout to keep working,
-    /// or it may have given up the message so that it is retried after a delay. If the owner polls
-    /// the queue again, the harness assumes that it gave up the message.
+    /// The visibility timeout was changed. The owner either wants more time or wants a delayed
+    /// retry. If the owner polls again, the harness assumes that it gave up the message.
     VisibilityChanged,
 }
 
@@ -167,8 +166,7 @@ pub struct Deliveries {
     /// When and why each process exited. After a process exits, its deliveries stay unsettled until
     /// all its connections are closed.
     exits: BTreeMap<Incarnation, (u64, ExitCause)>,
-    /// For each process, the sequence number at which it exited or one of its child processes was
-    /// killed, whichever happened first.
+    /// The first entry at which each process exited or had a child process killed.
     first_exits: BTreeMap<Incarnation, u64>,
     /// The processes that are suspended permanently.
     left_suspended: BTreeSet<Incarnation>,
@@ -569,9 +567,8 @@ impl Deliveries {
     }
 
     /// Returns the sequence number at which a delivery's bar ends in the timeline. A redelivery
-    /// with a new receipt does not end the bar, so the timeline can show two processes holding the
-    /// same message. The bar also continues if the delivery is orphaned, for example until the
-    /// harness makes the message visible again.
+    /// with a new receipt does not end the bar, so two bars can overlap. Being orphaned does not
+    /// end the bar either.
     pub(crate) fn held_until(&self, record: &DeliveryRecord) -> Option<u64> {
         let ends = self
             .ends(&record.receipt)

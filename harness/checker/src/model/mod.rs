@@ -34,8 +34,8 @@ pub struct Model {
     identified: BTreeSet<MessageName>,
     /// The messages whose submission failed before the harness learned any ID for them.
     unanswered: BTreeSet<MessageName>,
-    /// The union of `submitting` and `unanswered`. The set can have thousands of elements and is
-    /// cloned whenever a stage is reached, so it is wrapped in an `Arc` to make cloning cheap.
+    /// The union of `submitting` and `unanswered`. The `Arc` avoids copying this large set whenever
+    /// a stage is reached.
     awaiting_id: Arc<BTreeSet<MessageName>>,
     /// The role that each message is expected to crash.
     kills: BTreeMap<MessageName, String>,
@@ -60,8 +60,7 @@ pub struct Model {
 pub struct FaultCounts {
     pub triggered: u32,
     pub confirmed: u32,
-    /// The number of times that the fault was triggered and the harness is still waiting to see the
-    /// effect.
+    /// The number of triggers whose effect the harness has not seen yet.
     pub pending: u32,
 }
 

@@ -29,8 +29,7 @@ pub fn failure_excerpt(entries: &[Entry], cited: &[u64]) -> Vec<String> {
     let messages: BTreeSet<&MessageName> = shown.iter().flat_map(|line| &line.messages).collect();
     let until = cited.last().copied().unwrap_or(u64::MAX);
     let is_relevant = |line: &Line| {
-        // Skip process output, because the description of the violation already includes more
-        // output than this line would.
+        // Skip process output, because the violation's description already shows it.
         line.kind != LineKind::OutputTail
             && !cited.contains(&line.seq)
             && match line.importance {

@@ -136,8 +136,7 @@ fn causes(result: &RunResult) -> Accepted<RunEntryKind> {
     causes.into_iter().collect()
 }
 
-/// Names the cause of a failure: the ID of the violated rule, or else the ID of the diagnostic, or
-/// else the number of the failed step.
+/// Names the cause of a failure. Prefers the rule ID, then the diagnostic ID, then the step number.
 fn failure_cause(evidence: &Evidence) -> String {
     let id = evidence.rule.clone().or_else(|| evidence.finding.clone());
     let step = || evidence.step.map(|index| format!("step {}", index + 1));

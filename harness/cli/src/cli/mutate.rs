@@ -136,13 +136,12 @@ struct AcceptedResultsUpdater<'a> {
     results_page: Option<&'a Path>,
 }
 
-/// Describes which mutants a run was meant to test. When an accepted mutant has no new result, this
-/// is used to decide whether the mutant no longer exists or was just not selected.
+/// Describes which mutants a run was meant to test. This distinguishes a removed mutant from one
+/// that was just not selected.
 struct Coverage {
     /// The kinds for which the run tested every mutant.
     complete_kinds: Vec<MutantKind>,
-    /// The selected kinds, and the names of all existing mutants of those kinds, whether or not
-    /// they were tested. `None` if the full list of names is unknown.
+    /// The selected kinds and all their mutants, tested or not. `None` if the full list is unknown.
     generated: Option<(Vec<MutantKind>, BTreeSet<String>)>,
 }
 

@@ -115,8 +115,7 @@ fn save(
     Ok(format!("wrote {}\n", path.display()))
 }
 
-/// Runs the system and adds entries to the manifest, and repeats this until there is nothing more
-/// to add.
+/// Repeatedly runs the system and extends the manifest, until there is nothing more to add.
 pub(super) fn record_rounds<A: Application>(
     application: &A,
     path: &Path,

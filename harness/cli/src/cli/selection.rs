@@ -144,8 +144,8 @@ pub(super) fn report_empty_rerun_list(path: &Path, console: &mut Console) -> Exi
     Exit::Passed
 }
 
-/// Converts `error` to a `CommandError`. If the error is about a missing path that resembles the
-/// name of a command, adds a hint that suggests that command.
+/// Converts `error` to a `CommandError`. If a missing path resembles a command name, suggests that
+/// command.
 fn to_command_error(error: SelectionError) -> CommandError {
     let SelectionError::Missing { path } = &error else {
         return CommandError::invalid(error);

@@ -2,9 +2,8 @@
 //! rows, external writes and queue messages.
 //!
 //! Two rehearsals without faults are compared to find out which state is deterministic. If a
-//! column's values differ between the two runs, tests only check that the column has a value. Tests
-//! ignore a table or queue whose size differs between the runs, and a service that received
-//! different writes.
+//! column's values differ between the two runs, tests only check that the column has a value. If a
+//! table or queue differs in size, tests ignore it. They also ignore a service whose writes differ.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -36,8 +35,8 @@ pub(super) struct Baseline {
     pub(super) mixed_tables: BTreeSet<String>,
     /// Whether the durable state changed after the system first appeared idle.
     pub(super) has_late_writes: bool,
-    /// A worker that has deleted a message counts as idle once it has done nothing but poll for
-    /// this long. `None` uses the default duration.
+    /// After deleting a message, a worker counts as idle once it has only polled for this long.
+    /// `None` uses the default duration.
     pub(super) idle_after: Option<Duration>,
 }
 

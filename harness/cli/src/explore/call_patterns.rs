@@ -88,8 +88,8 @@ impl WriteCounts {
     ///
     /// - This run committed to the table more often than `baseline` did. This excludes extra writes
     ///   that were rolled back.
-    /// - A statement that writes to the table in `baseline` ran more often in this run. This
-    ///   excludes new statements, such as one that undoes an earlier write.
+    /// - One of the baseline's writes to the table ran more often in this run. This excludes new
+    ///   statements, such as one that undoes an earlier write.
     pub(super) fn repeats(&self, baseline: &Self, table: &str) -> bool {
         let is_repeated = |(normalized, times): (&NormalizedCall, _)| {
             normalized.writes_to(table) && self.counts.get(normalized) > Some(times)
@@ -151,11 +151,10 @@ pub(super) fn aggregate_tables(trials: [&Trial; 2]) -> (BTreeSet<String>, BTreeS
     })
 }
 
-/// Returns whether deleting a message is always the last write that a worker makes before it
-/// receives the next message. Periodic background writes are ignored.
+/// Returns whether workers never write between deleting one message and receiving the next.
+/// Periodic background writes are ignored.
 ///
-/// If this is true in the baseline, tests assume that a worker has finished with a message as soon
-/// as it deletes that message.
+/// If so, tests treat a delete as the end of the work on a message.
 pub(super) fn is_delete_last_write(trial: &Trial) -> bool {
     let QueueCalls {
         receives, deletes, ..

@@ -209,8 +209,7 @@ fn escape_cell(text: &str) -> String {
     text.replace('\\', "\\\\").replace('|', "\\|")
 }
 
-/// Looks up each counterexample in `files` in `result`, the run that executed them. Returns one
-/// `Rerun` per file, in the same order.
+/// Returns one `Rerun` per counterexample file, in order. `result` is the run that executed them.
 pub fn collect_reruns(files: &[PathBuf], arguments: &[String], result: &RunResult) -> Vec<Rerun> {
     files
         .iter()

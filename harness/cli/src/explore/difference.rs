@@ -56,9 +56,8 @@ impl Difference {
         })
     }
 
-    /// Returns whether `event` may have caused this difference. That is the case for a write to
-    /// `self.store`. If data is missing and nothing is unexpected, it is also the case for a fault
-    /// and for the deletion of a queue message.
+    /// Returns whether `event` may have caused this difference. Writes to `self.store` always
+    /// count. Faults and message deletions count only if `unexpected` is empty.
     pub(super) fn is_explained_by(&self, event: &Event) -> bool {
         match (&self.store, event) {
             (

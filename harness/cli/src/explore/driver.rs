@@ -208,8 +208,8 @@ pub fn explore(
 /// A list of values, each with the index of its test in the plan.
 type Indexed<T> = Vec<(usize, T)>;
 
-/// Removes a pair of faults from `points` if either fault did not pass its own single-fault test.
-/// Returns an `Outcome::skipped` for each removed pair, followed by the tests that remain.
+/// Skips each pair that includes a fault that did not pass alone. Returns the skipped outcomes and
+/// the remaining tests.
 fn skip_pairs_with_failed_fault<'a>(
     mut points: Indexed<&'a TestCase>,
     outcomes: &BTreeMap<usize, Outcome>,
@@ -245,8 +245,8 @@ fn time_left(
 }
 
 impl Request {
-    /// Returns the outcome that the test `key` had in the run that is being resumed. Returns `None`
-    /// if that outcome was a harness error, so that the test runs again.
+    /// Returns the saved outcome of the test `key`, when resuming a run. Harness errors are left
+    /// out, so that those tests run again.
     fn previous_outcome(&self, key: &str) -> Option<&Outcome> {
         let known = self.done.get(key);
         known.filter(|outcome| outcome.mark != Mark::Error)

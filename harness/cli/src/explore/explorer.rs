@@ -126,9 +126,9 @@ impl Explorer {
             .iter()
             .any(|fault| fault.redelivers())
         {
-            // Tests that redeliver a message run at least two instances, so do the same in the
-            // second baseline run. A value that depends on which instance handled a message can
-            // then differ between the two runs, which excludes it from the comparison.
+            // Redelivery tests run at least two instances, so do the same here. Values that vary by
+            // instance can then differ between the baseline runs. The comparison ignores such
+            // values.
             second_config.instances = self.doubled_consumers();
         }
         let trials = rehearse_both(&self.environment, [first, second_config], &self.interrupt)?;
@@ -311,10 +311,10 @@ impl Explorer {
         }
     }
 
-    /// Returns the messages to exclude from the comparison: those that [`allowed`] returns, and
-    /// sometimes the target message. The target is excluded if the fault is injected on every
-    /// attempt and a dead-letter queue is not empty, because the system has then probably given up
-    /// on that message.
+    /// Returns the messages to exclude from the comparison, starting with those from [`allowed`].
+    ///
+    /// A permanent fault can make the system give up on the target message. In that case, the
+    /// target is excluded too if any dead-letter queue holds a message.
     fn excused(&self, trial: &Trial) -> Vec<MessageName> {
         let manifest = self.environment.manifest();
         let mut excused = allowed(manifest, &trial.terminal_states);

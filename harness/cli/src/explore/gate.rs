@@ -65,8 +65,11 @@ pub fn to_accepted(outcomes: &[Outcome]) -> Accepted<TestCategory> {
     listed.map(|it| (it.point.key(), entry(it))).collect()
 }
 
-/// Lists the regressions. A test is a regression if its result is worse than the accepted one, if
-/// it was accepted but is no longer in the plan, or if this shard should have run it but did not.
+/// Lists the regressions:
+///
+/// - A result is worse than the accepted one.
+/// - An accepted test is no longer in the plan.
+/// - This shard did not run one of its tests.
 pub fn regressions(
     accepted: &Accepted<TestCategory>,
     current: &Accepted<TestCategory>,

@@ -9,9 +9,8 @@ use super::point::TestCase;
 
 /// Combines single-fault tests into all possible pairs.
 ///
-/// The second fault can be at any crash point that comes after the first fault's. It can also be at
-/// the same crash point or an earlier one, but only in the same process. That process retries the
-/// message and so reaches those crash points again, whereas other processes reach theirs only once.
+/// The second fault can be at any later crash point. Within one process, it can also be at the same
+/// or an earlier point. A retry reaches those points again.
 pub(super) fn all_pairs(points: &[TestCase]) -> Vec<TestCase> {
     let mut pairs = Vec::new();
     for (first, one) in points.iter().enumerate() {

@@ -48,8 +48,8 @@ pub struct CrashPointGroup {
     pub crash_point: CrashPoint,
     /// The other crash points in the group.
     pub merged: Vec<CrashPoint>,
-    /// Whether these crash points belong to a call that processes no message, such as a poll, a
-    /// periodic background call or a startup call.
+    /// Whether the call processes no message. Examples are polls, background calls and startup
+    /// calls.
     #[serde(default)]
     pub is_idle: bool,
 }

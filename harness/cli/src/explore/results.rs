@@ -62,8 +62,8 @@ impl Outcome {
         })
     }
 
-    /// Creates the outcome for the pair of faults `point` when it is skipped. `part` is the fault
-    /// of the pair that already causes a failure on its own.
+    /// Creates the outcome of a skipped pair of faults. `part` is the fault that already fails
+    /// alone.
     pub(super) fn skipped(point: &TestCase, part: &TestCase) -> Self {
         Self {
             mark: Mark::Unreached,

@@ -33,8 +33,8 @@ pub(crate) struct TrialConfig {
     pub(crate) instances: Vec<(RoleName, u32)>,
     /// Whether to keep the full contents of each call.
     pub(crate) record_calls: bool,
-    /// A worker that has deleted a message counts as idle once it has done nothing but poll for
-    /// this long. `None` uses the default duration.
+    /// How long a worker must only poll after a delete before it counts as idle. `None` uses the
+    /// default.
     pub(crate) idle_after: Option<Duration>,
     /// The entry of `messages.kinds` to use for each message. Messages that are not listed here use
     /// the first entry.
@@ -43,8 +43,7 @@ pub(crate) struct TrialConfig {
     pub(crate) should_observe: ObservePredicate,
 }
 
-/// A function that is given the durable state and the terminal states, and returns whether an
-/// observation period is needed.
+/// Decides whether an observation period is needed.
 pub(crate) type ObservePredicate = Box<dyn Fn(&DurableState, &TerminalStates) -> bool + Send>;
 
 /// The last terminal state of each finished message. A message that goes to several subscribers has

@@ -136,10 +136,9 @@ fn assign_consumers(draft: &mut Draft) {
     ));
 }
 
-/// Removes variables such as `PORT` from every process except `entry_process`, which is the process
-/// that accepts submissions. If several processes share a source file that reads `PORT`, the scan
-/// finds that variable for all of those processes. Usually only one of them really listens on a
-/// port.
+/// Removes variables such as `PORT` from every process except `entry_process`, which accepts
+/// submissions. Processes that share a source file all appear to read `PORT`, but usually only one
+/// listens.
 fn remove_other_listeners(draft: &mut Draft, entry_process: &str) {
     let Draft {
         processes, notes, ..

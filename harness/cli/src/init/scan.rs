@@ -55,8 +55,7 @@ const SHELL_BUILTINS: &[&str] = &[
 ];
 
 /// Returns the environment variables that a command reads. Scans each source file that appears in
-/// the command. Unless that file is a shell script, also scans the files in the same directory that
-/// have the same extension.
+/// the command. Sibling files with the same extension are scanned too, except for shell scripts.
 pub(super) fn variables(root: &Path, words: &[String]) -> BTreeSet<String> {
     let mut named: Vec<PathBuf> = Vec::new();
     for (index, word) in words.iter().enumerate() {

@@ -4,7 +4,7 @@ use indexmap::IndexMap;
 
 use super::draft::{Dependency, DependencyKind};
 
-/// The dependencies and processes of the system, which addresses refer to by host name.
+/// The dependencies and processes of the system, by host name.
 #[derive(Default)]
 pub(super) struct Services {
     pub(super) hosts: IndexMap<String, Dependency>,

@@ -35,8 +35,7 @@ pub struct Request {
     /// scenarios get a longer timeout. A step that specifies its own timeout overrides this value.
     pub idle_timeout: Duration,
     pub shard: Option<Shard>,
-    /// Whether to test a mutant with the remaining scenarios if the scenarios that were expected to
-    /// catch it all miss it.
+    /// Whether to try the remaining scenarios when a mutant's targeted scenarios miss it.
     pub try_other_scenarios: bool,
     /// Results saved by an earlier run. If this is set, mutants whose saved result is up to date
     /// are skipped.
@@ -90,20 +89,17 @@ pub enum Progress<'a> {
         mutant: &'a Mutant,
         scenario: &'a Scenario,
         mark: Mark,
-        /// The number of finished runs in this round, followed by the number of all runs in the
-        /// round.
+        /// The progress of this round, as (finished runs, total runs).
         done: (usize, usize),
     },
 }
 
 /// The results of a mutation run.
 pub struct MutationRun {
-    /// The number of scenarios that passed without mutations, followed by the number that were run
-    /// without mutations.
+    /// The number of scenarios without mutations, as (passed, total).
     pub passing: (usize, usize),
     pub results: Vec<MutantResult>,
-    /// The names of the protocol mutants that were skipped because they corrupt text in a call that
-    /// contains no text.
+    /// The protocol mutants that were skipped because their call has no text to corrupt.
     pub not_applicable: Vec<String>,
     /// The `Mutant::key` of every mutant of the requested kinds, including mutants that were not
     /// tested.

@@ -42,9 +42,8 @@ pub fn to_accepted(results: &Results) -> AcceptedMutants {
     mutants.map(|it| (it.key(), entry(it))).collect()
 }
 
-/// Adds the results in `current` to `list`. `complete_kinds` lists the kinds for which every mutant
-/// was just tested. Old results of those kinds are dropped. Any other old result is kept unless
-/// `current` replaces it.
+/// Merges `current` into `list`. `complete_kinds` lists the kinds that were just tested in full.
+/// All old results of those kinds are dropped.
 pub fn update(
     list: &mut AcceptedMutants,
     current: AcceptedMutants,
@@ -100,9 +99,8 @@ pub fn has_kind(list: &AcceptedMutants, kind: MutantKind) -> bool {
     list.results.values().any(|entry| entry.kind == kind)
 }
 
-/// Returns one line for each mutant whose accepted result is missing or out of date. This happens
-/// if the mutant was added or removed, or if the manifest or the scenario that tested the mutant
-/// has changed.
+/// Returns one line for each mutant whose accepted result is missing or out of date. Adding or
+/// removing a mutant causes this, as does editing the manifest or the mutant's scenario.
 ///
 /// New mutants are reported only if `list` already has a mutant of the same kind. A protocol mutant
 /// is never reported as removed, because finding the current protocol mutants requires running the

@@ -103,8 +103,7 @@ fn score(page: &mut String, results: &Results) {
     *page += "</table>";
 }
 
-/// Renders a table that shows how many mutants each scenario caught, and how many of those no other
-/// scenario caught.
+/// Renders a table of how many mutants each scenario caught, and how many it alone caught.
 fn scenario_table(page: &mut String, results: &Results, scenario_names: &BTreeMap<&str, &str>) {
     let mut counts: BTreeMap<&str, (usize, usize, usize)> = BTreeMap::new();
     let mutants_only = results.mutants.iter().filter(|one| !one.kind.is_control());

@@ -36,9 +36,8 @@ pub(super) fn discovery_scenario() -> Arc<Scenario> {
     scenario.expect("the built-in feature has a scenario")
 }
 
-/// Returns the indexes of all scenarios, starting with the scenarios that are most likely to catch
-/// a mutant. Scenarios that mention one of `keywords` come before those that do not. Within each of
-/// these two groups, shorter scenarios come first.
+/// Returns the indexes of all scenarios, ordered by their chance of catching a mutant. Scenarios
+/// that mention a keyword come first, and shorter scenarios break ties.
 fn likeliest_first(scenarios: &[Arc<Scenario>], keywords: &[&str]) -> Vec<usize> {
     let has_keyword = |step: &StepText| step.text.split(' ').any(|word| keywords.contains(&word));
     let mut indexes: Vec<usize> = (0..scenarios.len()).collect();
@@ -54,8 +53,7 @@ fn likeliest_first(scenarios: &[Arc<Scenario>], keywords: &[&str]) -> Vec<usize>
 struct MutationText {
     /// The step text that goes between the process name and the call, such as `keeps polling at`.
     step: &'static str,
-    /// The text that goes between the process name and the call in the mutant's name, such as
-    /// `skips`.
+    /// The verb in the mutant's name, such as `skips`.
     name_part: &'static str,
 }
 
@@ -97,7 +95,7 @@ struct CallSite {
     has_message: bool,
     /// The stages that a process reaches when it makes this call.
     stages: BTreeSet<StageName>,
-    /// Whether the call commits the write that records a job as accepted or finished.
+    /// Whether the call commits a job's acceptance or its terminal state.
     commits_state: bool,
 }
 
@@ -205,9 +203,8 @@ fn mutations(
     mutation_texts.collect()
 }
 
-/// Returns whether each fault in a run took effect, in the order in which the faults were set up.
-/// Each protocol mutant is implemented as a fault. These faults come first, followed by the
-/// scenario's own faults.
+/// Returns whether each fault in a run took effect. Each protocol mutant is implemented as a fault.
+/// These faults come first, followed by the scenario's own faults.
 pub(super) fn confirmed_faults(history: Option<&Path>) -> Vec<bool> {
     let entries = history.and_then(entries).unwrap_or_default();
     let events = || entries.iter().map(|entry| &entry.event);

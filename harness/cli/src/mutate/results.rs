@@ -60,8 +60,7 @@ pub struct Results {
     /// The number of scenarios that ran without mutations.
     pub scenarios: usize,
     pub mutants: Vec<MutantResult>,
-    /// The names of the protocol mutants that were skipped because they corrupt text in a call that
-    /// contains no text.
+    /// The protocol mutants that were skipped because their call has no text to corrupt.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub not_applicable: Vec<String>,
     /// The manifest entries that no scenario uses, grouped under headings such as `stages`.

@@ -1,4 +1,4 @@
-//! Renders the results that `rehearse mutate --accept` saved as a table in a Markdown page.
+//! Renders the accepted mutation results as a table in a Markdown page.
 
 use std::fmt::Write as _;
 

@@ -122,8 +122,8 @@ impl Rounds<'_, '_> {
         Ok(())
     }
 
-    /// Runs batches that need the same build and idle timeout. `done` holds the number of finished
-    /// runs in this round, followed by the number of all runs in the round.
+    /// Runs batches that need the same build and idle timeout. `done` is the round's progress, as
+    /// (finished runs, total runs).
     fn run_group(
         &mut self,
         group: Vec<(Batch, Arc<Scenario>)>,
@@ -151,9 +151,8 @@ impl Rounds<'_, '_> {
                     mark: run.mark,
                     done: *done,
                 });
-                // A scenario that times out fails if the system was stuck, and ends with a harness
-                // error if the system was still making progress. In either case, retry the scenario
-                // once with a longer timeout.
+                // A timeout is a failure if the system was stuck, or a harness error if it was
+                // still busy. In either case, retry once with a longer timeout.
                 let timed_out = run.mark == Mark::TimedOut || outcome.verdict == Exit::HarnessError;
                 if timed_out && self.retried.insert((mutant, batch.scenario)) {
                     self.schedule.split(batch);

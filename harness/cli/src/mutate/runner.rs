@@ -124,8 +124,8 @@ impl Runner<'_> {
         Plan::new(alone, &self.library, self.info.seed).is_ok()
     }
 
-    /// Returns the idle timeout for a mutated scenario. The configured timeout is doubled
-    /// repeatedly until it is at least twice as long as the scenario took without mutations.
+    /// Returns the idle timeout for a mutated scenario. The configured timeout doubles until it
+    /// reaches twice the scenario's normal duration.
     pub(super) fn idle_timeout_for(&self, scenario: usize) -> Duration {
         let duration = self.baseline.get(&scenario).copied().flatten();
         scale_timeout(self.idle_timeout, duration.unwrap_or_default())
@@ -174,8 +174,8 @@ impl Runner<'_> {
             fail_fast: None,
             jobs: self.jobs,
             spare: 0,
-            // `limits.step` may have been reduced above. Let the runner abort a step only after the
-            // original limit, so that a step that specifies its own timeout is not cut short.
+            // Keep the original step limit here, because a step may specify its own, longer
+            // timeout.
             limits: Limits {
                 step: self.suite.limits().step,
                 ..suite.limits()

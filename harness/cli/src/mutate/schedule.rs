@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::mutant::{Mutant, MutantKind};
 
-/// The factor by which the number of scenarios per mutant grows from one round to the next.
+/// Each round gives a mutant this many times more scenarios.
 const GROWTH: usize = 4;
 
 /// One run of a scenario with one or more mutants.
@@ -29,8 +29,7 @@ pub(super) struct Schedule<'a> {
 #[derive(Clone, Default)]
 struct Waiting {
     scenarios: VecDeque<usize>,
-    /// The number of scenarios that the mutant was allowed to run in its previous round. This is
-    /// zero before its first round.
+    /// The mutant's scenario limit in its previous round, or zero before its first round.
     last_round_size: usize,
 }
 

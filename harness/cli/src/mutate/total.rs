@@ -27,8 +27,8 @@ pub(super) fn total_mutants(manifest: &Manifest, scenarios: &[Arc<Scenario>]) ->
 }
 
 /// Creates the mutant for the total called `name`. The shortest scenario that mentions the total is
-/// tried first. If `is_checked_by_rule` is true, a built-in rule verifies the total in every
-/// scenario, so the scenarios that do not mention the total are tried too.
+/// tried first. If a built-in rule checks the total, any scenario can catch the mutant, so all are
+/// candidates.
 fn mutant(name: &str, is_checked_by_rule: bool, scenarios: &[Arc<Scenario>]) -> Mutant {
     let mentions_total =
         |index: &usize| scenarios[*index].steps.iter().any(|it| mentions(it, name));

@@ -1,4 +1,4 @@
-//! Adds the entries that `rehearse record` proposes to the text of a manifest.
+//! Writes the proposals of `rehearse record` into the manifest's text.
 
 use std::collections::BTreeSet;
 

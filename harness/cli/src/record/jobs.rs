@@ -15,9 +15,8 @@ struct Leaf {
     value: String,
 }
 
-/// Returns a selector for the job ID. The ID must be a response field whose value differs from one
-/// submission to another. If there are several such fields, prefers a field whose value appears in
-/// later calls.
+/// Returns a selector for the job ID, a response field that differs between submissions. Prefers a
+/// value that reappears in later calls.
 pub(super) fn job_id_selector(manifest: &Manifest, runs: &[ObservedRun]) -> Option<String> {
     let Submit::Request(submit) = &manifest.messages.submit else {
         return None;

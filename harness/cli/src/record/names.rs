@@ -32,7 +32,7 @@ pub(super) fn statement(target: &Statement, others: &[&Statement]) -> Option<Str
     })
 }
 
-/// Returns the statements in `all` that differ from `target` in more than their values.
+/// Returns the statements in `all` that differ from `target`, ignoring values.
 pub(super) fn other_statements<'s>(
     target: &Statement,
     all: impl IntoIterator<Item = &'s Statement>,

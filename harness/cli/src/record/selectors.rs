@@ -96,9 +96,8 @@ fn propose_for_requests(
     covering_selectors(payloads)
 }
 
-/// Chooses a small set of selectors, so that every payload has an ID that one of the selectors
-/// finds. Each element of `payloads` lists the IDs in one request or queue message. Payloads
-/// without an ID are ignored.
+/// Chooses a few selectors that together find an ID in every payload. Each element of `payloads`
+/// lists the IDs in one request or queue message. Payloads without an ID are ignored.
 fn covering_selectors(mut payloads: Vec<Vec<IdMatch>>) -> Option<Proposal> {
     payloads.retain(|id_matches| id_matches.iter().any(|id_match| id_match.exact));
     let mut selectors: Vec<IdMatch> = Vec::new();
@@ -122,9 +121,8 @@ fn covering_selectors(mut payloads: Vec<Vec<IdMatch>>) -> Option<Proposal> {
     })
 }
 
-/// Returns a match whose selector identifies the most messages. If several selectors tie, prefers
-/// one that finds a generated ID over one that finds a message name such as `M1`. If there is still
-/// a tie, prefers a selector that does not read a header.
+/// Returns a match whose selector identifies the most messages. In a tie, generated IDs beat names
+/// such as `M1`, and header selectors come last.
 fn best<'f>(id_matches: impl Iterator<Item = &'f IdMatch>) -> Option<IdMatch> {
     let mut selectors: BTreeMap<&str, (BTreeSet<&MessageName>, &IdMatch)> = BTreeMap::new();
     for id_match in id_matches.filter(|id_match| id_match.exact) {
@@ -192,8 +190,7 @@ fn propose_for_binds(dependency: &DependencyName, runs: &[ObservedRun]) -> Optio
 }
 
 /// Returns a YAML list of the bind parameters that held IDs, each with a pattern for its statement.
-/// A parameter can equal one ID by chance, so it is included only if it was seen with the IDs of
-/// all messages.
+/// A parameter must match for every message, because a single match can be a coincidence.
 fn list_binds(
     statements: &[(&Statement, usize, String, MessageName)],
     runs: &[ObservedRun],

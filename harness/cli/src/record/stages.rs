@@ -40,8 +40,8 @@ pub(super) struct Stages {
     pub(super) terminal: Option<Entry>,
     /// Whether the terminal stage is reached only once, even if the system retries.
     pub(super) is_reached_once: bool,
-    /// The entry for `totals`. It compares the number of messages that reached the terminal stage
-    /// with the number of rows in the table that this stage inserts into.
+    /// The entry for `totals`. It expects the terminal stage to insert one row per finished
+    /// message.
     pub(super) total: Option<Entry>,
 }
 
@@ -258,9 +258,8 @@ fn as_pattern(manifest: &Manifest, dependency: &DependencyName, path: &str) -> S
     route.map_or_else(|| path.replace("{}", "*"), |route| route.path.clone())
 }
 
-/// Returns the statement that best describes a committed transaction. Among the statements that
-/// wrote rows, prefers those that contain a message's ID. If several statements remain, prefers an
-/// insert.
+/// Returns the write that best describes a committed transaction. Prefers statements with a message
+/// ID, and then inserts.
 fn main_statement<'s>(runs: &[ObservedRun], recorded: &'s RecordedCall) -> Option<&'s Statement> {
     let reply = recorded.reply.as_deref()?.get::<PgReply>()?;
     let has_id = |statement: &&Statement| {
@@ -281,8 +280,7 @@ fn main_statement<'s>(runs: &[ObservedRun], recorded: &'s RecordedCall) -> Optio
         .or_else(|| wrote().next_back())
 }
 
-/// Returns the statements that the process executed, except those that differ from `own` only in
-/// their values.
+/// Returns the process's statements that differ from `own`, ignoring values.
 fn others<'s>(runs: &'s [ObservedRun], role: &RoleName, own: &Statement) -> Vec<&'s Statement> {
     let calls = runs.iter().flat_map(|run| &run.calls);
     let calls = calls.filter(|recorded| ObservedRun::role(recorded) == Some(role));
@@ -336,8 +334,8 @@ fn unique_names(candidates: &[Candidate]) -> Vec<String> {
 /// Returns the index of the candidate that is always the last call made for a message. Returns
 /// `None` if the last call differs between messages or runs.
 ///
-/// Calls that send, receive or delete a queue message are never chosen. If any queue message was
-/// deleted, only calls from the process that made the last deletion are considered.
+/// Calls that send, receive or delete a queue message are never chosen. The process that last
+/// deleted a queue message, if any, must make the call.
 fn last_effect(
     candidates: &[Candidate],
     runs: &[ObservedRun],

@@ -122,8 +122,7 @@ fn finding_severity_is_configurable() {
     }
 }
 
-/// It is an error if a process receives messages from a queue that the manifest marks as `consumed:
-/// false`.
+/// Receiving from a queue marked `consumed: false` is an error.
 #[test]
 fn receive_from_unconsumed_queue_is_error() {
     let consumed = "second: { attributes: { VisibilityTimeout: 30 } }";

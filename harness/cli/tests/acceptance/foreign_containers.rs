@@ -1,5 +1,5 @@
-//! Checks that cleanup never removes a user's container, even one that uses an image of the harness
-//! or has the same labels as the harness's own containers.
+//! Checks that cleanup never removes a user's container, even if it shares the harness's image or
+//! labels.
 
 use std::path::Path;
 use std::process::Command;

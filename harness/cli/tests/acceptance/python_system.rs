@@ -278,8 +278,7 @@ fn unreached_stage_suggests_observed_calls() {
     );
 }
 
-/// A step that expects 0 calls would always pass if the call's name were misspelled, so the harness
-/// must reject the misspelled name.
+/// The harness must reject a misspelled call name. Otherwise, expecting 0 calls would always pass.
 #[test]
 fn rejects_misspelled_call_in_zero_count() {
     let Some(desk) = Desk::new() else { return };

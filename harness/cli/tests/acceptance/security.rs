@@ -367,8 +367,8 @@ fn redis_proxy_distrusts_other_users() {
     if !Uid::effective().is_root() {
         return;
     }
-    // Connect as another user. Descendants of this test would be trusted, so `bash` exits at once
-    // and leaves the connection to an orphaned `cat`.
+    // Connect as another user. The connection must not belong to a descendant of this test, because
+    // descendants are trusted. So `bash` exits at once and leaves it to an orphaned `cat`.
     let script = format!(
         "exec 3<>/dev/tcp/127.0.0.1/{}; cat <&3 >/dev/null 2>&1 &",
         address.port()

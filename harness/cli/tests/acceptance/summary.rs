@@ -38,8 +38,7 @@ pub(crate) fn outcomes(project: &Path) -> Vec<Value> {
         .collect()
 }
 
-/// Returns the counterexamples from the latest run of `rehearse explore` that reproduced their
-/// failure when they were rerun.
+/// Returns the counterexamples that failed again on rerun, from the latest `rehearse explore`.
 pub(crate) fn confirmed_counterexamples(project: &Path) -> Vec<Value> {
     let all = latest_json(project, "counterexamples.json");
     let all = all.as_object().unwrap().values();
@@ -72,9 +71,8 @@ struct Pattern {
     differs: Option<String>,
     /// Strings that the item's text must contain, such as `M1`, a manifest key or SQL.
     mentions: Vec<String>,
-    /// The name of a snapshot that the text of the first matching item must equal. Only
-    /// [`assert_evidence`] checks this field. Use it only if the other fields cannot identify the
-    /// item.
+    /// The name of a snapshot to compare with the first match's text. Only [`assert_evidence`]
+    /// checks this field. Use it only if the other fields cannot identify the item.
     snapshot: Option<String>,
 }
 
@@ -105,8 +103,8 @@ impl Pattern {
     }
 }
 
-/// Returns whether any item in the scenario's `evidence` or `warnings` matches `pattern`, which is
-/// a [`Pattern`] in JSON form.
+/// Returns whether `pattern`, a [`Pattern`] as JSON, matches any of the scenario's `evidence` or
+/// `warnings`.
 pub(crate) fn has_evidence(scenario: &Value, pattern: &Value) -> bool {
     find_evidence(scenario, &Pattern::deserialize(pattern).unwrap()).is_some()
 }

@@ -143,8 +143,10 @@ fn kills_are_exact_over_tls() {
     assert_eq!(charges.lines().count(), 3);
     assert_no_credentials_in_files(project.root.path());
 
-    // Run again with three changes: trust the certificates in `SSL_CERT_FILE` instead of `ca`, use
-    // a host name that does not match the certificate, and let one client connect without TLS.
+    // Run again with three changes:
+    // - Trust `SSL_CERT_FILE` instead of `ca`.
+    // - Use a host name that does not match the certificate.
+    // - Let one client connect without TLS.
     let replacements = [
         (", ca: ca.pem", ""),
         ("localhost:POSTGRES_PORT", "127.0.0.1:POSTGRES_PORT"),
@@ -177,8 +179,8 @@ fn connection_failures_are_harness_errors() {
     ] {
         assert_mentions(&fail(original, replacement), &[cause]);
     }
-    // These errors differ only in their wording, so compare them with a snapshot. If the cause was
-    // written by the TLS library, keep only the hint that follows it.
+    // These errors differ only in their wording, so compare them with a snapshot. Remove the TLS
+    // library's own text, but keep the hint.
     let (from_cause, from_hint) = ("TLS: ", "; ");
     let errors = [
         ("localhost:POSTGRES", "127.0.0.1:POSTGRES", from_hint),

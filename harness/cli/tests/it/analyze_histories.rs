@@ -76,9 +76,8 @@ fn inconclusive_history_is_inconclusive() {
     assert_eq!(result.inconclusive.len(), 1, "{:?}", result.inconclusive);
 }
 
-/// Every stored event must still parse and serialize to the same values, although a field with its
-/// default value may be omitted. Removing an event type or changing its fields requires a new
-/// schema version. Adding an event type does not.
+/// Every stored event must survive a round trip, apart from fields with default values. Removing an
+/// event type or changing its fields requires a new schema version. Adding an event type does not.
 #[test]
 fn every_event_kind_round_trips() {
     let mut kinds = BTreeSet::new();

@@ -81,8 +81,7 @@ impl FakeHarness {
     }
 }
 
-/// Lists the entries of `root` and `root/state`, except for those that are expected to remain after
-/// cleanup.
+/// Lists the unexpected entries in `root` and `root/state` after cleanup.
 fn leftovers(root: &Path) -> Vec<String> {
     let entries = [root.to_owned(), root.join("state")];
     let names = entries

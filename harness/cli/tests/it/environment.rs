@@ -88,8 +88,8 @@ pub(crate) async fn start(
 }
 
 /// A custom driver that runs processes on the host and makes the proxies listen on
-/// `HARNESS_ADDRESS`. It also sets the environment variable `TOY`, which `SHOP_SCRIPT` uses as the
-/// path of its HTTP request.
+/// `HARNESS_ADDRESS`. It also sets the variable `TOY`. `SHOP_SCRIPT` uses that value as its request
+/// path.
 const TOY_DRIVER: DriverKind = DriverKind {
     name: "toy",
     needs_engine: false,

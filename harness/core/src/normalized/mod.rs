@@ -1,5 +1,5 @@
-//! Normalized calls. Normalizing removes IDs and other variable data from a call. All calls that
-//! one line of code makes then have the same form, for any message and in any run.
+//! Normalized calls. Normalizing removes IDs and other variable data from a call. The same line of
+//! code then always produces the same normalized call.
 //!
 //! | protocol | normalized form |
 //! |---|---|

@@ -7,9 +7,9 @@ pub(crate) const ID: &str = "{}";
 
 /// Replaces each ID in `path` with `{}`.
 ///
-/// A segment is an ID if `is_id` accepts it. In addition, the first of `routes` that has
-/// placeholders and matches `path` marks segments as IDs. For example, the route `/files/{message}`
-/// turns `/files/north` into `/files/{}`.
+/// A segment is an ID if `is_id` accepts it, or if a route has a placeholder there. For example,
+/// the route `/files/{message}` turns `/files/north` into `/files/{}`. Only the first matching
+/// route with placeholders is used.
 pub fn without_ids<'a>(path: &str, routes: impl IntoIterator<Item = &'a str>) -> String {
     let route = routes
         .into_iter()

@@ -1,8 +1,7 @@
 //! Shortens SQL to its verb and table, such as `insert into jobs`, for terminal output.
 //!
 //! Error messages, histories and reports store the full SQL, and the CLI shortens it only when
-//! printing. Text that the harness parses again, such as a generated scenario step, therefore
-//! always contains the full SQL.
+//! printing. Generated scenario steps therefore keep their full SQL and can be parsed again.
 
 use super::tokenize::{VALUE, join_tokens, tokens};
 use crate::text::short_list;
@@ -115,8 +114,8 @@ fn summarize_statement(words: &[&str]) -> Option<String> {
     }
 }
 
-/// Tries `match_at` at every position, and returns the result from the position that is nested in
-/// the fewest parentheses. The earliest position wins a tie.
+/// Tries `match_at` at every position, and returns the least deeply nested match. The earliest
+/// position wins a tie.
 fn outermost(words: &[&str], match_at: fn(&[&str], usize) -> Option<String>) -> Option<String> {
     let mut depth = 0_i32;
     let matches = words.iter().enumerate().filter_map(|(at, word)| {

@@ -9,10 +9,9 @@
 //!   therefore never matches.
 //! - SQL that is not executed is removed, such as a function body or the query after `EXPLAIN`.
 //!
-//! A table name is *unqualified* if it has no schema. If a session has set its `search_path`, its
-//! unqualified tables are assumed to be in the first schema of that path. A pattern with an
-//! unqualified table may or may not refer to that schema, so such a match is reported as
-//! [`Found::Unqualified`].
+//! A table name is *unqualified* if it has no schema. If a session sets `search_path`, its
+//! unqualified tables are assumed to be in the first schema. An unqualified pattern might mean a
+//! different schema, so its match is reported as [`Found::Unqualified`].
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -76,8 +75,8 @@ pub enum Found {
     /// The pattern matched only with the `WITH` list included. PostgreSQL reports no row count for
     /// that part of a statement.
     WithClause,
-    /// The pattern matched, but it names a table without a schema, and the session has changed its
-    /// `search_path`. The statement may therefore refer to a different table with the same name.
+    /// The pattern matched, but its table has no schema and the session changed `search_path`. The
+    /// statement might use a different table with the same name.
     Unqualified,
 }
 
@@ -129,8 +128,8 @@ struct Writer<'a> {
     text: String,
     main: usize,
     scope: NameScope<'a>,
-    /// The offset of the name that was just written, if that name is in the position of a table.
-    /// The next token shows whether it is a table without a schema.
+    /// The offset of the last name written, if it may be a table. The next token shows whether it
+    /// is really a schema.
     table: Option<usize>,
     unqualified: bool,
     /// The kind of the previous token.

@@ -40,8 +40,8 @@ struct Texts {
     /// newline ends a `--` comment.
     original: Option<String>,
     canonical: Canonical,
-    /// The canonical form in which the session's schema is added to table names that have none.
-    /// `None` unless the session has set a schema.
+    /// The canonical form with the session's schema added, as in `shop.jobs` for `jobs`. `None`
+    /// unless the session has set a schema.
     qualified: Option<Canonical>,
     rows: OnceLock<Rows>,
     normalized: OnceLock<String>,

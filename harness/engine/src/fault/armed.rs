@@ -27,16 +27,14 @@ pub(crate) struct Faults {
 pub(crate) struct ArmedFault {
     pub(crate) id: FaultId,
     pub(crate) fault: Fault,
-    /// Whether the fault is injected before or after the call that it targets. If `None`, the fault
-    /// is injected at the moment that the manifest defines for the stage.
+    /// Whether to inject the fault before or after the call. `None` follows the stage's definition.
     pub(crate) side: Option<Side>,
     pub(crate) phase: Phase,
     /// The phase for which a timer has been started.
     pub(crate) timer_phase: Option<Phase>,
     /// The targeted messages. This is a set because a scenario can target thousands of messages.
     targets: FxHashSet<MessageName>,
-    /// How often the stage in a [`Trigger::StageReached`] has been reached during the current
-    /// phase.
+    /// The number of hits counted for a [`Trigger::StageReached`] in the current phase.
     trigger_hits: u32,
     /// The number of hits so far for each message. If the fault uses [`MessageFilter::Any`], all
     /// hits are counted under `None`.
@@ -295,8 +293,8 @@ impl ArmedFault {
         }
     }
 
-    /// Returns whether the fault targets messages by name and has no injections left for any of
-    /// them.
+    /// Returns whether every named target message has used up its injections. Returns `false` if
+    /// the fault names no messages.
     pub(crate) fn is_exhausted(&self) -> bool {
         let scope = &self.fault.scope;
         let is_done = |message: &MessageName| {

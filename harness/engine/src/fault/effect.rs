@@ -12,9 +12,9 @@ use rehearsal_core::ids::{MessageName, StageName};
 pub enum Effect {
     /// Sends a signal to the process that reaches the stage.
     ///
-    /// The proxy holds the call with which the process reached the stage. For SIGKILL, the proxy
-    /// drops that call after the process has exited. For SIGSTOP, the call continues when the
-    /// process resumes. For any other signal, the call continues after the signal is delivered.
+    /// The proxy holds the triggering call. For SIGKILL, the proxy drops that call after the
+    /// process has exited. For SIGSTOP, the call continues when the process resumes. For any other
+    /// signal, the call continues after the signal is delivered.
     Signal(Signal),
     /// Sends SIGKILL only to the child process that reaches the stage. The proxy holds the child's
     /// call until the child has exited, and then drops the call.
@@ -31,8 +31,8 @@ pub enum Effect {
     /// Replies with an error instead of forwarding the request. The code is an HTTP status, an SQS
     /// error name or a PostgreSQL SQLSTATE.
     ErrorReply(String),
-    /// Delays the request. For a request that receives from a queue, the reply is delayed instead,
-    /// because only the reply shows which message is received.
+    /// Delays the request. A queue receive has its reply delayed instead, because only the reply
+    /// identifies the message.
     Delay(Duration),
     /// Suspends the process with SIGSTOP, and resumes it with SIGCONT after this duration. The
     /// process's call is held in the meantime.
@@ -46,8 +46,8 @@ pub enum Effect {
     EarlyReply(Duration),
     /// Changes one character of the data that the request stores.
     Corrupt,
-    /// Repeats the last request with which the process polled a queue. This simulates a consumer
-    /// that keeps polling when it should have stopped or paused.
+    /// Repeats the process's last queue poll. This simulates a consumer that ignores a stop or a
+    /// pause.
     KeepPolling,
     /// Changes the visibility timeout in the request to twelve hours.
     ExtendVisibility,
@@ -91,10 +91,8 @@ pub struct HoldCondition {
 }
 
 impl Effect {
-    /// Returns whether the effect is applied before or after the call that it targets. `None` means
-    /// that it is applied at the moment that the manifest defines for the stage.
-    /// [`Self::Redeliver`] is an exception: it returns `None`, but `FaultSchedule` chooses the
-    /// moment.
+    /// Returns whether the effect applies before or after the call. `None` follows the stage's
+    /// definition, except for [`Self::Redeliver`], which `FaultSchedule` times.
     pub fn side(&self) -> Option<Side> {
         match self {
             Self::Signal(_)

@@ -55,8 +55,7 @@ pub struct CallFilter {
     /// Selects only the calls from this role. If an instance number is given, selects only the
     /// calls from that instance.
     pub caller: Option<(RoleName, Option<u32>)>,
-    /// Whether to select only the calls from the process instance that started the outage by
-    /// reaching a stage.
+    /// Whether the outage affects only the instance that triggered it.
     pub triggering_instance_only: bool,
     /// Selects only the calls that belong to every Nth message of the scenario. For example, 3
     /// selects M3, M6 and so on.
@@ -64,8 +63,8 @@ pub struct CallFilter {
 }
 
 impl Scope {
-    /// Returns whether the scope describes an outage that is not limited to certain kinds of call
-    /// or to certain messages. The outage may still be limited to certain callers.
+    /// Returns whether this is an outage for all kinds of call and all messages. The outage may
+    /// still be limited to certain callers.
     pub(crate) fn is_whole_dependency(&self) -> bool {
         matches!(&self.point, Point::Dependency(calls)
             if calls.call_pattern.is_none() && calls.one_in.is_none() && self.messages == MessageFilter::Any)

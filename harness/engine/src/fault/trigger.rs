@@ -135,8 +135,7 @@ impl Trigger {
         matches!(self, Self::StageReached { message: None, .. })
     }
 
-    /// Returns whether the trigger waits for the stage `reached`, either for `hit_message` or for
-    /// any message.
+    /// Returns whether the trigger matches this stage and message.
     pub fn counts(&self, reached: &StageName, hit_message: Option<&MessageName>) -> bool {
         match self {
             Self::StageReached { stage, message, .. } => {

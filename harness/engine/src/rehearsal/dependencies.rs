@@ -83,8 +83,8 @@ impl Dependencies {
         self.provided[name].server.address()
     }
 
-    /// Returns the values of a dependency's placeholders, such as `${database.url}`, so that they
-    /// point to `address`.
+    /// Returns values for a dependency's placeholders, such as `${database.url}`. The values point
+    /// to `address`.
     pub(super) fn values(
         &self,
         name: &DependencyName,

@@ -11,8 +11,8 @@
 //! stage hit. A *timer* is a periodic task that the manifest lists under `background`. A *tick* is
 //! one run of that task. A timer's *backlog* is the number of items that it still has to process.
 //!
-//! A message that the system has accepted may be neither finished nor in any queue. The wait then
-//! continues for as long as the message could still finish, up to the time limit.
+//! An accepted message can be unfinished and yet in no queue. The wait continues while it could
+//! still finish, up to the time limit.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -63,9 +63,8 @@ pub(super) struct IdleWaiter {
     backlog: Arc<BacklogProbe>,
     consumption: Arc<ConsumptionMode>,
     report: Arc<IdleReport>,
-    /// How long a process must do nothing except poll before it counts as idle. This applies to a
-    /// process that has deleted an unfinished message, because it may still be working on that
-    /// message.
+    /// How long a process must only poll before it counts as idle. Applies after it deletes an
+    /// unfinished message, because it may still be working.
     idle_after: Duration,
 }
 
@@ -185,8 +184,8 @@ impl IdleWaiter {
         }
     }
 
-    /// If the harness is only waiting for consumers to poll again, makes their open long polls
-    /// return early. `released` ensures that this is done only once for each poll.
+    /// Ends open long polls early if only a new poll is missing. `released` prevents ending the
+    /// same poll twice.
     async fn release_stale_polls(
         &self,
         reasons: &[Reason],
@@ -264,9 +263,8 @@ impl IdleWaiter {
         })
     }
 
-    /// Returns whether the tables that serve as queues hold fewer rows than the history predicts.
-    /// This can happen briefly, because the harness can see a committed delete in the table before
-    /// the proxy has recorded the commit.
+    /// Returns whether the queue tables hold fewer rows than the history predicts. A delete can
+    /// briefly be visible before the proxy records its commit.
     async fn is_table_ahead_of_history(&self) -> bool {
         let has_tables = self.manifest.dependencies.values().any(|dependency| {
             dependency.protocol.receive_mode() == Some(ReceiveMode::Claimed)
@@ -280,8 +278,8 @@ impl IdleWaiter {
         observed > 0 && self.queues.count_messages().await.is_ok_and(has_fewer)
     }
 
-    /// Returns a reason for each running timer that has a backlog. Skips a timer whose dependency
-    /// will stay down until a scenario step ends the outage.
+    /// Returns a reason for each running timer that has a backlog. Skips timers blocked by an
+    /// indefinite outage.
     async fn backlogs(&self, progress: &mut Progress) -> Result<Vec<Reason>, RehearsalError> {
         let mut reasons = Vec::new();
         for background in &self.manifest.background {
@@ -309,9 +307,8 @@ impl IdleWaiter {
         Ok(reasons)
     }
 
-    /// Checks the timers that `reasons` lists as `Reason::NotTicked`, and returns two lists. The
-    /// first contains the reasons that can be ignored because the timer is idle. The second
-    /// contains a `Reason::Backlog` for each timer that still has items to process.
+    /// Checks each `Reason::NotTicked`. Returns the reasons to ignore because their timer is idle,
+    /// and a `Reason::Backlog` for each busy timer.
     ///
     /// A timer is idle if its backlog is empty and its process has no unfinished call or
     /// transaction. In addition, the timer must have ticked since the last effect, or its process
@@ -369,9 +366,8 @@ impl IdleWaiter {
         Ok(())
     }
 
-    /// Records the number of attempts that were started and then abandoned. Does nothing if the
-    /// consumers are paused or stopped, because they are then not expected to resume those
-    /// attempts.
+    /// Records the number of abandoned attempts. Skips paused or stopped consumers, which are not
+    /// expected to resume them.
     async fn record_orphaned_attempts(&self, mode: &str) -> Result<(), RehearsalError> {
         let consumption = self.manifest.consumption.as_ref();
         let normal = consumption.filter(|consumption| consumption.normal == mode);

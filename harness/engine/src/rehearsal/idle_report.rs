@@ -186,8 +186,8 @@ fn describe_details(manifest: &Manifest, index: &HistoryIndex<'_>, reason: &Reas
     }
 }
 
-/// Detects that a consumer finished a message and polled again without deleting or releasing that
-/// message. Returns the number of the history entry in which the message finished.
+/// Detects a consumer that finished a message, kept it, and polled again. Returns the history entry
+/// number of the finish.
 fn finished_at(index: &HistoryIndex<'_>, reason: &Reason) -> Option<u64> {
     let Reason::InFlight {
         owner,

@@ -19,9 +19,8 @@ pub(super) struct HistoryIndex<'e> {
     /// The position at which each message last reached a terminal state. If the manifest has
     /// subscribers, each role finishes a message separately, so the key includes the role.
     finish_positions: FxHashMap<(&'e str, Option<&'e RoleName>), usize>,
-    /// The failed calls of each process, sorted from the newest request to the oldest. When a call
-    /// fails, the entries for calls that started earlier are removed. This keeps the list sorted,
-    /// so that `last_failed_call` can use a binary search.
+    /// The failed calls of each process, newest request first. Each failure removes the calls that
+    /// started before it. This keeps the list sorted for binary search.
     failed_calls: FxHashMap<&'e Incarnation, Vec<FailedCall<'e>>>,
 }
 
@@ -120,8 +119,7 @@ impl<'e> HistoryIndex<'e> {
             .is_some_and(|last| *last >= since)
     }
 
-    /// Returns the most recent failure among the calls that `owner` made at or after the position
-    /// `since`.
+    /// Returns the latest failed call of `owner`, ignoring calls made before position `since`.
     pub(super) fn last_failed_call(
         &self,
         owner: &Incarnation,

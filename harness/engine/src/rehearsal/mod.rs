@@ -413,8 +413,8 @@ impl Rehearsal {
         self.coordinator.call_survey().calls()
     }
 
-    /// Returns whether at least one fault has never been confirmed and all such faults are
-    /// optional. Outages and partitions are ignored.
+    /// Returns whether unconfirmed faults remain and all are optional. Outages and partitions are
+    /// ignored.
     pub fn has_only_optional_unconfirmed(&self) -> bool {
         self.coordinator.log().has_only_optional_unconfirmed()
     }
@@ -463,9 +463,8 @@ impl Rehearsal {
 
     /// Waits for the system to start, then starts the timers for time-based triggers.
     ///
-    /// An outage may prevent the system from starting, and may itself end only when its timer
-    /// fires. To avoid a deadlock, the timers start at the latest after half of the shortest
-    /// `ready_within` in the manifest.
+    /// An outage can block startup until its own timer ends it. To avoid that deadlock, timers wait
+    /// at most half the shortest `ready_within`.
     pub(crate) async fn wait_until_ready<T>(&self, starting: impl Future<Output = T>) -> T {
         let processes = self.manifest.processes.values();
         let shortest = processes.map(|process| process.ready_within).min();
@@ -667,8 +666,8 @@ impl Rehearsal {
     /// Waits for the observation period (`limits.observe`). This gives background tasks time to
     /// run, even those that the manifest does not declare.
     ///
-    /// A fault may target a call that only such a task makes. If a fault has not been triggered
-    /// yet, this method first waits up to two additional periods for that to happen.
+    /// A fault may target such a task. Untriggered faults therefore get up to two extra periods
+    /// first.
     pub async fn wait_observation_period(&self) {
         let period = self.manifest.limits.observe;
         let mut changes = self.coordinator.history().watch();
@@ -697,8 +696,7 @@ impl Rehearsal {
         self.observer.job_of(message)
     }
 
-    /// Describes each stage that a fault targets but that no process has reached. Each description
-    /// lists the calls that came closest to matching the stage's pattern.
+    /// Describes each unreached stage that a fault targets, and lists the most similar calls.
     pub fn unreached_stages(&self) -> Vec<String> {
         self.observer.unreached_stages()
     }
@@ -714,8 +712,7 @@ impl Rehearsal {
         self.observer.call_times(role, instance, pattern)
     }
 
-    /// Suggests a corrected pattern if `pattern` would match one of the process's calls except for
-    /// a typo.
+    /// Suggests a corrected pattern if `pattern` seems to contain a typo.
     pub fn suggest_pattern(
         &self,
         role: &RoleName,
@@ -725,8 +722,7 @@ impl Rehearsal {
         self.observer.suggest_pattern(role, instance, pattern)
     }
 
-    /// Returns a message that says that the process made no call matching `pattern`. The message
-    /// lists the most similar calls that the process did make.
+    /// Explains that no call matched `pattern`, and lists the process's most similar calls.
     pub fn describe_missing_call(
         &self,
         role: &RoleName,
@@ -771,14 +767,13 @@ impl Rehearsal {
         self.observer.warnings()
     }
 
-    /// Returns the value called `name` that the stage's `capture` setting selected when `message`
-    /// last reached `stage`.
+    /// Returns the captured value `name` from the last time `message` reached `stage`.
     pub fn captured(&self, message: &MessageName, stage: &StageName, name: &str) -> Option<String> {
         self.observer.captured(message, stage, name)
     }
 
-    /// Returns the log path and the last lines of output of the most recently started process with
-    /// this role. The text starts with a newline, or is empty if the process printed nothing.
+    /// Returns the log path and last output lines of the role's newest process. The text starts
+    /// with a newline, or is empty if the process printed nothing.
     pub fn output_tail(&self, role: &RoleName) -> String {
         self.observer.output_tail(role)
     }
@@ -862,8 +857,7 @@ impl Rehearsal {
         self.queues.end_delay(message).await
     }
 
-    /// Waits until a stub or a queue would treat another request for `message` as a duplicate, and
-    /// then makes it forget the first request.
+    /// Waits until a stub or queue starts deduplicating `message`, then ends that deduplication.
     ///
     /// # Errors
     /// Fails if the queue does not support this.

@@ -19,8 +19,7 @@ pub enum Reason {
     Submitting { message: MessageName },
     /// The harness is holding a call.
     Held {
-        /// A description that names the call and its caller, and says whether the request or the
-        /// reply is held.
+        /// Names the call, its caller and the held side (request or reply).
         description: String,
     },
     /// An outage will start or end without a scenario step.
@@ -78,8 +77,7 @@ pub enum Reason {
     },
     /// The manifest's `settle` time has not passed since the last effect.
     Settling { duration: Duration },
-    /// The harness cannot reach the process that reports how many items a timer still has to
-    /// process.
+    /// The process that reports a timer's backlog is unreachable.
     BacklogUnavailable { role: RoleName },
     /// A running timer still has items to process.
     Backlog { role: RoleName, waiting: i64 },
@@ -341,9 +339,8 @@ impl NotIdle {
                 .any(|explained| explained.is_finished_but_held)
     }
 
-    /// Returns whether the system is only waiting for visibility timeouts or delivery delays, and
-    /// is not receiving the same message in a loop. The harness then cannot know whether the system
-    /// would have finished after those timeouts.
+    /// Returns whether the system is only waiting for queue timeouts, without looping. It might
+    /// then have finished with more time.
     fn waits_for_queue_timeout(&self) -> bool {
         let is_looping = matches!(
             &self.progress,

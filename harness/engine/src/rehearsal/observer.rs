@@ -94,8 +94,8 @@ impl Observer {
         Some(format!("{stop}, which the scenario did not expect"))
     }
 
-    /// Returns whether nothing of interest happened after the history entry with the number
-    /// `since`. Calls, replies, scenario steps and connection events are ignored.
+    /// Returns whether nothing relevant happened after history entry `since`. Calls, replies,
+    /// scenario steps and connection events are ignored.
     pub(super) fn unchanged_since(&self, since: u64) -> bool {
         self.coordinator.history().read(|entries| {
             entries
@@ -163,8 +163,7 @@ impl Observer {
                     .any(|entry| matches!(entry.event, Event::Accepted { .. })),
             )
         });
-        // When a fault kills a process, all requests to that process fail, including those that the
-        // fault did not target.
+        // Killing a process also fails requests that the fault did not target.
         if call_affected || (signaled && status.is_none()) {
             RejectionCause::Scenario
         } else if status.is_some_and(|status| (200..300).contains(&status)) {

@@ -44,8 +44,8 @@ impl Overrides {
     }
 }
 
-/// Returns the values for the incarnation's role, followed by the values for its instance. When the
-/// result is collected into a map, the values for the instance therefore take precedence.
+/// Returns the role's values, then the instance's values. In a map, the instance's values therefore
+/// win.
 fn values_for<'a>(
     values: &'a BTreeMap<Instances, BTreeMap<String, String>>,
     incarnation: &Incarnation,

@@ -143,9 +143,8 @@ impl Plan {
         self.survey_offset = Some(offset);
     }
 
-    /// Sets how long a process must do nothing except poll before it counts as idle. This applies
-    /// to a process that has deleted an unfinished message, because it may still be working on that
-    /// message.
+    /// Sets how long a process must only poll before it counts as idle. Applies after it deletes an
+    /// unfinished message, because it may still be working.
     pub fn set_idle_after(&mut self, idle_after: Duration) {
         self.idle_after = Some(idle_after);
     }

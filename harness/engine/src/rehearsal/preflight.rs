@@ -1,8 +1,7 @@
 //! Checks the manifest and the plan before a rehearsal starts.
 //!
-//! One check warns if a queue would move a message to its dead-letter queue before the system has
-//! used all its attempts. Other checks warn if the harness cannot verify that a job has really
-//! finished.
+//! One check warns if a queue could dead-letter a message that still has attempts left. Others warn
+//! if the harness cannot verify that a job finished.
 
 use nix::sys::signal::Signal;
 use rehearsal_manifest::protocol::DeadLetter;

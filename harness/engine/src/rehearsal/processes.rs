@@ -234,7 +234,7 @@ impl Processes {
         Ok(())
     }
 
-    /// Returns the proxy address at which the client reaches `role`. Uses the first running
+    /// Returns the proxy address for the harness's own requests to `role`. Uses the first running
     /// instance.
     pub(super) async fn client_address(&self, role: &RoleName) -> Result<SocketAddr, ProcessError> {
         for slot in self.slots_of(role) {
@@ -589,9 +589,8 @@ impl Processes {
         }
     }
 
-    /// Explains why a process is not ready, and mentions the dependencies that it never connected
-    /// to. If the process replied to the HTTP readiness check, those dependencies are unlikely to
-    /// be the cause and are left out.
+    /// Explains why a process is not ready, and lists its unused dependencies. Omits them if the
+    /// process answered the HTTP readiness check.
     fn diagnose(
         &self,
         process: &Process,
@@ -607,8 +606,7 @@ impl Processes {
         }
     }
 
-    /// Lists the dependencies whose address was passed to a process, but to which the process never
-    /// connected.
+    /// Lists the dependencies that a process was given but never connected to.
     fn unused_dependencies(&self, process: &Process, incarnation: &Incarnation) -> Option<String> {
         let mut uses: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         let words = process
@@ -758,9 +756,8 @@ impl Processes {
         }
     }
 
-    /// Cleans up after a process has exited. Blocks any remaining traffic from the process, and
-    /// waits until both the process and its dependencies have closed their connections. Then lets
-    /// the queue redeliver the messages that were in flight.
+    /// Cleans up after a process exits. Blocks its traffic, waits for its connections to close, and
+    /// requeues its in-flight messages.
     async fn clean_up(&self, slot: &Slot, running: Running) -> ExitOutcome {
         let Running {
             current,
@@ -912,8 +909,7 @@ const MAX_FAILED_STARTS: u32 = 5;
 /// The number of output lines that are reported after an unexpected exit.
 const OUTPUT_TAIL_LINES: usize = 10;
 
-/// If a process listens only on ports other than the one that the harness assigned, returns a
-/// message that lists those addresses.
+/// Describes the addresses that a process listens on, if none uses its assigned port.
 fn wrong_listen_address(running: &Running) -> Option<String> {
     let assigned = running.current.direct_address?;
     let found = sockets::listening(running.current.child.pid());

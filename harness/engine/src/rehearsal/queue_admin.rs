@@ -17,14 +17,13 @@ use super::error::RehearsalError;
 use super::processes::Processes;
 use super::resources::Resources;
 
-/// The `Sent` history entries that belong to one message or have not been attributed to a message
-/// yet. The list is updated as the history grows.
+/// The `Sent` history entries that could belong to one message. Includes entries whose message is
+/// still unknown.
 #[derive(Default)]
 struct Sends {
     /// The sequence number of the last entry that was read.
     last_read: u64,
-    /// The queue message ID and the queue name from each `Sent` entry, keyed by the number of the
-    /// entry.
+    /// Maps each `Sent` entry's number to its queue message ID and queue name.
     candidates: BTreeMap<u64, (String, String)>,
 }
 

@@ -27,8 +27,7 @@ impl SettleTimer {
         }
     }
 
-    /// Returns a reason to keep waiting if the latest effect is more recent than the `settle`
-    /// duration.
+    /// Returns a reason to keep waiting until `settle` has passed since the latest effect.
     pub(super) fn check(&mut self, effect: u64, now: Instant) -> Option<Reason> {
         let duration = self.duration?;
         if effect > self.effect {

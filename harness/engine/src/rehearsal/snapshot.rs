@@ -182,8 +182,8 @@ impl Snapshotter {
         Ok((left, dead))
     }
 
-    /// Reads what the system stored about each message that used up its attempts, and records that
-    /// data for the checker. If a value cannot be read, records an `Ambiguous` event.
+    /// Records the stored data of each message that used up its attempts. If a value cannot be
+    /// read, records an `Ambiguous` event.
     async fn record_exhausted(&self) -> Result<(), RehearsalError> {
         let attempts = self.manifest.attempts.clone();
         let Some(exhausted) = attempts.and_then(|attempts| attempts.exhausted) else {
@@ -237,10 +237,8 @@ impl Snapshotter {
         Ok(())
     }
 
-    /// Reads what the system stored about each finished message, using the observation that the
-    /// manifest defines for its terminal state. Records the value for the checker. Also records an
-    /// `Ambiguous` event if the stored value says that a message is finished, but the harness never
-    /// saw it finish.
+    /// Records each finished message's stored value, using its terminal state's observation.
+    /// If the system reports a finish that the harness never saw, records an `Ambiguous` event.
     async fn record_observations(&self) -> Result<(), RehearsalError> {
         let terminal_states = self.manifest.terminal.clone();
         for (state, expectation) in terminal_states

@@ -8,8 +8,7 @@ use cucumber::gherkin::{Feature, GherkinEnv, ParseError, Scenario, Span};
 /// Files smaller than this many bytes are parsed in one pass.
 const MIN_CHUNKED_SIZE: usize = 32 * 1024;
 const SCENARIOS_PER_CHUNK: usize = 100;
-/// The line that is prepended to every chunk except the first, so that the chunk parses as a
-/// feature.
+/// The header that lets a later chunk parse as a feature.
 const CHUNK_HEADER: &str = "Feature: chunk\n";
 
 pub(crate) fn parse(text: &str) -> Result<Feature, ParseError> {

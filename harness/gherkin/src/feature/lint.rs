@@ -189,8 +189,7 @@ fn cells(row: &str) -> usize {
 /// Locates a syntax error by finding the longest prefix of the file that parses. The error is on
 /// the first line after that prefix.
 ///
-/// The position that the parser reports is not useful. The parser backtracks, and it reports where
-/// the last grammar rule that it tried failed.
+/// The parser's own error position is misleading, because the parser backtracks.
 pub(crate) fn locate_syntax_error(text: &Arc<FeatureText>) -> Vec<Problem> {
     let Some((chunk, line_offset)) = chunk::find_invalid_chunk(&text.text) else {
         return locate(text);

@@ -132,9 +132,8 @@ impl Expander<'_> {
 
     /// Converts the steps of one background or scenario.
     ///
-    /// The parser classifies a `*` step as `Given`, and does the same for any `And` or `But` steps
-    /// that follow it. This function corrects that: each of those steps gets the `StepKind` of the
-    /// step before it.
+    /// The parser treats `*`, and any following `And` or `But`, as `Given`. Here they inherit the
+    /// previous step's `StepKind` instead.
     fn steps(&self, steps: &[gherkin::Step], row: &ExampleRow<'_>) -> Vec<StepText> {
         let mut previous_kind = StepKind::Given;
         let mut follows_star = false;
@@ -153,10 +152,8 @@ impl Expander<'_> {
 
     /// Returns whether the step's keyword means `And` or `But`, in any language.
     ///
-    /// The parser does not say which keywords mean `And` or `But` in other languages. However, only
-    /// those keywords take their type from the previous step, so only their type can vary. A
-    /// keyword must therefore be one of them if `step` is parsed as `Given` and another step with
-    /// the same keyword is parsed as `When` or `Then`.
+    /// The parser does not list these keywords, but only they can vary in type. For example, German
+    /// `Und` can be both `Given` and `Then`.
     fn is_conjunction(&self, step: &gherkin::Step) -> bool {
         let keyword = step.keyword.trim();
         let scenarios = self.feature.rules.iter().flat_map(|rule| &rule.scenarios);

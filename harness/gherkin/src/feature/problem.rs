@@ -111,8 +111,7 @@ pub enum ProblemKind {
         /// A description of the expected format.
         expected_format: &'static str,
     },
-    /// An error that was found before the run, by a check of a step's arguments or of a whole
-    /// scenario.
+    /// A step or scenario failed a check before the run.
     #[error("{message}")]
     Check {
         message: String,

@@ -91,8 +91,8 @@ arguments! {
     DependencyName: "dependency"; Value::Name(name) => DependencyName::new(name.as_str());
 }
 
-/// An argument that consumes no parameter. It lets one generic handler serve two expressions, one
-/// of which has fewer parameters: the handler takes `()` in place of the missing parameter.
+/// An argument that consumes no parameter. A generic handler can take `()` when its expression has
+/// fewer parameters.
 impl Argument for () {
     const KINDS: &[&str] = &[];
 

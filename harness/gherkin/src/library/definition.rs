@@ -98,8 +98,8 @@ pub enum StepCategory {
     Plain,
     /// A step that injects a fault.
     Fault,
-    /// A step that is only useful if another step injects a fault into the same process or
-    /// dependency. An example is `the worker resumes`.
+    /// A step that follows up on a fault in the same process or dependency, such as `the worker
+    /// resumes`.
     FaultFollowUp,
     /// A step that submits messages to the system.
     Submission,

@@ -31,8 +31,7 @@ pub(crate) enum Lookup {
 }
 
 impl Lookup {
-    /// Returns whether `self` is an `InvalidValue` whose text has too many words to be a name or a
-    /// list of messages.
+    /// Returns whether an invalid value has too many words for a name or message list.
     pub(super) fn is_value_too_long(&self) -> bool {
         let Self::InvalidValue { kind, text, .. } = self else {
             return false;
@@ -47,8 +46,7 @@ impl Lookup {
                 > 2
     }
 
-    /// Returns whether `self` is an `InvalidValue` whose text is a single word that resembles a
-    /// known name.
+    /// Returns whether an invalid value is one word and resembles a known name.
     pub(super) fn is_typo(&self) -> bool {
         let Self::InvalidValue { text, reason, .. } = self else {
             return false;

@@ -165,8 +165,7 @@ fn parse_parameters(
     Ok(parameters)
 }
 
-/// Returns, for each parameter of a step's main expression, the index of the corresponding capture
-/// group in an alias.
+/// Maps each parameter of the main expression to its capture group in an alias.
 ///
 /// An alias may reorder the parameters. It may also omit a parameter that accepts the empty string.
 ///

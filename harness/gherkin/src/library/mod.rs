@@ -26,9 +26,8 @@ use self::parameter::{Parameter, Parameters, Value};
 use crate::scenario::StepKind;
 use crate::{Scenario, StepText};
 
-/// The similarity threshold for a step that only matches a catch-all expression (one that consists
-/// only of parameters), and has an invalid value for it. If another definition is at least this
-/// similar, the error suggests that definition instead of reporting the invalid value.
+/// A catch-all expression has only parameters, so it matches almost any text. Errors suggest
+/// another definition instead if it is at least this similar.
 const MIN_PREFERRED_SIMILARITY: f64 = 0.5;
 
 /// An error found by checking a whole scenario.
@@ -332,8 +331,8 @@ impl<W> CompiledLibrary<W> {
     /// Rewrites any deprecated wording in a step. Returns the updated step and one warning per
     /// change.
     ///
-    /// Text that already matches a definition is never rewritten. A user can therefore define a
-    /// step whose wording is the same as that of a deprecated step.
+    /// Text that already matches a definition is never rewritten, so user-defined steps can reuse
+    /// deprecated wording.
     pub(crate) fn upgrade<'s>(&self, step: &'s StepText) -> (Cow<'s, StepText>, Vec<String>) {
         upgrade::apply(step, |text| match self.find(step.kind, text) {
             Lookup::Match { arguments, .. } => Some(arguments),

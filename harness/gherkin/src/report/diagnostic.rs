@@ -55,9 +55,8 @@ fn render(
     Ok(())
 }
 
-/// A wrapper around an error that makes `miette` skip the errors listed in [`Diagnostic::related`].
-/// The wrapper also hides the error's cause if the error's message already ends with the text of
-/// that cause.
+/// Hides [`Diagnostic::related`] errors from `miette`. Also hides the cause if the message already
+/// ends with it.
 #[derive(Clone, Copy)]
 struct Standalone<'e> {
     error: &'e dyn Diagnostic,

@@ -101,8 +101,8 @@ impl Messages {
 
 /// Reconstructs a feature's source from the run's results, where secrets are already masked.
 ///
-/// Copying the feature file itself could leak secrets. `rehearse report` regenerates this report
-/// after the run, when the secret values are no longer known and so cannot be masked.
+/// Copying the feature file could leak secrets. `rehearse report` runs later, when it no longer
+/// knows which values to mask.
 fn source(path: &str, indices: &[usize], result: &RunResult) -> Value {
     let mut lines = BTreeMap::new();
     for (scenario, outcome) in indices.iter().map(|index| &result.scenarios[*index]) {
@@ -237,8 +237,7 @@ fn test_case(index: usize, run: &str, outcome: &ScenarioOutcome) -> Value {
     } })
 }
 
-/// Appends the Cucumber messages that mark the start and end of one scenario and of each of its
-/// steps.
+/// Appends the start and end messages for a scenario and its steps.
 fn append_execution(
     messages: &mut Vec<Value>,
     index: usize,

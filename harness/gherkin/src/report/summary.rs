@@ -72,8 +72,8 @@ impl Summary {
 
     /// Writes the results so far, unless the file was written recently.
     ///
-    /// Writing after every scenario would slow down a large run. After each write, this function
-    /// waits 20 times as long as that write took, so writing uses about 5% of the total time.
+    /// Writing after every scenario would slow down a large run. Writes are spaced out to use about
+    /// 5% of the total time.
     fn write_if_due(&mut self) -> Result<(), ReportError> {
         let started = Instant::now();
         if started < self.next_write {

@@ -51,8 +51,8 @@ impl ActiveScenarios {
         self.running.insert(scenario.info.id, running);
     }
 
-    /// Updates the state of the scenario that `event` belongs to. Returns whether the event should
-    /// be sent to the reports, which is not the case if the scenario has been abandoned.
+    /// Updates the state of the event's scenario. Returns false if that scenario was abandoned, so
+    /// that reports skip the event.
     pub(super) fn record_event(&mut self, event: &RunEvent) -> bool {
         match event {
             RunEvent::StepStarted { scenario, step, .. } => self

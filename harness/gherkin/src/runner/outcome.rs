@@ -20,8 +20,7 @@ pub struct Evidence {
     /// The ID of the violated rule, such as `message-lost`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rule: Option<String>,
-    /// If the verdict is `error` or `inconclusive`, an ID for the reason that the checker found,
-    /// such as `fault-not-confirmed`.
+    /// The ID that explains an `error` or `inconclusive` verdict, such as `fault-not-confirmed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finding: Option<String>,
     /// Whether a timeout is the only evidence of the failure.

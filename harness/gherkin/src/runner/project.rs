@@ -10,8 +10,7 @@ use super::interrupt::Interrupt;
 use super::world::{Notes, RunInfo, World};
 use crate::{StepError, StepLibrary};
 
-/// The command-line options that a profile in the manifest sets. Each entry is an option's name and
-/// its values.
+/// The command-line options of a profile. Each entry is an option's name and its values.
 pub type ProfileOptions = Vec<(String, Vec<String>)>;
 
 /// Everything that the runner needs to test one system: its world type, its steps, and the setup
@@ -50,8 +49,7 @@ pub trait Project: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Returns the name and options of each profile. An option that takes no value on the command
-    /// line is listed with the value `true`.
+    /// Returns the name and options of each profile. A flag has the value `true`.
     fn profiles(&self) -> Vec<(String, ProfileOptions)> {
         Vec::new()
     }
@@ -64,9 +62,8 @@ pub trait Project: Send + Sync + 'static {
 
     /// Builds and starts the resources that all scenarios share.
     ///
-    /// The future runs on a multi-threaded runtime that lives until the run ends, so any tasks that
-    /// it spawns keep running after it completes. If the user presses Ctrl-C, the future is dropped
-    /// after a short delay.
+    /// The runtime lives until the run ends, so spawned tasks outlive this future. After Ctrl-C,
+    /// the future is dropped with a short delay.
     fn prepare(
         &self,
         run: &Arc<RunInfo>,
@@ -76,8 +73,7 @@ pub trait Project: Send + Sync + 'static {
 
     /// Stops the shared resources and cleans up after the scenarios.
     ///
-    /// `shared` may still have other owners, because the runner abandons a scenario whose thread is
-    /// blocked, and that scenario's world is not dropped.
+    /// `shared` may still have other owners. For example, a blocked scenario never drops its world.
     fn finish(
         &self,
         shared: Arc<Shared<Self>>,
@@ -96,8 +92,8 @@ pub struct Limits {
     pub scenario: Duration,
     /// The limit for closing a world, and for the run's teardown.
     pub close: Duration,
-    /// How long the runner keeps waiting after one of the other limits has expired. After that, it
-    /// assumes that the thread is blocked and abandons the thread.
+    /// The extra time to wait after another limit expires. The runner then abandons the thread as
+    /// blocked.
     pub grace: Duration,
 }
 

@@ -152,8 +152,8 @@ impl<T: Send + 'static> Scheduler<T> {
 impl<T> Drop for Scheduler<T> {
     fn drop(&mut self) {
         self.cancelled.send_replace(true);
-        // If this thread is panicking, do not wait for the job threads. A job that runs a scenario
-        // does not check `cancelled`, so the wait could take forever.
+        // Do not wait during a panic. Scenario jobs ignore `cancelled`, so the wait could take
+        // forever.
         if std::thread::panicking() {
             return;
         }

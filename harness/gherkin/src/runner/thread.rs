@@ -140,8 +140,8 @@ impl<W: World> ScenarioRun<'_, W> {
                 step: position,
                 text: text.clone(),
             });
-            // Call the handler inside the `async` block, so that `guarded` also catches a panic
-            // that occurs before the handler returns its future.
+            // The handler can panic before it returns its future. The `async` block lets `guarded`
+            // catch that too.
             let step_future =
                 async { (step.run)(world, Inputs::new(&step.arguments, &step.text)).await };
             let ended = guarded(step_future, limit, context.interrupt.raised()).await;
@@ -242,8 +242,7 @@ impl<W: World> ScenarioRun<'_, W> {
                 ambiguous,
                 invalid_reason,
             }) => {
-                // If the harness could not interpret some calls, list that problem before the
-                // failed steps, because it may be the reason that they failed.
+                // List ambiguous calls first, because they may explain the failed steps.
                 let mut earlier = Vec::new();
                 if ambiguous {
                     self.outcome.mark_ambiguous();

@@ -65,8 +65,7 @@ pub struct Manifest {
     pub totals: IndexMap<String, Total>,
     /// The terminal states of a job. If this is empty, only `explore` can detect a lost message.
     pub terminal: IndexMap<String, Terminal>,
-    /// The subscribers that the terminal states refer to, in the order in which they first appear
-    /// in the file.
+    /// The subscribers of the terminal states, in file order.
     pub subscribers: Vec<Subscriber>,
     /// The stage that is reached when an operator replays a job.
     pub replay: Option<StageName>,
@@ -186,11 +185,9 @@ impl Manifest {
             .any(|terminal| terminal.stage == *stage)
     }
 
-    /// Returns a warning for each terminal state that the harness infers from calls alone, without
-    /// checking the stored data.
+    /// Returns a warning for each terminal state that is never checked against stored data.
     ///
-    /// The calls do not show whether a database trigger blocked the write, or whether a later
-    /// statement undid the write.
+    /// Calls alone are not proof: a trigger can block a write, or a later statement can undo it.
     pub fn unverified_terminal_warnings(&self) -> Vec<String> {
         self.terminal
             .iter()
@@ -206,8 +203,8 @@ impl Manifest {
             .collect()
     }
 
-    /// Returns a warning for each terminal state that requires an external write but does not say
-    /// which route must receive it. There is no warning if only one route accepts writes.
+    /// Returns a warning for each terminal state that has `requires_write` but no `writes`. There
+    /// is no warning if only one route accepts writes.
     pub fn ambiguous_write_warnings(&self) -> Vec<String> {
         let routes = self.dependencies.values().flat_map(Dependency::routes);
         let writes: Vec<String> = routes
@@ -250,8 +247,7 @@ impl Manifest {
             && terminals.all(|terminal| terminal.expectation.is_some())
     }
 
-    /// Returns whether some total counts how often `stage` is reached, and also has a `reported`
-    /// query to compare that count with.
+    /// Returns whether a total with a `reported` query counts `stage`.
     pub fn is_reported(&self, stage: &StageName) -> bool {
         self.totals.values().any(|total| {
             let counts = |observed: &StageCount| observed.add.contains(stage);
@@ -259,17 +255,15 @@ impl Manifest {
         })
     }
 
-    /// Returns the stages that are counted to get the number of started attempts, if the manifest
-    /// sets `attempts.started`.
+    /// Returns how started attempts are counted, if the manifest sets `attempts.started`.
     pub fn attempts_count(&self) -> Option<&StageCount> {
         let total = self.attempts.as_ref()?.started.as_ref()?;
         self.totals.get(total)?.observed.as_ref()
     }
 
-    /// Returns whether `request` matches a stage that has `global: true` and is counted by a total.
+    /// Returns whether a total counts `request` through a stage with `global: true`.
     ///
-    /// Such a request does not belong to any message. It cannot be checked per message, so only the
-    /// total checks it.
+    /// Such a request belongs to no message, so only the total checks it.
     pub fn is_global_request(&self, dependency: &DependencyName, request: &str) -> bool {
         let Some((method, path)) = request.split_once(' ') else {
             return false;
@@ -301,15 +295,14 @@ impl Manifest {
         stages.any(|(name, stage)| stage.global && matches_request(stage) && counted(name))
     }
 
-    /// Returns the protocol of a dependency. If the manifest has no dependency with this name, the
-    /// name refers to a process that listens on a port, so the result is HTTP.
+    /// Returns the protocol of a dependency. Any other name refers to a listening process, which
+    /// uses HTTP.
     pub fn protocol_of(&self, dependency: &DependencyName) -> &'static dyn Protocol {
         let known = self.dependencies.get(dependency);
         known.map_or(HTTP, |known| known.protocol)
     }
 
-    /// Returns `path` with the IDs in it replaced by placeholders. `path` is the URL path of a
-    /// request to `dependency`.
+    /// Replaces the IDs in a request's URL path with placeholders.
     pub fn normalize_path(&self, dependency: &DependencyName, path: &str) -> String {
         let routes = self
             .dependencies
@@ -356,8 +349,7 @@ impl Manifest {
         }
     }
 
-    /// Returns a hint for the case where a process reached `stage` but the harness could not tell
-    /// which message it was processing.
+    /// Returns a hint for when a process reaches `stage` with an unknown message.
     pub fn stage_correlation_hint(&self, stage: &StageName) -> String {
         match self.stages.get(stage).map(|stage| &stage.trigger) {
             Some(StageTrigger::Call { dependency, .. }) => self.correlation_hint(dependency),
@@ -382,8 +374,7 @@ impl Manifest {
         Some(format!("{path}:{line}, {}", query.title))
     }
 
-    /// Converts the errors that a database returned for the manifest's queries into a manifest
-    /// error that points to those queries.
+    /// Converts a database's query errors into a manifest error with source locations.
     ///
     /// Each entry of `errors` holds an index into [`Manifest::queries`] and the error for that
     /// query.
@@ -423,7 +414,7 @@ impl Manifest {
         Ok(all)
     }
 
-    /// Returns the index of the subscriber that the terminal stage `stage` belongs to.
+    /// Returns the subscriber index for a terminal stage.
     pub fn subscriber_for_stage(&self, stage: &StageName) -> Option<usize> {
         let mut terminals = self.terminal.values();
         terminals

@@ -75,11 +75,11 @@ pub(crate) fn warnings<'n>(
     (warnings, unused_settings)
 }
 
-/// Returns an error for each total that counts a terminal stage without verifying the count against
-/// the database. Only stages that are triggered by an SQL statement or transaction are checked.
+/// Returns an error for each total that counts an unverified terminal stage. Only `statement` and
+/// `transaction` stages are checked.
 ///
-/// Such a total would be unreliable, because it relies only on network traffic. The traffic does
-/// not prove that a row was stored, and does not show which job the row belongs to.
+/// Such a total relies on network traffic alone. Traffic does not prove that the right job's row
+/// was stored.
 pub(crate) fn unverified_totals<'n>(
     cx: &Context<'n>,
     table: &Table<'n>,
@@ -112,8 +112,8 @@ pub(crate) fn unverified_totals<'n>(
 
 /// Returns a warning for each terminal state whose `subscriber` key is probably wrong.
 ///
-/// For example, the key names queue A, but the processes that reach the terminal state consume only
-/// queue B, which belongs to another subscriber.
+/// For example, the key names queue A, but the stage's process consumes only another subscriber's
+/// queue B.
 pub(crate) fn subscriber_mismatches<'n>(
     cx: &Context<'n>,
     table: &Table<'n>,

@@ -81,9 +81,8 @@ pub trait Config: Any + Debug + Send + Sync {
         false
     }
 
-    /// Returns whether the harness can make the queue redeliver a message while the consumer that
-    /// received the message is still running. `queue` may be the name in the manifest or the name
-    /// on the server.
+    /// Returns whether the harness can force a redelivery while the first consumer is still
+    /// running. `queue` may be the manifest name or the server name.
     fn has_visibility(&self, _queue: &str) -> bool {
         false
     }
@@ -93,8 +92,7 @@ pub trait Config: Any + Debug + Send + Sync {
         false
     }
 
-    /// Returns a queue's name in the manifest, given its name on the server. Only protocols whose
-    /// configuration includes the server-side names implement this method.
+    /// Maps a queue's server name to its manifest name. Only some protocols implement this.
     fn find_queue(&self, _server_name: &str) -> Option<&String> {
         None
     }
@@ -110,7 +108,7 @@ pub struct DeadLetter {
     pub max_receives: Template,
     /// The number of failed attempts after which the system itself gives up on a message.
     pub attempts: Option<Template>,
-    /// How many more times a message is expected to be received, in addition to once per attempt.
+    /// The expected number of extra receives, on top of one per attempt.
     pub extra_receives: Option<Template>,
 }
 

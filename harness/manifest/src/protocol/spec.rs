@@ -26,8 +26,7 @@ pub trait Protocol: Sync {
         &[]
     }
 
-    /// Returns a fixed configuration that applies to all dependencies with this protocol. Only
-    /// custom protocols use this method. The configuration of a built-in protocol is read from the
+    /// Returns the configuration of a custom protocol. Built-in protocols read theirs from the
     /// manifest.
     fn fixed_config(&self) -> Arc<dyn Config> {
         Arc::new(())
@@ -46,8 +45,7 @@ pub trait Protocol: Sync {
     /// Checks that `code` is an error that a scenario can inject.
     ///
     /// # Errors
-    /// Returns the end of an error message that starts with "`CODE` is". An example is "not a valid
-    /// SQLSTATE".
+    /// Returns text that completes "`CODE` is …", such as "not a valid SQLSTATE".
     fn check_error(&self, code: &str) -> Result<(), &'static str>;
 
     /// Checks that the proxy can duplicate a call. `action` is the call's action, if known.

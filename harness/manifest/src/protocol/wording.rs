@@ -12,7 +12,7 @@ pub struct ProtocolTerms {
     pub aliases: &'static [&'static str],
     /// The transient error that `explore` injects to reject one call.
     pub transient_error: &'static str,
-    /// The example error code to show when a hint suggests a scenario step that starts an outage.
+    /// The error code that hints use in an example outage step.
     pub outage_error: &'static str,
     /// The name of the call that acknowledges a message, such as `DeleteMessage`. It appears in
     /// hints that suggest a scenario step.

@@ -41,9 +41,8 @@ pub(crate) struct Context<'n> {
 
 /// The names that a manifest declares.
 ///
-/// The names are collected before validation. This lets a section refer to a name that is declared
-/// later in the file. It also means that an invalid declaration does not cause an "unknown name"
-/// error wherever the name is used.
+/// The names are collected before validation, so a section can refer to a later declaration. An
+/// invalid declaration also causes no extra "unknown name" errors.
 #[derive(Default)]
 pub(crate) struct DeclaredNames<'n> {
     pub(crate) dependencies: IndexMap<&'n str, DependencyNames<'n>>,

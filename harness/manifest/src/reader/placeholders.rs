@@ -21,9 +21,8 @@ pub(crate) const RESERVED: &[&str] = &[
 #[derive(Default)]
 pub(crate) struct Placeholders {
     known: Vec<String>,
-    /// A prefix such as `database.` for each dependency whose protocol is invalid. Any placeholder
-    /// with one of these prefixes is accepted, so that the invalid protocol does not cause further
-    /// errors.
+    /// Prefixes, such as `database.`, of dependencies with an invalid protocol. Their placeholders
+    /// are all accepted, to avoid follow-up errors.
     open_prefixes: Vec<String>,
     /// Placeholders that are unavailable because a process does not listen on a port. Each is
     /// paired with that process's name, for the error message.

@@ -30,8 +30,7 @@ pub struct Query {
 /// An error that the database found in a query.
 #[derive(Clone, Debug)]
 pub struct QueryError {
-    /// The end of an error message that starts with "the query in KEY", where KEY is the query's
-    /// manifest key.
+    /// Text that completes "the query in KEY …", such as "was rejected by the database".
     pub message: String,
     /// A hint on how to fix the query.
     pub help: Option<String>,
@@ -74,8 +73,7 @@ impl Query {
         }
     }
 
-    /// Returns the location in the manifest file of the word that starts at byte offset `at` in the
-    /// query.
+    /// Maps byte offset `at` in the query to a word in the manifest file.
     ///
     /// YAML can fold a query over several lines, so offsets in the query do not match offsets in
     /// the file. This method searches the file's text for the word instead.

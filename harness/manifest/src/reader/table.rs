@@ -151,8 +151,8 @@ impl<'n> Table<'n> {
         Some(first)
     }
 
-    /// Reports an error for each of `keys` that is set. The error's hint is "it only applies to",
-    /// followed by `applies_to`.
+    /// Reports an error for each of `keys` that is set. `applies_to` completes the hint "it only
+    /// applies to …".
     pub(crate) fn reject(
         &self,
         cx: &mut Context<'n>,
@@ -254,9 +254,8 @@ impl<'n> Table<'n> {
         match parse_nonzero(written) {
             Ok(duration) => Some(duration),
             Err(error) => {
-                // If YAML parsed the value as a number, the real problem is that it has no unit.
-                // Say so even for numbers such as `1_0` and `0x10`, for which `parse_nonzero` may
-                // return a different error.
+                // A YAML number lacks a unit. Report that even for `1_0` or `0x10`, where
+                // `parse_nonzero` may give another error.
                 let number = matches!(node.value, Value::Number(_));
                 let error = if number { DurationError::NoUnit } else { error };
                 cx.report(

@@ -123,8 +123,8 @@ fn is_valid_name(name: &str, noun: Noun) -> bool {
         && if allows_spaces {
             first.is_some_and(char::is_alphanumeric) && last.is_some_and(char::is_alphanumeric)
         } else {
-            // Names that cannot contain spaces are also used in file names and in queue names on a
-            // server, so they must be ASCII and start with a letter.
+            // These names also appear in file names and queue names, so they must be ASCII and
+            // start with a letter.
             name.is_ascii() && first.is_some_and(char::is_alphabetic)
         }
 }

@@ -11,8 +11,7 @@ use std::collections::BTreeMap;
 use crate::keys::{Keys, ValueType};
 use crate::manifest::RootKeys;
 
-/// Returns the `keys!` declaration of every YAML mapping that a manifest can contain, indexed by
-/// the declaration's name.
+/// Returns every `keys!` declaration in the manifest format, by name.
 fn tables() -> BTreeMap<&'static str, &'static Keys> {
     let mut tables = BTreeMap::new();
     let mut pending = vec![&ValueType::Table(RootKeys::ALL)];

@@ -23,19 +23,16 @@ pub struct Attempts {
 #[derive(Clone, Debug)]
 pub struct Exhausted {
     pub terminal: String,
-    /// Identifies the jobs that ran out of attempts, if other jobs can reach the same terminal
-    /// state. The pair holds the name of a value that the terminal stage captures, and the value to
-    /// expect, such as `("label", "attempt limit")`.
+    /// A capture name and its expected value, such as `("label", "attempt limit")`. It separates
+    /// exhausted jobs from others in the same terminal state.
     pub label: Option<(String, String)>,
     /// The attempt limit.
     pub limit: Template,
-    /// The name of the observation that returns the attempt count that the system stored for the
-    /// job.
+    /// The observation that returns the job's stored attempt count.
     pub counted: Option<String>,
-    /// The name of the observation that returns the message content that the system stored for the
-    /// job.
+    /// The observation that returns the job's stored message content.
     pub content: Option<String>,
-    /// The name of the observation that returns the last stage that the system stored for the job.
+    /// The observation that returns the job's last stored stage.
     pub last_stage: Option<String>,
 }
 

@@ -25,8 +25,7 @@ pub struct Background {
     /// How to count the items that the task still has to process. The system is not idle until the
     /// count is 0.
     pub backlog: Option<Backlog>,
-    /// The call that the task makes each time it runs. The harness watches for this call to tell
-    /// that the task has run. If unset, only the backlog is checked.
+    /// The call that shows that the task has run. If unset, only the backlog is checked.
     pub call: Option<BackgroundCall>,
 }
 

@@ -1,5 +1,5 @@
-//! Reads the `explore` section, which tells `rehearse explore` how a run with a fault may differ
-//! from the baseline (the runs without faults).
+//! Reads `explore`: the accepted differences from the baseline. The baseline is the runs without
+//! faults.
 
 use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;

@@ -16,8 +16,7 @@ pub struct Limits {
     pub scenario: Duration,
     /// How long to wait for the system to become idle.
     pub idle: Duration,
-    /// How long the harness keeps watching for late work, after the system has become idle and the
-    /// totals have been counted.
+    /// How long to watch for late work after the system becomes idle.
     pub observe: Duration,
     /// How long a message may stay invisible after the worker that received it exits. If unset, the
     /// limit is the queue's visibility timeout.

@@ -45,8 +45,8 @@ pub struct CodeMutant {
     pub build: Option<Vec<String>>,
     /// Whether the mutant must also be enabled while the `prepare` commands run.
     pub prepares: bool,
-    /// The scenarios that should catch this mutant. Each entry is the path of a feature file, a
-    /// location (`FILE:LINE`), or a feature name followed by a colon and part of a scenario name.
+    /// The scenarios that should catch this mutant. Each entry is a feature file, `FILE:LINE` or
+    /// `FEATURE: PART OF A NAME`.
     pub scenarios: Vec<String>,
 }
 

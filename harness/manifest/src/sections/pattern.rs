@@ -146,8 +146,7 @@ keys! {
     KEY("key") { shape: Text, default: Described("any key"), example: "result:{job}" }
 }
 
-/// Reads a call pattern. It consists of `dependency`, exactly one key that sets the kind of pattern
-/// (such as `action`), and optional keys that narrow the pattern (such as `queue`).
+/// Reads a call pattern, such as `{ dependency: queue, action: SendMessage, queue: jobs }`.
 pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<DependencyCalls> {
     let dependency = table
         .require_text(cx, CallKeys::DEPENDENCY)
@@ -228,8 +227,7 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
     })
 }
 
-/// Reports an error for each of `queue`, `becomes` and `key` that is set but does not apply to this
-/// kind of pattern. The `key` argument is the kind of pattern, such as `action`.
+/// Rejects keys that do not apply to this kind of pattern. For example, `becomes` requires `row`.
 fn reject_unrelated_keys<'n>(cx: &mut Context<'n>, table: &Table<'n>, key: &str) {
     if !matches!(key, CallKeys::ACTION | CallKeys::ROW) {
         table.reject(cx, &[CallKeys::QUEUE], "an `action` or a `row`");

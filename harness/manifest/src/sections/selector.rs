@@ -19,8 +19,7 @@ use crate::yaml::source::Span;
 pub enum CaptureSource {
     /// A bind parameter of the first statement that matches the selector.
     Bind(BindSelector),
-    /// The column with this name. The row is either one that a statement returned, or one that
-    /// changed in a table that serves as a queue.
+    /// A column of a result row, or of a changed row in a queue table.
     Column(String),
     /// A part of an HTTP request or a queue message.
     Selector(Selector),
@@ -159,8 +158,7 @@ fn read_body(cx: &mut Context<'_>, span: Span, written: &str) -> Option<Pipeline
     }
 }
 
-/// Parses a header or attribute name that may be followed by decoders, such as `job | base64 | json
-/// | $.id`.
+/// Parses a header or attribute name with optional decoders, such as `job | json | $.id`.
 fn read_named<'t>(
     cx: &mut Context<'_>,
     span: Span,
@@ -365,8 +363,7 @@ pub(crate) fn read_list<'n, T>(
     items.into_iter().collect()
 }
 
-/// Returns whether the kind of selector that `key` names, such as `header`, can be used with
-/// `target`.
+/// Returns whether `target` supports this kind of selector, such as `header`.
 fn supports_selector(target: SelectorTarget, key: &str) -> bool {
     match target {
         SelectorTarget::Request => !matches!(key, SelectorKeys::ATTRIBUTE | SelectorKeys::KEY),

@@ -61,16 +61,15 @@ pub struct Stage {
     /// The processes that can reach the stage.
     pub roles: Vec<RoleName>,
     pub trigger: StageTrigger,
-    /// Whether the stage is marked `global: true`, which means that it is not tied to a particular
-    /// message. The calls that trigger such a stage are not searched for IDs.
+    /// Whether the stage is marked `global: true`. A global stage belongs to no message, so its
+    /// calls are not searched for IDs.
     pub global: bool,
     /// The values to capture from the call that triggers the stage, by name.
     pub capture: BTreeMap<String, CaptureSource>,
     /// Maps capture names to required values. The stage counts as reached only if each of these
     /// captures has the required value.
     pub when: BTreeMap<String, String>,
-    /// If the system creates a child job at this stage, this is the name of the captured value that
-    /// holds the child's ID.
+    /// The name of the capture that holds a child job's ID, if this stage creates one.
     pub creates: Option<String>,
     /// The description that `rehearse steps` shows.
     pub doc: Option<String>,
@@ -266,8 +265,7 @@ impl Stage {
         matches!(&self.trigger, StageTrigger::Call { pattern, .. } if pattern.is_receive())
     }
 
-    /// Returns whether the stage is triggered by a receive call and is on the `expected` side of
-    /// that call (before or after).
+    /// Returns whether the stage is on the `expected` side (before or after) of a receive call.
     pub fn is_at_receive(&self, expected: Side) -> bool {
         matches!(&self.trigger, StageTrigger::Call { side, pattern, .. }
             if *side == expected && pattern.is_receive())
@@ -293,9 +291,8 @@ fn read_roles<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Optio
     roles.into_iter().collect()
 }
 
-/// Reads `before`, `after` or `checkpoint`. Returns the trigger and the kind of data that the
-/// stage's selectors search, such as an HTTP request. The second value is `None` for SQL calls and
-/// checkpoints.
+/// Reads `before`, `after` or `checkpoint`. Also returns the target for the stage's selectors. SQL
+/// calls and checkpoints have no target.
 fn read_trigger<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,

@@ -2,9 +2,8 @@
 //! subscriber receives its own copy of the job and finishes that copy independently.
 //!
 //! The manifest must declare subscribers with `terminal.*.subscriber`. The harness cannot infer
-//! them from traffic, for two reasons. First, a job that appears in two queues could be a routing
-//! bug instead of a fan-out. Second, the harness would not notice a subscriber that wrongly
-//! receives no jobs, because that subscriber causes no traffic for them.
+//! them from traffic. A job in two queues could be a routing bug instead of a fan-out. Also, a
+//! broken subscriber might cause no traffic at all.
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::DependencyName;
@@ -55,8 +54,7 @@ pub(crate) fn subscribe(
     Some(index)
 }
 
-/// Reports an error if `terminal` uses the same stage as an earlier terminal state that belongs to
-/// a different subscriber.
+/// Reports an error if two subscribers use the same stage for their terminal states.
 pub(crate) fn check_stage_not_shared(
     cx: &mut Context<'_>,
     span: Span,

@@ -39,7 +39,7 @@ pub mod built_in_totals {
 /// The definition of a total.
 #[derive(Clone, Debug)]
 pub struct Total {
-    /// How the harness computes the total from the stages that it sees processes reach.
+    /// How to count the total from observed stages.
     pub observed: Option<StageCount>,
     /// The query that returns the system's own count.
     pub reported: Option<SqlQuery>,
@@ -59,8 +59,7 @@ pub struct StageCount {
     pub subtract: Vec<StageName>,
     /// Whether to count each message at most once.
     pub distinct: bool,
-    /// The name of a value that the stages capture, such as `label`. If set, each distinct captured
-    /// value gets its own count.
+    /// The name of a capture, such as `label`. If set, each captured value gets its own count.
     pub by: Option<String>,
 }
 
@@ -87,8 +86,8 @@ pub struct Terminal {
     pub stage: StageName,
     /// The subscriber that this state belongs to, as an index into `Manifest::subscribers`.
     ///
-    /// If unset, the subscriber is inferred from the queue that delivered the job to the process.
-    /// If that queue belongs to no subscriber, the state applies to the whole job.
+    /// If unset, the queue that delivered the job determines the subscriber. If no subscriber lists
+    /// that queue, the state applies to the whole job.
     pub subscriber: Option<usize>,
     /// Whether a job in this state must have made exactly one external write.
     pub requires_write: bool,

@@ -65,9 +65,8 @@ pub(crate) enum Value {
 }
 
 impl Node {
-    /// Returns the span to highlight in an error about this value as a whole, such as a missing
-    /// entry. This is the span of the value's key if there is one, and otherwise the span of the
-    /// value.
+    /// Returns the span to highlight in an error about the whole value. Prefers the span of its
+    /// key.
     pub(crate) fn anchor(&self) -> Span {
         self.key.unwrap_or(self.span)
     }

@@ -99,8 +99,7 @@ impl<'t> Source<'t> {
             .filter(|word| !word.is_empty() && !section_keys.contains(word))
             .collect();
         let mut spans = Vec::new();
-        // While the loop is inside a multi-line secret value (`|` or `>`), `block` holds the
-        // indentation of that value's key.
+        // Inside a multi-line secret (`|` or `>`), this is the indentation of the secret's key.
         let mut block = None;
         for (line, start) in self.text.split('\n').zip(&self.line_starts) {
             let indent = line.len() - line.trim_start().len();
@@ -133,11 +132,10 @@ impl<'t> Source<'t> {
         spans
     }
 
-    /// Returns the text with the passwords in URLs and the values of secret variables replaced by
-    /// asterisks. The length is unchanged, so spans stay valid.
+    /// Replaces URL passwords and secret values with asterisks. The length is unchanged, so spans
+    /// stay valid.
     ///
-    /// `secrets_keys` lists the keys of the `secrets` section, such as `environment`, so that they
-    /// are not mistaken for variable names.
+    /// Words in `secrets_keys`, such as `environment`, are not treated as variable names.
     pub(crate) fn masked(&self, secrets_keys: &[&str]) -> String {
         let mut secret_spans = self.secret_variables(secrets_keys);
         for (at, needle) in self.text.match_indices("://") {

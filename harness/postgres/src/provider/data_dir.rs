@@ -22,8 +22,7 @@ const REQUIRED_SPACE: u64 = 1 << 30;
 const SHM_DIR: &str = "/dev/shm";
 
 /// Returns the default parent directory for temporary data. Prefers `/dev/shm` if it has enough
-/// free space. That is often not the case in a container, where `/dev/shm` has only 64 MiB by
-/// default.
+/// free space. In a container, it has only 64 MiB by default.
 pub(super) fn default_base() -> PathBuf {
     if free_space(Path::new(SHM_DIR)).is_some_and(|bytes| bytes >= REQUIRED_SPACE) {
         PathBuf::from(SHM_DIR)

@@ -49,9 +49,7 @@ pub(super) struct Database {
     /// Whether the server is shared with other rehearsals, and so keeps running after this one
     /// ends.
     on_shared_server: bool,
-    /// The pool for the manifest's queries. It is limited to one connection, so that all queries
-    /// share a session. With a larger pool, a query could open a second connection while the first
-    /// is still being returned to the pool.
+    /// The pool for the manifest's queries. It has one connection, so all queries share a session.
     pool: PgPool,
     /// The pool for [`Self::watcher`], which runs concurrently with the manifest's queries.
     watcher_pool: PgPool,

@@ -115,8 +115,8 @@ fn describe_columns(types: &[String]) -> String {
     }
 }
 
-/// Wraps a query so that it returns its rows as JSON. Returns the text that was added before the
-/// query, and the complete wrapped SQL.
+/// Wraps a query so that it returns its rows as JSON. Returns the added prefix and the complete
+/// SQL.
 ///
 /// The closing parenthesis is on a new line, in case the query ends with a `--` comment.
 pub(super) fn wrap_as_json(query: &str) -> (&'static str, String) {

@@ -340,8 +340,7 @@ impl Launcher {
             .ssl_mode(PgSslMode::Disable)
     }
 
-    /// Gives this server a new random password. Until then, it has the same password as the
-    /// template data directory that it was copied from.
+    /// Replaces the template's password with a new random one.
     async fn replace_password(&mut self, port: u16) -> Result<(), DatabaseError> {
         let password = uuid::Uuid::new_v4().simple().to_string();
         redactor().add_password(&password);
@@ -354,9 +353,8 @@ impl Launcher {
         };
         altered.await.map_err(DatabaseError::Password)?;
         let path = self.data_dir.path.join(PASSWORD_FILE);
-        // The user that runs the server owns this directory, and could have replaced the password
-        // file with a symlink. Remove the file and create a new one, so that no symlink is
-        // followed.
+        // The server's user could have replaced the password file with a symlink. Recreate the
+        // file, so that no symlink is followed.
         fs::remove_file(&path)
             .and_then(|()| fs::File::create_new(&path)?.write_all(password.as_bytes()))
             .map_err(DatabaseError::file("write", &path))?;

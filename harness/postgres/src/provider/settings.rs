@@ -17,8 +17,7 @@ const SETTINGS: &[(&str, &str)] = &[
     // 10,400 locks, compared with 6,400 on a server with default settings.
     ("max_locks_per_transaction", "16"),
     ("max_pred_locks_per_transaction", "16"),
-    // By default, this limit is derived from `max_pred_locks_per_transaction`, which is lowered
-    // above. Set the limit to the value that it has on a server with default settings.
+    // Lowering `max_pred_locks_per_transaction` also lowers this limit, so restore its usual value.
     ("max_pred_locks_per_relation", "31"),
     ("max_prepared_transactions", "50"),
     ("shared_buffers", "'64MB'"),

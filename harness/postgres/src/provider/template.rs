@@ -143,9 +143,8 @@ pub fn remove_templates(base: &Path) -> Result<Vec<PathBuf>, DatabaseError> {
         if file.try_lock().is_err() || !is_same_file(&file, lock) {
             continue;
         }
-        // Remove every path that has the same name as the lock file, ignoring the extension. This
-        // includes any incomplete template that a killed process left behind. Remove the lock file
-        // last.
+        // Remove every path with the lock file's stem, including any incomplete template. Remove
+        // the lock file last.
         let template_paths = paths
             .iter()
             .filter(|path| path.file_stem() == lock.file_stem());

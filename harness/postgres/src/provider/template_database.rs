@@ -29,9 +29,8 @@ const STARTING_UP: &str = "57P03";
 pub struct TemplateDatabase {
     pub(crate) dependency: DependencyName,
     pub(crate) address: SocketAddr,
-    /// The server's real address, which is shown in error messages. It differs from `address` if
-    /// the server uses TLS. `address` then points to a local proxy that encrypts the harness's
-    /// connections.
+    /// The server's real address, for error messages. With TLS, `address` points to a local
+    /// encrypting proxy instead.
     server_address: SocketAddr,
     user: String,
     password: String,
@@ -194,8 +193,8 @@ pub(super) fn quote_identifier(identifier: &str) -> String {
     format!("\"{}\"", identifier.replace('"', "\"\""))
 }
 
-/// Returns the `application_name` that the harness uses for its own database sessions. The name is
-/// random, so that a client that bypasses the proxies cannot be mistaken for the harness.
+/// Returns the `application_name` of the harness's own sessions. It is random, so no other client
+/// is mistaken for the harness.
 pub(super) fn application_name() -> &'static str {
     static NAME: OnceLock<String> = OnceLock::new();
     NAME.get_or_init(|| format!("rehearse-{}", Uuid::new_v4()))

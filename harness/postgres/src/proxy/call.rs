@@ -331,9 +331,8 @@ impl ProtocolResponse for PgReply {
     }
 
     fn wrote(&self, _request: &Request) -> bool {
-        // The server sends no row count if the client fetched only part of the result. In that
-        // case, the statement returned at least one row. If it is an `INSERT`, `UPDATE`, `DELETE`
-        // or `MERGE`, it must therefore have changed at least one row.
+        // The server sends no row count for a partly fetched result. Such a result has at least one
+        // row, so a write statement must have changed something.
         let mut durable = self.durable.iter();
         durable.any(|statement| {
             let uncounted = || is_top_level_write(&statement.sql);
@@ -362,8 +361,8 @@ impl ProtocolResponse for PgReply {
         &self.effects
     }
 
-    /// Returns whether a committed statement may have modified rows although the server reported no
-    /// row count. For example, the server does not count rows that are modified in a `WITH` clause.
+    /// Returns whether a committed statement may have made uncounted writes. For example, the
+    /// server does not count writes in a `WITH` clause.
     fn may_have_written(&self) -> bool {
         let uncounted = self
             .durable

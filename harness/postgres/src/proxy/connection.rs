@@ -86,8 +86,7 @@ pub(super) struct PgConnection {
     pub(super) session: PgSession,
     pub(super) outstanding: Option<Outstanding>,
     pub(super) watcher: Arc<TableWatcher>,
-    /// The number of bytes at the start of `upstream.buffer` that have been parsed but not yet
-    /// delivered to the client.
+    /// The number of parsed but undelivered bytes at the start of `upstream.buffer`.
     scanned: usize,
     segmenter: Segmenter,
     copy: CopyIn,
@@ -525,8 +524,8 @@ impl PgConnection {
         }
     }
 
-    /// Runs the SCRAM exchange on the client's behalf. The last parsed frame must be the server's
-    /// `AuthenticationSASL` message, and `offer_len` is the length of that message's body.
+    /// Runs the SCRAM exchange on the client's behalf. The last parsed frame must be
+    /// `AuthenticationSASL`, with a body of `offer_len` bytes.
     async fn run_scram(&mut self, offer_len: usize) -> Result<(), CloseReason> {
         let mut request = self.take_scanned();
         request.truncate(request.len() - offer_len - HEADER_LEN);
@@ -1039,8 +1038,8 @@ impl PgConnection {
     }
 }
 
-/// Returns the changes that `call` made to queue tables. `watcher` may also find changes that other
-/// calls made. Those changes are reported directly to the interceptor instead of being returned.
+/// Returns the changes that `call` made to queue tables. Changes by other calls go directly to the
+/// interceptor.
 pub(super) async fn table_effects(
     watcher: &TableWatcher,
     context: &ConnectionContext,
@@ -1100,14 +1099,14 @@ fn not_scram() -> CloseReason {
     CloseReason::Upstream("did not complete the SCRAM exchange".to_owned())
 }
 
-/// The name under which the proxy prepares an invalid statement to make a transaction fail. Without
-/// a name, the invalid statement would replace the client's unnamed prepared statement.
+/// The name of the invalid statement that makes a transaction fail. An unnamed statement would
+/// replace the client's own.
 const INJECTED_ERROR_NAME: &str = "rehearsal_injected_error";
 
 const INJECTED_ERROR_TEXT: &str = "rehearsal fails this transaction on purpose";
 
-/// The name of the savepoint, prepared statement and portal that the proxy creates to roll back a
-/// round trip. Applications are unlikely to use the same name.
+/// The name of the proxy's own savepoint, prepared statement and portal. Applications are unlikely
+/// to use it.
 const ROLLBACK_NAME: &str = "rehearsal_rollback";
 
 /// A method of rolling back a round trip.

@@ -22,7 +22,7 @@ enum Expected {
     Sync,
 }
 
-/// Tracks how much of a `COPY FROM STDIN` the client has sent on one connection.
+/// Tracks the progress of a connection's `COPY FROM STDIN`.
 #[derive(Debug, Default)]
 pub(super) struct CopyIn {
     expected: Expected,
@@ -44,8 +44,7 @@ pub(super) struct Piece {
 /// The state of the round trip that contains the `COPY` statement.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CopyContext {
-    /// The message with which the client submitted the `COPY` statement, such as `Query`, `Sync` or
-    /// `Flush`.
+    /// The message that submitted the `COPY` statement, such as `Query` or `Sync`.
     pub(super) end: SegmentEnd,
     /// Whether the server has rejected the rows.
     pub(super) failed: bool,

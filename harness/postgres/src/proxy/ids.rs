@@ -56,9 +56,8 @@ impl<'m> IdSelector<'m> {
         Self { values, queues }
     }
 
-    /// Returns the values in `row` that may be IDs. If the statement mentions a queue table, any
-    /// value may be the ID of a row in that table. The result then also contains each value
-    /// formatted as a queue message ID (`queue/value`).
+    /// Returns the values in `row` that may be IDs. If the statement mentions a queue table, each
+    /// value is also returned as a message ID (`queue/value`).
     pub(super) fn in_row(&self, row: &InputRow) -> Vec<String> {
         let mut ids: Vec<String> = match &self.values {
             Values::All => row.values().cloned().collect(),
@@ -82,10 +81,10 @@ impl<'m> IdSelector<'m> {
         rows.iter().flat_map(|row| self.in_row(row)).collect()
     }
 
-    /// Returns the values in a result row that may be IDs. Small numbers are ignored, because they
-    /// often equal an ID by chance. A small number is still used if it is in a queue table's ID
-    /// column, or if it is in `requested`, which holds the IDs that the client sent with the
-    /// statement.
+    /// Returns the values in a result row that may be IDs.
+    ///
+    /// Small numbers often equal an ID by chance. They count only if the client sent them
+    /// (`requested`), or in a queue table's ID column.
     pub(super) fn in_returned(
         &self,
         row: &ReturnedRow,

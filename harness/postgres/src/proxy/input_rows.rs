@@ -1,6 +1,6 @@
-//! Extracts the *input rows* of a statement, which are the rows of values that the client sent. An
-//! input row is a `VALUES` tuple, a `COPY` row, or one element of an array that the statement
-//! expands with a function such as `unnest`. Each input row may belong to a different message.
+//! Extracts a statement's *input rows*: the rows of values that the client sent. Examples are a
+//! `VALUES` tuple, a `COPY` row and an array element passed to `unnest`. Each input row may belong
+//! to a different message.
 
 use std::collections::BTreeMap;
 
@@ -50,9 +50,8 @@ pub(super) fn rows(statement: &Statement) -> Vec<InputRow> {
     elements(statement)
 }
 
-/// Returns the rows of an insert that exactly duplicate an earlier row of the same insert. All
-/// values must be equal, not only the job ID. Returns no rows unless the server reported that it
-/// wrote every row of the insert.
+/// Returns the rows that repeat an earlier row of the same insert. All values must be equal, not
+/// only the job ID. Returns nothing unless the server wrote every row.
 pub(super) fn duplicate_rows(statement: &Statement) -> Vec<InputRow> {
     let inserts = statement.sql.split(' ').next();
     let inserts = inserts.is_some_and(|verb| verb.eq_ignore_ascii_case("insert"));
@@ -106,9 +105,8 @@ fn complete_rows(statement: &Statement) -> Vec<Option<Vec<Bind>>> {
     (0..lists.first().map_or(0, Vec::len)).map(row).collect()
 }
 
-/// Returns one row for each `VALUES` tuple. In every row, a column is stored under the bind
-/// position that it has in the first tuple. For example, in `values ($1, $2), ($3, $4)`, the second
-/// row stores `$3` at position 1.
+/// Returns one row for each `VALUES` tuple. All rows use the first tuple's bind positions. For
+/// example, in `values ($1, $2), ($3, $4)`, the second row stores `$3` at position 1.
 fn tuples(statement: &Statement, values: &[Vec<Cell>]) -> Vec<InputRow> {
     let cell = |cell: &Cell| match cell {
         Cell::Parameter(number) => bind(statement, *number).map(texts).unwrap_or_default(),

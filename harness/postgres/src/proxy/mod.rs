@@ -19,9 +19,8 @@
 //! is a call if it executes a statement. Other segments, which only prepare, describe or close
 //! statements, are forwarded without being reported.
 //!
-//! Outside a transaction block, the statements in a segment that ends with `Flush` are not
-//! committed until the next `Sync`. That `Sync` therefore counts as a call, even if its own segment
-//! has no statements.
+//! Outside a transaction block, `Flush` does not commit; the next `Sync` does. That `Sync`
+//! therefore counts as a call, even if its own segment has no statements.
 //!
 //! Segments are processed one at a time. If a client sends a segment without waiting for the
 //! previous reply, the proxy holds the segment until that reply has been delivered. If the client

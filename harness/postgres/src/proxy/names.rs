@@ -118,8 +118,7 @@ impl Execution {
 pub(super) struct SessionNames {
     statements: HashMap<Vec<u8>, Arc<Prepared>>,
     portals: HashMap<Vec<u8>, Arc<Portal>>,
-    /// The changes that the current segment made, so that they can be undone. Each entry includes
-    /// the index of the client message that made the change.
+    /// The undo log for the current segment. Each change is paired with its client message's index.
     undo: Vec<(usize, Undo)>,
 }
 
@@ -135,8 +134,7 @@ impl SessionNames {
         self.undo.clear();
     }
 
-    /// Undoes the changes made by the client message at index `step` and by all later messages in
-    /// the current segment.
+    /// Undoes the current segment's changes, starting from the client message at index `step`.
     pub(super) fn undo_from(&mut self, step: usize) {
         while let Some((_, undo)) = self.undo.pop_if(|(changed_by, _)| *changed_by >= step) {
             match undo {

@@ -8,8 +8,8 @@ use rustc_hash::FxHashMap;
 use super::names::Execution;
 use super::{Bind, Statement};
 
-/// Sets an insert's row count to zero if a later statement removed its rows. If the rows may or may
-/// not have been removed, sets the count to `None`.
+/// Sets an insert's row count to zero if a later statement removed its rows. If that is uncertain,
+/// sets the count to `None`.
 pub(super) fn discount_removed_rows(executed: &mut [Execution]) {
     let mut inserts: FxHashMap<&str, Inserts<'_>> = FxHashMap::default();
     for Execution {
@@ -49,9 +49,9 @@ struct Inserts<'s> {
     uncertain: Vec<&'s mut Statement>,
 }
 
-/// Adjusts the row count of an insert after a `DELETE` on the same table. The count becomes zero if
-/// the `DELETE` selected rows by the inserted values and removed at least as many rows as were
-/// inserted. Otherwise the count becomes `None`, which means unknown.
+/// Adjusts an insert's row count after a `DELETE` on the same table. The count becomes zero if the
+/// `DELETE` used the inserted values and removed enough rows. Otherwise it becomes `None`
+/// (unknown).
 fn apply_delete(inserted: &mut Statement, delete_values: &[&str], deleted: Option<u64>) {
     let row_count = inserted.row_count;
     if row_count.is_none_or(|rows| rows == 0) {

@@ -76,7 +76,7 @@ pub(super) enum Step {
 }
 
 impl Step {
-    /// Returns the tag of the frame that completes this step.
+    /// Returns the type byte of the server message that completes this step.
     fn response_tag(&self) -> u8 {
         match self {
             Self::Parse => b'1',
@@ -111,8 +111,7 @@ pub(super) struct RoundTrip {
     answered: usize,
     /// The statements that the transaction executed before this round trip.
     earlier: Statements,
-    /// For each step, the tag of the server frame that completes the step. These tags are used to
-    /// build a fake success reply.
+    /// The type byte of each step's response, for building a fake success reply.
     response_tags: Vec<u8>,
     tags: Vec<String>,
     error: Option<PgError>,
@@ -282,9 +281,8 @@ impl RoundTrip {
         })
     }
 
-    /// Updates `session` just before the round trip is forwarded. If the round trip is a simple
-    /// query, the server will drop the unnamed prepared statement, so the session must forget it
-    /// too.
+    /// Updates `session` just before the round trip is forwarded. A simple query makes the server
+    /// drop the unnamed prepared statement.
     pub(super) fn on_forward(&self, session: &mut PgSession) {
         if self.steps.iter().any(|step| matches!(step, Step::Query(_))) {
             session.names.drop_unnamed();

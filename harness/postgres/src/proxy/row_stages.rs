@@ -1,5 +1,4 @@
-//! Finds the IDs in the queue table rows that a call changed, and matches those row changes against
-//! stages.
+//! Matches changed rows of queue tables against stages, and finds the IDs in those rows.
 
 use rehearsal_manifest::{Pattern, RowChange, Stage};
 use rehearsal_proxy::call::{IdCandidate, Item, QueueEffect, Reply, Subject};

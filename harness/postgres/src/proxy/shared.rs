@@ -38,9 +38,8 @@ impl DatabaseState {
     }
 }
 
-/// The statements of each transaction that is prepared for two-phase commit, keyed by the name
-/// given to `PREPARE TRANSACTION`. Any session can commit such a transaction, even after the
-/// process that prepared it has exited.
+/// The statements of prepared (two-phase) transactions, keyed by transaction name. Any session can
+/// commit a prepared transaction, even after the original process has exited.
 #[derive(Clone, Debug, Default)]
 pub struct PreparedTransactions(Arc<Mutex<BTreeMap<String, Vec<Statement>>>>);
 

@@ -70,8 +70,8 @@ impl Correlate for PgRequest {
         }]
     }
 
-    /// Returns the IDs in the statements that this call committed and in the queue table rows that
-    /// it changed. For a `COMMIT`, this covers the whole transaction.
+    /// Returns the IDs in this call's committed statements and changed queue rows. For a `COMMIT`,
+    /// this covers the whole transaction.
     fn durable_ids(
         &self,
         manifest: &Manifest,
@@ -88,9 +88,8 @@ impl Correlate for PgRequest {
         }
     }
 
-    /// Returns the same subjects as `subjects_before`, plus the IDs of the queue table rows that
-    /// the call changed. Those IDs do not appear in the SQL if a database function changed the
-    /// rows.
+    /// Extends `subjects_before` with the IDs of the changed queue rows. A database function can
+    /// change rows without their IDs appearing in the SQL.
     fn subjects_after(
         &self,
         manifest: &Manifest,
@@ -230,8 +229,8 @@ fn transaction_subjects(
             }
             subject.effect.clone_from(&effect);
         }
-        // If the whole statement has only one subject, add a subject for each duplicate row, so
-        // that the duplicates are counted. With several subjects, every row already has its own.
+        // Add subjects so that duplicate rows are counted. If `rows > 1`, each row already has a
+        // subject.
         if rows == 1 {
             subjects.extend(duplicate_subjects(context, statement, &subjects[0]));
         }
@@ -379,8 +378,7 @@ pub(super) fn captured_columns(
     stage.columns().filter_map(capture_column).collect()
 }
 
-/// Returns the capture name and bind position of each bind value that `stage` captures from
-/// `statement`.
+/// Returns the name and position of each bind value that `stage` captures.
 fn captured_binds<'s>(stage: &'s Stage, statement: &Statement) -> Vec<(&'s String, usize)> {
     let bind = |(name, selector): (&'s String, &CaptureSource)| match selector {
         CaptureSource::Bind(selector) if statement.sql.find(&selector.statement).is_some() => {
@@ -391,8 +389,7 @@ fn captured_binds<'s>(stage: &'s Stage, statement: &Statement) -> Vec<(&'s Strin
     stage.capture.iter().filter_map(bind).collect()
 }
 
-/// Looks up each bind position of `binds` in `rows`, and returns the values keyed by capture name.
-/// Each value comes from the first row that has a value at that position.
+/// Returns the value of each capture in `binds`. The first row with a value wins.
 fn capture(binds: &[(&String, usize)], rows: &[InputRow]) -> Captured {
     let mut captured = Captured::new();
     for (name, position) in binds {

@@ -68,15 +68,14 @@ impl Transaction {
         self.shared.clone()
     }
 
-    /// Returns whether the client has run statements without a `BEGIN` that are not committed yet.
-    /// The next `Sync` will commit them.
+    /// Returns whether statements outside a `BEGIN` block are waiting for the next `Sync` to commit
+    /// them.
     pub(super) fn awaits_sync(&self) -> bool {
         self.status == TransactionStatus::Idle && !self.executed.is_empty()
     }
 
     /// Returns whether statements of the given `kinds` commit a transaction if they succeed. Set
-    /// `ends_implicit` if the statements are followed by an automatic commit of any work outside a
-    /// `BEGIN` block, as happens at a `Sync`.
+    /// `ends_implicit` if an automatic commit follows the statements, as at a `Sync`.
     pub(super) fn commits<'a>(
         &self,
         kinds: impl Iterator<Item = &'a StatementKind>,

@@ -52,8 +52,8 @@ impl Marker {
     /// Marks the current process and its future descendants. This only makes system calls, so it is
     /// safe to call between `clone` and `exec`.
     ///
-    /// Only root can raise a hard limit. For other users, this function therefore has no effect if
-    /// the current hard limit is lower than the marker.
+    /// Only root can raise a hard limit. For other users, marking has no effect if their limit is
+    /// below the marker.
     pub(crate) fn apply(self) {
         let _ = crate::kernel::limit_resident_set(self.0);
     }

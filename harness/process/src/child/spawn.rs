@@ -161,8 +161,8 @@ pub(crate) fn reap(pid: Pid) -> ExitOutcome {
 /// The arguments of `exec`, built in the parent because the child must not allocate.
 struct Exec {
     directory: CString,
-    /// The paths at which to look for the program, based on the child's `PATH`. Each path contains
-    /// a slash, so that `exec` does not search `PATH` again.
+    /// The program's possible paths, based on the child's `PATH`. Each path contains a slash, so
+    /// that `exec` does not search `PATH` again.
     candidates: Vec<CString>,
     arguments: CStringArray,
     variables: CStringArray,

@@ -41,8 +41,7 @@ impl AddressPool {
 
     /// Allocates an address, or returns `None` if all are in use.
     ///
-    /// A released address is reused only when no fresh addresses are left. This makes it unlikely
-    /// that a new container is mistaken for an earlier container that had the same address.
+    /// Fresh addresses are used first, so a new container is rarely mistaken for an old one.
     pub(super) fn allocate(&mut self) -> Option<Ipv4Addr> {
         if Ipv4Addr::from(self.next) == self.gateway {
             self.next += 1;

@@ -256,8 +256,8 @@ pub(super) async fn open(host: &str) -> Result<Docker, EngineError> {
     }
 }
 
-/// Returns the engine's address. This is `DOCKER_HOST` if it is set, and otherwise the first of
-/// Docker's usual socket paths that exists. `testcontainers` finds the engine in the same way.
+/// Returns the engine's address: `DOCKER_HOST` if set, or else a standard Docker socket.
+/// `testcontainers` finds the engine in the same way.
 pub(crate) fn host(environment: &Variables) -> String {
     let variable = |name: &str| {
         environment

@@ -89,9 +89,8 @@ impl Image {
         }
     }
 
-    /// Returns whether this is a built-in image that is labeled with the ID of an earlier run. Such
-    /// an image must be rebuilt, because new containers would inherit the label and appear to
-    /// belong to that run.
+    /// Returns whether a built-in image carries an earlier run's label. Such an image must be
+    /// rebuilt, or new containers would inherit the label.
     fn has_stale_labels(&self, image: &ImageInspect) -> bool {
         let labels = image
             .config

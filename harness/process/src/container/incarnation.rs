@@ -215,9 +215,8 @@ struct HostProcess {
 }
 
 impl HostProcess {
-    /// Returns the host process with this PID, if it exists and belongs to `container`. If the
-    /// engine runs in another PID namespace than the harness, the PID that it reports may belong to
-    /// an unrelated process.
+    /// Returns the host process with this PID, if it exists and belongs to `container`. An engine
+    /// in another PID namespace reports PIDs that may match unrelated processes here.
     fn find(pid: i32, container: &str) -> Option<Self> {
         let pid = Pid::from_raw(pid);
         // Open the handle first. If the check came first, another process could get the same PID
@@ -239,8 +238,7 @@ struct ContainerControl {
     engine: Engine,
     id: String,
     process: Option<HostProcess>,
-    /// Whether the harness sent SIGKILL to the process itself, instead of asking the engine to send
-    /// it.
+    /// Whether the harness sent SIGKILL directly, without the engine.
     killed: Arc<AtomicBool>,
 }
 
@@ -269,9 +267,8 @@ impl Control for ContainerControl {
 }
 
 impl ContainerControl {
-    /// Suspends the process and its descendants. Each parent is suspended before its children.
-    /// Otherwise a child could be suspended between `vfork` and `exec`. Its parent would then stay
-    /// blocked in `vfork`, and SIGSTOP could not take effect there.
+    /// Suspends the process and its descendants, parents first. A child suspended between `vfork`
+    /// and `exec` would block its parent, so the parent could not be suspended.
     fn stop(&self, process: &HostProcess) -> Result<(), Errno> {
         self.signal_directly(process, Signal::SIGSTOP)?;
         let mut stopped = vec![process.pid];

@@ -7,8 +7,8 @@ use rehearsal_core::ids::RunId;
 
 /// The label that holds the ID of the run that created the resource.
 pub(super) const RUN: &str = "rehearsal.run";
-/// The label that holds the directory in which the harness stores its cleanup records. It
-/// distinguishes our resources from those of other users or machines that use the same engine.
+/// The label that holds the directory of cleanup records. It distinguishes our resources when
+/// several users or machines share an engine.
 pub(super) const STATE_ROOT: &str = "rehearsal.records";
 /// The label that holds the purpose of the resource, such as `process` or `data`.
 pub(super) const PURPOSE: &str = "rehearsal.part";

@@ -16,13 +16,11 @@
 //! - A new process can reuse an existing connection to the network. Connecting a container to the
 //!   network takes three times as long as starting a process.
 //! - A process keeps its address across restarts.
-//! - When a process is killed, the kernel can still close its TCP connections. If the namespace
-//!   disappeared with the process, the other end of each connection would never learn that it was
-//!   closed.
+//! - When a process is killed, the kernel can still close its TCP connections. Without the
+//!   namespace, the peers would never see the connections close.
 //!
 //! Every container, network and volume has the run ID both in a label and in its name. Cleanup
-//! removes such a resource only if its label and its name identify the same run, and that run has a
-//! cleanup record on disk.
+//! removes a resource only if both IDs match a run with a cleanup record.
 
 mod addresses;
 mod dependency;

@@ -95,8 +95,8 @@ fn request(
     }
 }
 
-/// Finds a free subnet by creating a temporary network and reading the subnet that the engine chose
-/// for it. The engine avoids subnets that other networks or the host's routes already use.
+/// Finds a free subnet by letting the engine choose one for a temporary network. The engine avoids
+/// subnets that other networks or the host's routes already use.
 async fn find_free_subnet(
     engine: &Engine,
     name: &str,

@@ -18,9 +18,8 @@ pub(super) struct Copied {
     stderr: u64,
 }
 
-/// Returns the part of `chunk` that has not been copied yet. `copied` is the number of bytes to
-/// skip at the start of the stream. `seen` is the position of `chunk` in the stream, and is
-/// advanced past `chunk`.
+/// Returns the part of `chunk` that lies beyond the stream's first `copied` bytes. Advances the
+/// stream position `seen` past `chunk`.
 fn skip_copied<'p>(chunk: &'p [u8], copied: u64, seen: &mut u64) -> &'p [u8] {
     let skipped = copied.saturating_sub(*seen).min(chunk.len() as u64);
     *seen += chunk.len() as u64;

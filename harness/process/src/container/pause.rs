@@ -50,8 +50,7 @@ pub(super) struct PauseContainer {
     /// `None` only during `drop`.
     endpoint: Option<Endpoint>,
     partitioned: tokio::sync::Mutex<bool>,
-    /// Whether the container has ever been disconnected to simulate a network partition. If so, it
-    /// is removed on drop instead of returning to the pool.
+    /// Whether the container was ever partitioned. Such a container never returns to the pool.
     was_partitioned: std::sync::atomic::AtomicBool,
 }
 

@@ -2,8 +2,8 @@
 //! calling thread.
 //!
 //! A label alone does not prove that a run created a resource, because containers inherit the
-//! labels of their image. A resource is therefore removed only if its name also starts with
-//! `rehearsal-` and the run ID. In addition, the run must have a *record*, which is its list on
+//! `rehearsal-` and the run ID. The run must also have a *record*: an on-disk list of its
+//! resources.
 //! disk of resources to clean up.
 
 use std::collections::{BTreeSet, HashMap};
@@ -52,12 +52,10 @@ pub(crate) fn remove_all(host: &str, run: &str, state_root: &str) -> Removed {
     result.unwrap_or_else(|reason| Removed::failed(&reason))
 }
 
-/// Lists the resources that are labeled with a run that has no record. Each entry includes a
-/// command with which the user can remove the resource.
+/// Lists the resources of runs that have no record. Each entry includes a removal command.
 ///
-/// A run always writes its record before it creates any resource. If the record is missing, the
-/// harness cannot be sure who created the resource, so it does not remove the resource
-/// automatically.
+/// A run writes its record before it creates any resource. Without a record, the owner is
+/// uncertain, so the harness leaves the resource alone.
 pub(crate) fn unrecorded(host: &str, state_root: &Path) -> Vec<String> {
     let result = blocking(host, async |docker| {
         find(
@@ -79,9 +77,8 @@ pub(crate) fn unrecorded(host: &str, state_root: &Path) -> Vec<String> {
 /// Removes the run's resources. Containers are removed first, because a network or volume cannot be
 /// removed while a container uses it.
 ///
-/// This function lists and removes resources repeatedly until none are left. If the run was killed
-/// while it was creating a resource, the engine may finish creating that resource during the
-/// cleanup.
+/// Repeats until no resources are left, because the engine may still be creating one for a killed
+/// run.
 async fn remove(docker: &Docker, run: &str, should_remove: &dyn Fn(&Resource) -> bool) -> Removed {
     let mut resources = BTreeSet::new();
     let mut problems = Vec::new();

@@ -27,7 +27,7 @@ pub trait Batch {
 pub struct BatchEntry {
     /// Identifies the entry within its batch.
     pub id: String,
-    /// The values in the entry that may identify the message that it belongs to.
+    /// The values that may identify the entry's message.
     pub candidates: Vec<IdCandidate>,
 }
 

@@ -1,5 +1,4 @@
-//! The form in which the engine records a change to a queue, once the server's reply has confirmed
-//! the change.
+//! Confirmed queue changes, as the engine records them.
 
 use serde_json::Value;
 

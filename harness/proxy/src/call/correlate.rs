@@ -1,5 +1,4 @@
-//! The protocol-independent interface for finding out which IDs a call contains and which stages
-//! the call reaches.
+//! Finds a call's IDs and the stages that it reaches, for any protocol.
 //!
 //! A *subject* is a part of a call that belongs to at most one message, such as a row or a batch
 //! entry. A subject holds the IDs that identify its message.
@@ -130,8 +129,8 @@ pub trait Correlate {
         stage: &Stage,
         pattern: &Pattern,
     ) -> Option<Vec<Subject>> {
-        // A request to receive from a queue contains no messages yet. It can still reach a global
-        // stage, which is not tied to a message, so return one empty subject in that case.
+        // A receive request has no messages yet. A global stage needs no message, so it gets one
+        // empty subject.
         let is_global_receive = stage.is_global() && pattern.is_receive();
         self.matches(context, pattern).then(|| {
             if is_global_receive {

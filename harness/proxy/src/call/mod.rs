@@ -125,9 +125,8 @@ impl Call {
             .confirmed_effects(manifest, &self.dependency, reply)
     }
 
-    /// Converts `effect` to a [`ConfirmedEffect`], which adds the candidate IDs from the queue
-    /// message. Used for queue changes that the proxy detected in some other way than from this
-    /// call's reply.
+    /// Converts `effect` to a [`ConfirmedEffect`] by adding the queue message's candidate IDs. Used
+    /// for changes that this call's reply does not show.
     pub fn confirm_effect(&self, manifest: &Manifest, effect: &QueueEffect) -> ConfirmedEffect {
         let request = self.request.inner();
         ConfirmedEffect::from_effect(effect, |item| {

@@ -1,6 +1,5 @@
-//! Describes changes to a queue that is stored in a SQL table or in a Redis list, stream or sorted
-//! set. Such queues have no receipt handles, so the proxy generates one for each delivery and calls
-//! it a *receipt*.
+//! Describes changes to queues in SQL tables or Redis. Such queues have no receipt handles, so the
+//! proxy generates a *receipt* for each delivery.
 
 use bytes::Bytes;
 

@@ -105,8 +105,7 @@ pub trait ProtocolResponse: Any + Debug + Send + Sync {
         &[]
     }
 
-    /// Returns whether the call attempted a write and the response does not show whether anything
-    /// was written.
+    /// Returns whether the call attempted a write with an unknown result.
     fn may_have_written(&self) -> bool {
         false
     }

@@ -120,9 +120,9 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
         None
     }
 
-    /// Returns whether the connection's state is needed to fake a success reply or to corrupt this
-    /// request. If so, the proxy injects those faults itself, and [`Self::fake_success`] and
-    /// [`Self::corrupted_body`] are not used.
+    /// Returns whether the proxy itself must fake success or corrupt this request. This is
+    /// necessary if those faults depend on connection state. [`Self::fake_success`] and
+    /// [`Self::corrupted_body`] are then unused.
     fn is_altered_by_proxy(&self) -> bool {
         false
     }
@@ -169,7 +169,7 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
     }
 }
 
-/// The part of the harness that sends a request a second time to inject a replay fault.
+/// The part of the harness that resends a request for a replay fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Replayer {
     /// The proxy replays the request on behalf of the process. The replay is recorded as a new

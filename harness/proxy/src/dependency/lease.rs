@@ -88,8 +88,8 @@ pub trait Queues: Send + Sync {
         self.put(queue, body)
     }
 
-    /// Returns the copies of a message that the server routed to other queues after a `put`. Each
-    /// entry holds the queue's name on the server and the copy's message ID.
+    /// Returns the copies that the server routed to other queues after a `put`. Each entry holds
+    /// the queue's name on the server and the copy's message ID.
     fn fanned_out_messages(&self, _queue: &str, _message_id: &str) -> Vec<(String, String)> {
         Vec::new()
     }
@@ -138,9 +138,8 @@ pub trait Queues: Send + Sync {
 
     /// Returns the number of messages that the proxy has not yet seen delivered to a consumer.
     ///
-    /// The server may have removed a message from the queue while the reply that delivers the
-    /// message is still in transit. This count includes such messages. There is no need to override
-    /// this method if the server's own counts include in-flight messages.
+    /// The count includes messages that have left the queue but are still in transit. Override this
+    /// method only if the server's own counts omit in-flight messages.
     fn observed_waiting(&self, _queue: &str) -> i64 {
         0
     }
@@ -258,8 +257,7 @@ pub struct UndeclaredQueue {
     pub message: String,
 }
 
-/// The state of a queue message after its consumer has died and the harness has ended the delivery
-/// with [`Queues::expire`].
+/// The state of a dead consumer's queue message after [`Queues::expire`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Expiry {
     /// The message is unchanged. The system under test is responsible for recovering it.

@@ -77,8 +77,8 @@ impl RunResources {
     }
 }
 
-/// The addresses of the harness's relays. Here, a *relay* is a local proxy that adds TLS when the
-/// harness itself connects to a dependency that requires TLS.
+/// The addresses of the harness's relays. A *relay* is a local proxy that adds TLS to the harness's
+/// own connections.
 #[derive(Default)]
 pub struct Relays {
     /// Maps each relay's address to the server's real address.
@@ -171,15 +171,15 @@ pub struct LeaseRequest<'a> {
     /// Whether the server is shared with other rehearsals or programs. A server that is not shared
     /// stops when the rehearsal ends.
     pub shared: bool,
-    /// A string that identifies the run and the rehearsal. The name of every resource that is
-    /// created on a shared server must contain it.
+    /// Identifies the run and the rehearsal. On a shared server, every resource name must contain
+    /// this tag.
     pub tag: String,
     /// The values of the manifest's `${setting.NAME}` placeholders, by name.
     pub settings: &'a BTreeMap<String, String>,
 }
 
-/// A provider for protocols that create nothing on the server and need only the server's address.
-/// This type also implements [`Lease`], because such a lease has no state.
+/// A provider for protocols that need only the server's address. It also serves as its own
+/// stateless [`Lease`].
 #[derive(Clone, Copy)]
 pub struct AddressOnly {
     /// The scheme of the dependency's `url`.

@@ -1,5 +1,4 @@
-//! The trait that each protocol implements so that the harness can open proxies and start servers
-//! for it.
+//! The trait that opens proxies and starts servers for a protocol.
 
 use std::io;
 
@@ -36,8 +35,7 @@ pub trait ProtocolRuntime: Sync {
         Ok(())
     }
 
-    /// Opens a local proxy that adds TLS when the harness itself connects to a dependency that
-    /// requires TLS.
+    /// Opens a local proxy that adds TLS to the harness's own connections.
     fn open_relay(
         &self,
         context: ProxyContext,

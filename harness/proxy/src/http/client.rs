@@ -15,9 +15,8 @@ use super::reader::{MAX_BODY_LEN, MalformedHttp, ReadError, Reader, RequestHead,
 use crate::intercept::CloseMode;
 use crate::tls::{ReadHalf, Stream, WriteHalf};
 
-/// The maximum number of further bytes to read from a client while its call is waiting. The proxy
-/// keeps reading in order to detect a disconnect. Once this limit is reached, a disconnect goes
-/// unnoticed until the call ends.
+/// The maximum number of bytes to read ahead while a call waits. The proxy reads ahead to detect a
+/// disconnect. Beyond this limit, a disconnect goes unnoticed until the call ends.
 const MAX_READ_AHEAD: usize = MAX_BODY_LEN;
 /// Like [`MAX_READ_AHEAD`], but applies while a body is being streamed.
 pub(super) const MAX_STREAM_READ_AHEAD: usize = 256 * 1024;

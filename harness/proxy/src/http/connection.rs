@@ -227,8 +227,7 @@ impl<D: Dialect> Connection<D> {
                 self.interceptor().on_mutation_result(&call, Err(reason));
             }
             Some(RequestAction::ForwardWithBody(body)) => {
-                // From here on, report the call with its new body, because that is what the
-                // dependency receives.
+                // From here on, report the body that the dependency actually receives.
                 let altered_request = self.dialect.with_body(&call.request, &body);
                 call = Arc::new(Call {
                     request: altered_request,
@@ -364,8 +363,7 @@ impl<D: Dialect> Connection<D> {
     }
 
     /// Waits for the interceptor's decision on a call. Returns `None` if the client disconnects
-    /// first, unless the interceptor is delaying the call to simulate a slow network. In that case,
-    /// this method keeps waiting, because the request counts as already sent.
+    /// first. A call delayed by a slow-network fault counts as sent, so it keeps waiting.
     async fn await_decision(&self, call: &Arc<Call>, client: &mut Client) -> Option<RequestAction> {
         let mut decision = self.interceptor().before(Arc::clone(call));
         let decided = client.unless_closed(&mut decision).await;
@@ -381,8 +379,8 @@ impl<D: Dialect> Connection<D> {
     fn spawn_replay(&self, call: &Arc<Call>, request: &RequestMessage, delay: Option<Duration>) {
         let (context, listen_address) = (self.context.clone(), self.listen_address);
         let (call, mut request) = (Arc::clone(call), request.clone());
-        // Use a new invocation ID. Otherwise the interceptor would treat the replay as a retry, and
-        // apply the same fault to it as to the original call.
+        // Use a new invocation ID. Otherwise the replay would look like a retry and get the same
+        // fault.
         request.headers.remove(INVOCATION_HEADER);
         let invocation = format!("{REPLAY_PREFIX}{}", call.id);
         request
@@ -722,7 +720,7 @@ fn truncated_reply(failure: &ReadError) -> ConnectionEnd {
     ConnectionEnd::new(ClientClose::Disconnect(CloseMode::Reset), reason)
 }
 
-/// The reason why a connection ends, and the way in which the proxy must close the connection.
+/// Why a connection ends, and how to close it.
 pub(crate) struct ConnectionEnd {
     pub(crate) close: ClientClose,
     pub(crate) reason: String,

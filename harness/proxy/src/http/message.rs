@@ -73,8 +73,8 @@ impl RequestMessage {
         self.version.keep_alive(&self.headers)
     }
 
-    /// Encodes the head to send to the dependency. The client's keep-alive setting is forwarded, so
-    /// that the connections on both sides of the proxy close at the same time.
+    /// Encodes the head to send to the dependency. Forwards the client's keep-alive setting, so
+    /// both connections close together.
     pub(crate) fn encode_head(&self) -> Vec<u8> {
         self.encode_head_with_length(Some(self.body.len()))
     }
@@ -229,7 +229,7 @@ impl ResponseMessage {
     }
 }
 
-/// The way in which the client can tell where a streamed body ends.
+/// How the client finds the end of a streamed body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StreamFraming {
     Length(usize),

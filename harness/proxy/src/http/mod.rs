@@ -14,19 +14,17 @@
 //! itself. The `Upgrade` header is not forwarded. A client gets an error response if it uses
 //! HTTP/2, or if it uses TLS when the proxy is not configured for TLS.
 //!
-//! **Half-closed clients.** A client that shuts down only the sending side of its socket counts as
-//! disconnected, because the proxy cannot tell this from a full close. If the interceptor has
-//! paused the client's call, that call is dropped. Any later reply is reported as undeliverable,
-//! and any pipelined requests are ignored.
+//! **Half-closed clients.** A half-close looks like a full close, so the client counts as
+//! disconnected. If the interceptor has paused the client's call, that call is dropped. Any later
+//! reply is reported as undeliverable, and any pipelined requests are ignored.
 //!
 //! **Unreachable dependencies.** The proxy accepts requests even if the dependency is down. The
 //! history then shows that the call was not forwarded and got no reply. The client sees a reset
 //! instead of a refused connection.
 //!
 //! **Idle connections.** When the dependency closes an idle connection, the proxy closes the
-//! client's connection too. However, if the interceptor has paused a call, the proxy keeps the
-//! client connected and later forwards that call on a new connection. Pausing a call therefore
-//! never causes a failure by itself.
+//! client's connection too. A client with a paused call stays connected, and its call later uses a
+//! new upstream connection. Pausing a call therefore never causes a failure by itself.
 //!
 //! **Killed processes.** Just before the harness kills a process, it closes the process's
 //! [`Gate`](crate::intercept::Gate). The proxy then accepts no more calls and delivers no replies,

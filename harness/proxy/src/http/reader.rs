@@ -162,8 +162,8 @@ impl<R: AsyncRead + Unpin> Reader<R> {
             // Reuse the start of the buffer, which is still in the CPU cache.
             let _ = self.buffer.try_reclaim(self.buffer.capacity() + 1);
         }
-        // Call `reserve` only when space runs low, because it allocates a new buffer if the body of
-        // an earlier message still points into the current one.
+        // Reserve only when space runs low. `reserve` allocates if an earlier body still uses this
+        // buffer.
         if self.buffer.capacity() - self.buffer.len() < READ_SIZE / 4 {
             self.buffer.reserve(READ_SIZE);
         }

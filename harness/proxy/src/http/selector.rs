@@ -19,9 +19,8 @@ pub fn lookup_header<'a>(headers: &'a [(String, String)], name: &str) -> Option<
 /// element is returned as a separate value.
 ///
 /// A [`Selector::Path`] holds either a whole pattern, such as `/files/{job}`, or the name of one
-/// path parameter, such as `message`. If it holds a name, the value comes from the first entry in
-/// `patterns` that matches the request's path and has that parameter. `patterns` usually contains
-/// the paths of the dependency's routes.
+/// path parameter, such as `message`. A name is looked up in `patterns`, which are usually the
+/// dependency's route paths. The first matching pattern with that parameter wins.
 pub fn lookup<'a>(
     selector: &Selector,
     request: &HttpRequest,

@@ -116,8 +116,7 @@ fn idempotent_state(request: &HttpRequest) -> Option<String> {
     is_idempotent.then(|| format!("{method} {path}?{query} {}", mask_timestamps(&body)))
 }
 
-/// Evaluates a selector. If the selector names a path parameter, the dependency's routes determine
-/// which part of the path that is.
+/// Evaluates a selector, using the dependency's routes to locate path parameters.
 fn select(
     manifest: &Manifest,
     dependency: &DependencyName,

@@ -1,5 +1,4 @@
-//! Tests for the state that a connection reuses between calls: its buffers, and the future that
-//! resolves when the proxy closes.
+//! Tests that a connection can reuse its buffers and its `closing` future between calls.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;

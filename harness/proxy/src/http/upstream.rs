@@ -14,7 +14,7 @@ use super::reader::{MAX_BODY_LEN, ReadError, Reader, StreamEnd};
 use crate::intercept::{CloseMode, Gate, ProxyContext};
 use crate::tls::{ReadHalf, Stream, WriteHalf};
 
-/// The connection to the dependency that belongs to one client connection.
+/// One client's connection to the dependency.
 ///
 /// The connection is opened only when the first call is forwarded. Otherwise the dependency's idle
 /// timeout could expire while the interceptor has paused that call. If the dependency closes the

@@ -1,10 +1,8 @@
 //! Closes a listener without resetting any client.
 //!
-//! Closing a listener resets any connections that the kernel has queued for `accept`. A client
-//! whose connection is reset cannot tell whether its request was read, whereas a client whose
-//! connection is refused knows that nothing was read. This module therefore blocks new TCP
-//! handshakes, lets pending handshakes finish, and accepts every queued connection before it closes
-//! the listener.
+//! Closing a listener resets the connections that wait for `accept`. After a reset, a client cannot
+//! tell whether its request was read. This module therefore blocks new handshakes and accepts all
+//! pending connections first.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -24,8 +22,7 @@ const SYN_RECV: &str = "03";
 /// Passes every queued connection to `on_accept`, and then closes the listener.
 pub(super) async fn drain(listener: TcpListener, mut on_accept: impl FnMut(TcpStream)) {
     let address = listener.local_addr().ok();
-    // Attach a socket filter that drops new handshakes. If the filter cannot be attached, a client
-    // that connects just as the listener closes may be reset.
+    // Attach a socket filter that drops new handshakes. If this fails, a late client may be reset.
     if kernel::drop_new_handshakes(&listener).is_ok()
         && let Some(SocketAddr::V4(address)) = address
     {

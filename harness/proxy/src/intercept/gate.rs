@@ -1,5 +1,5 @@
-//! A *gate* controls whether the data from one incarnation of a process may reach its dependencies.
-//! Once the gate is closed, nothing more is forwarded.
+//! A *gate* controls whether an incarnation's data may reach its dependencies. Once the gate is
+//! closed, nothing more is forwarded.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -17,8 +17,8 @@ use tokio::sync::watch;
 #[derive(Debug)]
 pub struct Gate {
     closed: watch::Sender<bool>,
-    /// The number of writes that are waiting for a socket. Writes that complete immediately are not
-    /// counted, because all connections would otherwise contend for this counter's lock.
+    /// The number of writes that are waiting for a socket. Immediate writes are not counted, to
+    /// avoid lock contention.
     active: watch::Sender<usize>,
     /// The gates of individual connections. Closing this gate closes them too.
     children: Mutex<Vec<Weak<Gate>>>,
@@ -95,8 +95,8 @@ impl Gate {
         let mut closed = pin!(self.closed());
         poll_fn(|cx| {
             {
-                // `close_now` blocks for as long as `is_closed` borrows the flag. The gate
-                // therefore cannot close between checking the flag and polling `write`.
+                // Borrowing the flag blocks `close_now`, so the gate cannot close while `write` is
+                // polled.
                 let is_closed = self.closed.borrow();
                 if *is_closed {
                     let extent = if active.is_some() {

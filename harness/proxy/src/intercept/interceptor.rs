@@ -13,10 +13,10 @@ use crate::call::QueueEffect;
 
 /// Decides what happens to each call and reply, and receives events from the proxies.
 ///
-/// A proxy invokes [`Self::before`] after it has read a complete request and before it forwards any
-/// of that request. It invokes [`Self::after`] after it has read the complete reply and before it
-/// delivers any of that reply. Both methods record the event immediately and return a future that
-/// resolves to the decision. While that future is pending, the call is *held*.
+/// A proxy invokes [`Self::before`] between reading a request and forwarding it. It invokes
+/// [`Self::after`] between reading a reply and delivering it. Both methods record the event
+/// immediately and return a future that resolves to the decision. While that future is pending, the
+/// call is *held*.
 ///
 /// If the client disconnects while its call is held, the proxy drops the future and invokes
 /// [`Self::on_abandoned`]. The exception is a call for which [`Self::is_delayed`] returns `true`.
@@ -119,8 +119,7 @@ pub trait Interceptor: Send + Sync + 'static {
         let _ = (caller, dependency, channel, payload);
     }
 
-    /// Reports an ID that is known not to belong to any message. An example is the ID of a database
-    /// row that the system created for a periodic job.
+    /// Reports an ID that belongs to no message, such as a periodic job's row ID.
     fn on_unrelated_id(&self, id: String) {
         drop(id);
     }
@@ -139,15 +138,14 @@ pub trait Interceptor: Send + Sync + 'static {
         Box::pin(async { false })
     }
 
-    /// Reports changes that `call` made to queues. Used for changes that the proxy detected only
-    /// after it had passed the call's reply to [`Self::after`].
+    /// Reports queue changes from `call` that the proxy detected only after invoking
+    /// [`Self::after`].
     fn on_queue_effects(&self, call: &Call, effects: &[QueueEffect]) {
         let _ = (call, effects);
     }
 
-    /// Reports whether the proxy was able to alter a call as the interceptor requested, for example
-    /// with [`RequestAction::RollBack`]. `Ok` describes what was done. `Err` explains why the call
-    /// was forwarded unchanged.
+    /// Reports the result of an action that alters a call, such as [`RequestAction::RollBack`].
+    /// `Ok` describes what was done. `Err` explains why the call was forwarded unchanged.
     fn on_mutation_result(&self, call: &Call, outcome: Result<&str, &str>) {
         let _ = (call, outcome);
     }

@@ -1,5 +1,5 @@
-//! The listener that the proxies of all protocols use. It accepts connections, assigns their IDs,
-//! and tracks them until both the client and the dependency have closed them.
+//! The listener for all proxies. It accepts connections, assigns their IDs, and tracks them until
+//! both sides have closed.
 
 use std::future::Future;
 use std::io;
@@ -34,8 +34,8 @@ pub struct ProxyContext {
 
 impl ProxyContext {
     /// Connects to the dependency. The connection is reported to the interceptor even if this
-    /// future is dropped. An unreported connection would still appear in the dependency's log,
-    /// where it would look like a client that bypassed the proxy.
+    /// future is dropped. Otherwise the dependency's log would suggest that a client bypassed the
+    /// proxy.
     ///
     /// # Errors
     /// Fails if the dependency is unreachable or the TLS handshake fails.

@@ -26,8 +26,7 @@ pub enum ProxyEvent {
     /// A reply. The flag is `false` if the client had already disconnected.
     After(CallId, Arc<Reply>, bool),
     Abandoned(CallId, Side),
-    /// The proxy asked whether this call is delayed to simulate a slow network, and the recorder
-    /// returned `true`.
+    /// The recorder returned `true` from [`Interceptor::is_delayed`] for this call.
     Delayed(CallId),
     /// A body was streamed. The fields are the side of the call, the body's length, its SHA-256
     /// digest, and whether it was complete.
@@ -149,7 +148,7 @@ impl Recorder {
         locked(&self.after).hold()
     }
 
-    /// Sets the function that decides what happens to calls that have no queued decision.
+    /// Sets the rule for calls that have no queued decision.
     pub fn rule_before(
         &self,
         rule: impl Fn(&Call) -> Option<BoxFuture<'static, RequestAction>> + Send + 'static,
@@ -157,7 +156,7 @@ impl Recorder {
         locked(&self.before).rule = Some(Box::new(rule));
     }
 
-    /// Sets the function that decides what happens to replies that have no queued decision.
+    /// Sets the rule for replies that have no queued decision.
     pub fn rule_after(
         &self,
         rule: impl Fn(&Reply) -> Option<BoxFuture<'static, ReplyAction>> + Send + 'static,

@@ -88,9 +88,8 @@ pub enum Interrupted {
 /// Waits for the interceptor's decision on a call. Meanwhile, buffers at most `read_ahead` further
 /// bytes from the client.
 ///
-/// Fails if the client disconnects first, unless the interceptor is delaying the call to simulate a
-/// slow network. In that case, this function keeps waiting, because the request counts as already
-/// sent.
+/// Fails if the client disconnects first. A call delayed by a slow-network fault counts as sent, so
+/// it keeps waiting.
 pub async fn await_decision(
     call: &Arc<Call>,
     context: &ConnectionContext,

@@ -1,13 +1,11 @@
 //! A TLS session over a borrowed socket.
 //!
-//! A typical TLS stream buffers data and sends it later. The proxy cannot allow that, because no
-//! data from a process may reach a dependency after the process was killed. In this module,
-//! encrypted data exists only inside the future that writes it, so dropping the future discards the
-//! data.
+//! A typical TLS stream buffers data and sends it later. Here, that could deliver a process's data
+//! after the process was killed. This module keeps encrypted data inside the write future, so
+//! dropping the future discards the data.
 //!
-//! Plaintext counts as written once the socket has accepted the whole TLS record that contains it.
-//! This is exactly the plaintext that the peer can read, because a partial record cannot be
-//! decrypted.
+//! Plaintext counts as written once the socket accepts its whole TLS record. The peer cannot
+//! decrypt a partial record.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -89,9 +87,8 @@ impl Session {
             let finished = state.finished;
             let mut reader = state.connection.reader();
             let is_closed = match io::BufRead::fill_buf(&mut reader) {
-                // Both the peer and the proxy have ended the TLS session. Keep waiting until the
-                // TCP connection closes, because the peer might only release the connection's
-                // resources at that point.
+                // Both sides have ended the TLS session. Wait for the TCP close, because the peer
+                // may hold resources until then.
                 Ok([]) if finished => true,
                 Ok(plain) => {
                     let count = plain.len().min(max_len);

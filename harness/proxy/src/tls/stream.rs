@@ -158,9 +158,8 @@ pub(super) async fn write_plain(socket: &TcpStream, mut bytes: &[u8]) -> io::Res
     Ok(())
 }
 
-/// Reads from the socket. If the read does not fill `buffer`, the socket has no more data. In that
-/// case, this function tells Tokio that the socket is not ready, which saves a system call that
-/// would return nothing.
+/// Reads from the socket. A short read means that the socket is empty. Marking the socket as not
+/// ready then saves Tokio a system call.
 fn read_plain(socket: &TcpStream, buffer: &mut BytesMut) -> io::Result<usize> {
     let spare = buffer.capacity() - buffer.len();
     let mut short = None;

@@ -13,9 +13,8 @@ use rustls::{DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 #[derive(Debug)]
 pub(super) struct Verifier {
     roots: RootCertStore,
-    /// Certificates that are accepted without verifying a chain. This allows a server to use a
-    /// self-signed certificate. Such a certificate is usually marked as a CA, and chain
-    /// verification rejects a server certificate that is marked as a CA.
+    /// Certificates that are accepted without verifying a chain. Self-signed server certificates
+    /// are usually marked as a CA, so chain verification would reject them.
     pinned: Vec<CertificateDer<'static>>,
     checks_name: bool,
     algorithms: WebPkiSupportedAlgorithms,

@@ -263,8 +263,8 @@ impl Command {
         }
     }
 
-    /// If the command is an idempotent write, returns a string that is the same whenever the write
-    /// is repeated. Timestamps in the arguments are masked, because they would differ.
+    /// Returns a string that identifies an idempotent write, or `None` for other commands.
+    /// Timestamps are masked, because they differ between repeats.
     pub(crate) fn idempotent_fingerprint(&self) -> Option<String> {
         let increments = self
             .arguments

@@ -204,8 +204,8 @@ impl RedisConnection {
         Ok(())
     }
 
-    /// If `command` logs in as the default user, returns the encoded command with the server's real
-    /// password substituted. The client can therefore log in with any password.
+    /// If `command` logs in as the default user, re-encodes it with the server's real password. The
+    /// client can therefore log in with any password.
     fn with_password(&self, command: &Command) -> Option<Vec<u8>> {
         let password = self.password.as_ref()?;
         let mut args = vec![command.name.as_bytes()];
@@ -346,9 +346,8 @@ impl RedisConnection {
         interrupted.map_or(Ok(()), |interrupted| Err(interrupted.into()))
     }
 
-    /// Wraps a Lua script in a transaction that takes a snapshot of the queues before and after the
-    /// script, and returns the encoded transaction. Returns `None` if the call is not a script or
-    /// cannot be wrapped.
+    /// Returns an encoded transaction that runs a Lua script between two queue snapshots. Returns
+    /// `None` if the call is not a script or cannot be wrapped.
     async fn wrap(&mut self, call: &Call, request_bytes: &[u8]) -> Option<Vec<u8>> {
         let request = call.request.get::<RedisRequest>()?;
         if request.transaction || self.session.is_watching || !request.commands[0].is_script() {
@@ -414,8 +413,7 @@ impl RedisConnection {
         }
     }
 
-    /// Handles the case in which the dependency closes the connection while a call is waiting for
-    /// its reply.
+    /// Handles a disconnect by the dependency during a call.
     async fn on_upstream_closed(&mut self, reason: String) -> CloseReason {
         let Some(call) = self.outstanding.take() else {
             return CloseReason::Upstream(reason);
@@ -501,8 +499,8 @@ impl RedisConnection {
             view,
             ..
         } = self;
-        // Drop the client's socket now, unless `needs_drain` is set. In that case, its remaining
-        // data must be read first, so that closing it does not send a reset.
+        // Keep the client's socket only if it needs draining. Closing it with unread data would
+        // send a reset.
         let mut client = needs_drain.then_some(client);
         let interceptor = &context.proxy.interceptor;
         if let Some(call) = &late {
@@ -562,8 +560,8 @@ fn next_frame(
     Ok(Some((frame, value)))
 }
 
-/// Returns the reply to send to the client. A script that was wrapped in a transaction gets several
-/// replies from the server, and this function returns `None` until the last one has arrived.
+/// Returns the reply to send to the client. A wrapped script gets several replies, and only the
+/// last one yields `Some`.
 fn client_reply(
     script: Option<&mut Script>,
     response: (Bytes, RespValue),

@@ -315,9 +315,8 @@ pub(crate) fn part_ids(
 
 /// Returns the queue message ID for a part that refers to a stream entry.
 ///
-/// If the manifest does not declare the part's consumer group, the ID is built from a declared
-/// group of the same stream. That is safe, because the entry belongs to the same message in every
-/// group.
+/// If the part's consumer group is undeclared, uses any declared group of the stream. The entry
+/// belongs to the same message in every group.
 fn entry_message_id(
     manifest: &Manifest,
     dependency: &DependencyName,

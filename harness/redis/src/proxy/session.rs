@@ -13,8 +13,8 @@ pub(super) enum Handling {
     /// The command and its reply are forwarded. The command is not reported as a call, because it
     /// does not read or change any data by itself.
     PassThrough(Command),
-    /// The command is forwarded without waiting for a reply, because the server confirms it in the
-    /// same way that it sends pub/sub messages.
+    /// The command is forwarded without waiting for a reply. Its confirmation arrives like a
+    /// pub/sub message.
     Subscription(Command),
     /// The command is rejected with this error message. If it were forwarded, the proxy could no
     /// longer match replies to commands.

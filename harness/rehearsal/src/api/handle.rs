@@ -1,9 +1,8 @@
 //! The handle through which the test author's code drives a scenario.
 //!
 //! The scenario runner owns the scenario's state ([`ScenarioWorld`]), so it can clean up no matter
-//! what the test does. The handle only sends requests, and [`serve`] applies them to that state. As
-//! a result, test code never receives a harness error, and so cannot ignore one or mistake it for a
-//! failed assertion.
+//! what the test does. The handle only sends requests, and [`serve`] applies them to that state.
+//! Test code therefore never receives a harness error and cannot ignore one.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
@@ -151,9 +150,8 @@ impl Rehearsal {
         self.call(async |world| {
             let live = world.wait_until_idle().await?.history();
             // Read the history file, because the in-memory history may have dropped entries. The
-            // scenario is still running, so the file lacks its closing entry and `read_partial`
-            // reports it as truncated. That is only an error if the file ends before the newest
-            // entry in memory.
+            // file of a running scenario always looks truncated. Fail only if the file lacks the
+            // newest entry.
             let last = live.last();
             let (entries, truncation) =
                 history::read_partial(live.path()).map_err(StepError::harness_error)?;

@@ -19,8 +19,8 @@ pub enum Mask {
 }
 
 impl Mask {
-    /// Returns the strictest mask that makes `one` and `other`, the rows from two runs, compare
-    /// equal. The mask includes only columns for which `is_selected` returns true.
+    /// Given the rows from two runs, returns the strictest mask under which they are equal. The
+    /// mask covers only the selected columns.
     pub fn common(one: &[Value], other: &[Value], is_selected: &dyn Fn(&str) -> bool) -> Self {
         let names = names(one.iter().chain(other)).into_iter();
         let members = names.filter(|name| is_selected(name)).filter_map(|name| {
@@ -83,9 +83,8 @@ impl Mask {
     }
 }
 
-/// Finds the columns that contain a secret, and replaces all of their values with [`ANY`].
-/// Otherwise the expected rows would contain redacted text, which would never match the real value
-/// in a later run.
+/// Replaces every value in a secret column with [`ANY`]. A redacted value would never match the
+/// real value in a later run.
 pub fn without_secrets(lines: &[String], redactor: &Redactor) -> Vec<String> {
     let rows = lines.iter().filter_map(|it| serde_json::from_str(it).ok());
     let rows: Vec<Value> = rows.collect();

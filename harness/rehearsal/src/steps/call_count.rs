@@ -55,8 +55,7 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
     ]
 }
 
-/// If this step counts attempted calls (including failed ones), returns the dependencies that those
-/// calls go to.
+/// Returns the target dependencies if this step counts call attempts, including failed ones.
 pub(super) fn counted_dependencies(
     manifest: &Manifest,
     expression: &str,
@@ -94,8 +93,7 @@ pub(super) fn counted_dependencies(
     attempted_dependencies(manifest, &stages)
 }
 
-/// If `total` counts attempted calls (including failed ones), returns the dependencies that those
-/// calls go to.
+/// Returns the target dependencies if `total` counts call attempts, including failed ones.
 pub(super) fn total_dependencies(manifest: &Manifest, total: &str) -> Vec<DependencyName> {
     attempted_dependencies(manifest, &stages_of_total(manifest, total))
 }

@@ -40,9 +40,8 @@ impl Count {
         ))
     }
 
-    /// Returns a row for the table of expected and actual values. A row counts as a match only if
-    /// its two values are equal. So if `actual` is within the expected range, the range is used for
-    /// both values.
+    /// Returns a row of expected and actual values. If `actual` is in range, both values show the
+    /// range, so the row counts as a match.
     pub(super) fn row(self, name: &str, actual: i64) -> Row {
         if (self.min..=self.max).contains(&actual) && self.min != self.max {
             return Row::new(format!("{name} (actual: {actual})"), self, self);

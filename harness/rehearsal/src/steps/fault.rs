@@ -245,9 +245,8 @@ fn parse_hold(
     awaited: MessageName,
     stage: StageName,
 ) -> Result<(Fault, MessageName), StepError> {
-    // If the process waits for its own message at one of its own stages, it may already have
-    // reached that stage itself. That earlier hit must not release the process, so only future hits
-    // count.
+    // The held process may already have reached the awaited stage with this message. Count only
+    // future hits then, or the hold would end immediately.
     let is_same_process =
         awaited == held_message && manifest.stages[&stage].roles.contains(&process.role);
     let effect = Effect::Hold(Some(HoldCondition {

@@ -7,8 +7,7 @@ use rehearsal_checker::history::{Conclusion, Entry};
 use rehearsal_checker::timeline;
 use rehearsal_gherkin::{Evidence, Exit, ScenarioOutcome, Warning};
 
-/// Converts the verdict from running a scenario's steps to the `Conclusion` that is recorded in the
-/// history.
+/// Converts the steps' verdict to a `Conclusion` for the history.
 pub(super) fn conclusion(verdict: Exit) -> Conclusion {
     match verdict {
         Exit::Passed => Conclusion::Passed,
@@ -127,8 +126,7 @@ fn count_violations(violations: &[Violation]) -> Vec<(Violation, usize)> {
 fn limit_per_rule(all: impl Iterator<Item = (Violation, usize)>) -> Vec<(Violation, usize)> {
     const MAX_PER_RULE: usize = 20;
     let mut kept = Vec::new();
-    // Maps each rule to its number of violations and to the index in `kept` of its last reported
-    // violation.
+    // For each rule: the number of violations, and the index of the last one in `kept`.
     let mut per_rule: IndexMap<Rule, (usize, usize)> = IndexMap::new();
     for one in all {
         let (count, last) = per_rule.entry(one.0.rule).or_default();

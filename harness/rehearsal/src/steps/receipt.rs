@@ -91,8 +91,8 @@ fn received_after(entries: &[Entry], role: &RoleName, signal_name: &str) -> (usi
     (signaled.len(), None)
 }
 
-/// Returns how many receipt handles were used to delete or release a message. If a handle was then
-/// used again, also returns the sequence numbers of both uses.
+/// Counts the receipt handles that deleted or released a message. If a handle was reused, also
+/// returns the sequence numbers of both uses.
 fn find_reused_receipt(entries: &[Entry]) -> (usize, Option<(u64, u64)>) {
     let mut closed: std::collections::BTreeMap<&str, u64> = std::collections::BTreeMap::new();
     for entry in entries {

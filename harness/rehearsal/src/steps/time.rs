@@ -104,8 +104,7 @@ impl Bound {
     }
 }
 
-/// The time that a message took to reach the later stage, measured from when it last reached the
-/// earlier stage.
+/// The time from a message's latest visit to the earlier stage until it reached the later stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Gap {
     from: u64,
@@ -116,8 +115,7 @@ struct Gap {
 /// The intervals between two stages for one message.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Intervals {
-    /// The sequence number and time (in microseconds) of the history entry in which the message
-    /// last reached the earlier stage.
+    /// When the message last reached the earlier stage, as `(sequence number, microseconds)`.
     earlier: Option<(u64, u64)>,
     gaps: Vec<Gap>,
 }

@@ -119,8 +119,8 @@ async fn check_per_message(
     Ok(())
 }
 
-/// Checks how often each message was delivered. A delivery counts even if the harness only learned
-/// afterward which message it belonged to.
+/// Checks how often each message was delivered. This includes deliveries that were matched to their
+/// message later.
 async fn check_deliveries(
     world: &mut ScenarioWorld,
     messages: Messages,
@@ -145,10 +145,9 @@ async fn check_deliveries(
 
 /// Checks that the harness can measure `total` if it counts queue messages.
 ///
-/// A manifest that sets `background.settle` and defines no queues may describe a system whose
-/// broker has no proxy. The total would then be zero no matter what the broker contains, so this
-/// check fails. Without `settle`, a manifest with no queues describes a system that has none, so
-/// zero is correct.
+/// A manifest with `background.settle` but no queues may have a broker without a proxy. The total
+/// would always be zero, so this check fails. Without `settle`, the system has no queues and zero
+/// is correct.
 fn check_observable(world: &ScenarioWorld, total: &str) -> StepResult {
     let queue_totals = [
         built_in_totals::LEFT_IN_QUEUE,

@@ -10,8 +10,7 @@ use rehearsal_gherkin::{StepDefinition, StepError, StepKind};
 use super::parameters::Occurrences;
 use super::{Messages, ScenarioWorld, Step, StepResult, ensure};
 
-/// The polling interval for conditions that no event announces, such as the value of an
-/// observation.
+/// How often to poll a condition that produces no event, such as an observation's value.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) fn definitions() -> Vec<Step> {

@@ -45,11 +45,10 @@ pub struct ScenarioWorld {
     last_snapshot: Option<Snapshot>,
     last_command: Option<OperatorOutput>,
     client_responses: Vec<ClientResponse>,
-    /// The dependencies for which some step in this scenario counts attempted calls, including
-    /// failed ones.
+    /// The dependencies whose call attempts are counted by a step.
     counted: BTreeSet<DependencyName>,
-    /// The dependencies that had an outage of refused connections. The refused attempts are missing
-    /// from the history, because they never reached a proxy.
+    /// The dependencies that refused connections during an outage. Those attempts never reached a
+    /// proxy, so the history lacks them.
     refused_dependencies: BTreeSet<DependencyName>,
     /// Whether custom Rust code ran, in which case the scenario was not fully checked in advance.
     has_custom_code: bool,
@@ -123,9 +122,8 @@ impl ScenarioWorld {
 
     /// Checks that every attempt to call these dependencies was recorded.
     ///
-    /// Refused connections are not recorded. So if a later step counts calls, the harness normally
-    /// resets connections instead of refusing them. This does not work when Rust code runs the
-    /// counting step, because the harness cannot see that step in advance.
+    /// Refused connections are not recorded, so the harness resets them instead if a later step
+    /// counts calls. However, the harness cannot foresee steps that Rust code runs.
     pub(super) fn check_attempts_recorded(
         &self,
         counted: &[DependencyName],
@@ -174,9 +172,8 @@ impl ScenarioWorld {
         }
     }
 
-    /// Checks that the messages were declared and, if `expected` includes zero, that they were also
-    /// submitted. A count of zero would be trivially correct for a message that was never
-    /// submitted.
+    /// Checks that the messages were declared. If `expected` includes zero, they must also be
+    /// submitted, or the assertion would pass trivially.
     pub(super) async fn check_countable(
         &mut self,
         messages: &[MessageName],
@@ -350,8 +347,8 @@ impl ScenarioWorld {
         })
     }
 
-    /// Returns the sequence numbers of the history entries in which the stage `target` was reached.
-    /// If `subject` is given, returns only the entries for that message.
+    /// Returns the sequence numbers of the history entries for the stage `target`. If `subject` is
+    /// given, returns only the entries for that message.
     pub(super) fn stage_hits(&self, target: &StageName, subject: Option<&MessageName>) -> Vec<u64> {
         self.find_entries(|event| {
             matches!(event, Event::Stage { stage, message, .. }
@@ -443,8 +440,8 @@ impl ScenarioWorld {
             let definition = self.manifest().totals.get(name);
             let always = definition.and_then(|definition| definition.always);
             for (label, value) in values {
-                // Omit a total that has the constant value that the manifest requires (`always`),
-                // because it adds nothing to the report.
+                // Omit a total that equals its `always` value, because it adds nothing to the
+                // report.
                 if always == Some(*value) {
                     continue;
                 }

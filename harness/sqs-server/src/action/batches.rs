@@ -190,8 +190,8 @@ impl ReceiptEntry {
     }
 }
 
-/// Applies `act` to each entry. Returns the batch response, and the values that `act` returned for
-/// successful entries. The caller writes those values to the journal.
+/// Applies `act` to each entry. Returns the batch response and the successful results, which the
+/// caller writes to the journal.
 fn for_each_entry<D>(
     entries: &[ReceiptEntry],
     mut act: impl FnMut(&ReceiptEntry) -> Result<D, ApiError>,

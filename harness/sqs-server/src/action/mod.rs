@@ -43,8 +43,8 @@ impl Client {
 pub(crate) struct ActionResponse {
     /// The JSON body.
     pub(crate) body: Vec<u8>,
-    /// The actual outcome of each deletion that `body` reports as successful, separated by commas.
-    /// As in SQS, a deletion can be reported as successful without deleting anything.
+    /// The real outcomes of the successful deletions in `body`, separated by commas. As in SQS, a
+    /// successful deletion may delete nothing.
     pub(crate) deletions: Option<String>,
 }
 

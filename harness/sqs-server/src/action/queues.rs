@@ -112,9 +112,8 @@ pub(super) struct ListSources {
     next_token: Option<String>,
 }
 
-/// The response to `ListDeadLetterSourceQueues`. It differs from other responses in two ways: the
-/// list is included even if it is empty, and the field name `queueUrls` starts with a lower-case
-/// letter.
+/// The response to `ListDeadLetterSourceQueues`. Unlike other responses, it includes an empty list
+/// and has a field that starts in lower case.
 #[derive(Debug, Serialize)]
 pub(super) struct Sources {
     #[serde(rename = "queueUrls")]

@@ -56,8 +56,8 @@ struct ReceivedMessage<'a> {
     message_attributes: BTreeMap<&'a str, Value>,
 }
 
-/// The system attributes that a client can request. The last three are for FIFO queues, although a
-/// message in a standard queue also has `MessageGroupId` if the sender set it.
+/// The system attributes that a client can request. The last three are for FIFO queues, but
+/// standard queues also support `MessageGroupId`.
 const SYSTEM_ATTRIBUTES: [&str; 9] = [
     "AWSTraceHeader",
     "ApproximateFirstReceiveTimestamp",

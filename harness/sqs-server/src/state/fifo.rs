@@ -2,6 +2,8 @@
 //!
 //! A group is *open* if its first message is visible and none of its messages is in flight. A
 //! receive only takes messages from open groups, starting with each group's first message.
+//!
+//! A message's *key* is its number in the queue. Later messages have higher keys.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -28,7 +30,7 @@ pub(super) struct Fifo {
     numbered: u64,
     #[serde(skip)]
     groups: BTreeMap<String, Group>,
-    /// The names of the open groups, indexed by the queue's key for each group's first message.
+    /// The names of the open groups, by the key of their first message.
     #[serde(skip)]
     open: BTreeMap<u64, String>,
 }
@@ -65,8 +67,8 @@ impl Fifo {
         self.sent.put(id, sent, now);
     }
 
-    /// Ends the deduplication window of a message early. Returns `false` if the message is not
-    /// being remembered for deduplication.
+    /// Ends the deduplication window of a message early. Returns `false` if it has no active
+    /// window.
     pub(super) fn forget_sent(&mut self, message: Uuid) -> bool {
         self.sent.forget(|sent| sent.id == message)
     }
@@ -131,8 +133,7 @@ impl Fifo {
         })
     }
 
-    /// Returns the first open group whose first message has a key greater than `key`. The result is
-    /// that message's key and the group's name.
+    /// Returns the next open group after `key`, as `(first message's key, group name)`.
     pub(super) fn open_after(&self, key: u64) -> Option<(u64, &str)> {
         let mut following = self.open.range((Excluded(key), Unbounded));
         following.next().map(|(key, group)| (*key, group.as_str()))
@@ -149,8 +150,8 @@ impl Fifo {
 #[derive(Debug, Serialize, Deserialize)]
 struct ExpiringMap<T> {
     by_id: BTreeMap<String, (Timestamp, T)>,
-    /// The time and ID of each insertion, oldest first. If an ID was inserted again later, its
-    /// older entry has a different time than `by_id` and is ignored.
+    /// The time and ID of each insertion, oldest first. Reinserting an ID leaves a stale entry
+    /// here. An entry is stale if its time differs from the time in `by_id`.
     ages: VecDeque<(Timestamp, String)>,
 }
 

@@ -2,10 +2,9 @@
 //! in the current time. A test can therefore skip twelve hours instantly, and a journal can be
 //! replayed exactly.
 //!
-//! Every operation first *advances* the state to the current time: it applies, in chronological
-//! order, the events that have become due, such as the end of a visibility timeout. Advancing in
-//! one large step gives the same result as advancing in many small steps, so replaying a journal
-//! reproduces the same state.
+//! Every operation first *advances* the state to the current time. This applies all due events in
+//! order, such as the end of a visibility timeout. One large step gives the same result as many
+//! small steps, so a replay is exact.
 //!
 //! Error messages imitate the wording of AWS.
 
@@ -152,8 +151,8 @@ impl QueueStore {
 
     /// Applies the events that are due by `now` in one queue and in all move tasks.
     pub(crate) fn advance(&mut self, name: &str, now: Timestamp) {
-        // Advance the move tasks first. A task may have moved messages at earlier times, and those
-        // moves must be applied before the queue is advanced to `now`.
+        // Advance the move tasks first, because their earlier moves must reach the queue before
+        // `now`.
         self.advance_move_tasks(now);
         if let Some(queue) = self.queues.get_mut(name) {
             queue.advance(now);
@@ -172,8 +171,7 @@ impl QueueStore {
         }
     }
 
-    /// Returns the next time at which a message may become visible in this queue, because a delay
-    /// or visibility timeout ends or a move task runs.
+    /// Returns when this queue's next delay or visibility timeout ends, or a move task next runs.
     pub(crate) fn next_due(&self, name: &str) -> Option<Timestamp> {
         let queue = self.queues.get(name).and_then(Queue::next_due);
         queue.into_iter().chain(self.next_move_due()).min()
@@ -387,8 +385,7 @@ impl QueueStore {
             ));
         }
         if was_full && queue.in_flight() < limit {
-            // The queue is below the in-flight limit again, so wake a long poll that was waiting
-            // because of that limit.
+            // The queue is below the in-flight limit again, so wake a blocked long poll.
             queue.newly_visible += 1;
         }
         Ok(deletion)
@@ -663,8 +660,8 @@ impl QueueStore {
             .then(|| (name.to_owned(), redrive.max_receive_count))
     }
 
-    /// Adds messages to the dead-letter queue `target`, and records that they came from the queue
-    /// with the ARN `source`.
+    /// Adds messages to the dead-letter queue `target`. `source` is the ARN of their previous
+    /// queue.
     fn dead_letter(&mut self, target: &str, source: &str, dead: Vec<Message>, now: Timestamp) {
         let Some(queue) = self.queues.get_mut(target) else {
             return;

@@ -533,8 +533,7 @@ impl Queue {
         }
     }
 
-    /// Ends the deduplication window of a message. Returns `false` if the message is not being
-    /// remembered for deduplication.
+    /// Ends the deduplication window of a message. Returns `false` if it has no active window.
     pub(super) fn forget_sent(&mut self, message: Uuid) -> bool {
         let fifo = self.fifo.as_mut();
         fifo.is_some_and(|fifo| fifo.forget_sent(message))
@@ -552,8 +551,7 @@ pub(super) struct ReceiveBatch {
     current_group: Option<(String, u64)>,
     /// The groups that this receive has already visited.
     visited: BTreeSet<String>,
-    /// The key of the first message in the most recently visited group. The search for the next
-    /// group starts after this key.
+    /// The search for the next group starts after this message key.
     after: u64,
 }
 

@@ -1,5 +1,5 @@
-//! Uses an SQS reply to determine which messages were sent, delivered or deleted, or had their
-//! visibility timeout changed. Failed batch entries are ignored.
+//! Finds the sends, deliveries, deletions and visibility changes that an SQS reply confirms. Failed
+//! batch entries are ignored.
 
 use rehearsal_proxy::call::{ConfirmedEffect, IdCandidate};
 use serde_json::Value;
@@ -85,8 +85,7 @@ fn was_kept(reply: &SqsReply, index: usize) -> Option<bool> {
     match reply.deletions.get(index)? {
         Deletion::Deleted => Some(false),
         Deletion::Kept => Some(true),
-        // The outcome is unknown, because an earlier call whose reply was lost may have deleted the
-        // message.
+        // The outcome is unknown. An earlier call may have deleted the message and lost its reply.
         Deletion::Gone => None,
     }
 }

@@ -1,8 +1,7 @@
 //! The SQS proxy: the HTTP proxy with support for the SQS JSON protocol.
 //!
-//! Each HTTP request is recorded as one call, even if it is a retry. The call includes the SDK's
-//! invocation ID, which stays the same across retries, so a retry can be distinguished from a new
-//! request.
+//! Each HTTP request is recorded as one call, even if it is a retry. Retries can be recognized
+//! because they share the SDK's invocation ID.
 //!
 //! Queue URLs, names and ARNs are rewritten in both directions. Clients see the proxy's address and
 //! the queue names that they chose. The server sees its own address and queue names with a

@@ -48,7 +48,7 @@ impl Origin {
 /// matches both `QueueUrl` and `queueUrls`.
 const MARKERS: [&str; 3] = ["ueueUrl", "QueueName", "arn:"];
 
-/// The message attribute that holds the ARN of the queue that a dead-lettered message came from.
+/// The attribute that holds the ARN of a dead letter's source queue.
 const SOURCE_ARN_ATTRIBUTE: &str = "DeadLetterQueueSourceArn";
 
 /// The way a JSON field refers to queues.

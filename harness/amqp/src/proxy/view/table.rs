@@ -61,8 +61,8 @@ pub(super) struct QueueTotals {
 pub(super) struct MessageTable {
     messages: Vec<QueuedMessage>,
     counts: IndexMap<String, QueueTotals>,
-    /// An index for `first_per_state`. Each tuple contains a message's fingerprint, the position of
-    /// its queue in `counts`, its `MessageState::kind` and its position in `messages`.
+    /// An index for `first_per_state`. Each tuple is (fingerprint, queue index in `counts`,
+    /// `MessageState::kind`, index in `messages`).
     sorted: BTreeSet<(u64, usize, u8, usize)>,
     /// Maps the hash of a body to the first message that had this body. The body is converted to
     /// text before it is hashed.

@@ -114,8 +114,7 @@ fn writes_without_job(ledger: &Ledger) -> Option<Finding> {
     })
 }
 
-/// The occasions on which a role reached a given stage for a message that was never delivered to
-/// that role.
+/// The times that a role reached one stage without having received the message.
 struct UndeliveredHits<'e> {
     dependency: &'e DependencyName,
     seqs: Vec<u64>,
@@ -132,8 +131,8 @@ impl<'e> UndeliveredHits<'e> {
     }
 }
 
-/// Detects a role that reached a stage for a message that the role never received. Roles that
-/// received no messages at all are ignored.
+/// Detects a role that reached a stage without having received the message. Ignores roles that
+/// received no messages at all.
 ///
 /// This check applies only to databases that have no selectors under `messages.correlate`. For such
 /// a database, the harness compares every value in a call with the known job IDs, so an unrelated

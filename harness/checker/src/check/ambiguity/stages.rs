@@ -55,9 +55,8 @@ impl<'e> StageHits<'e> {
     }
 }
 
-/// Detects that a terminal stage was reached but the harness could not tell for which message. This
-/// is reported only if some message looks unfinished, because the stage may have been reached for
-/// that message.
+/// Detects a terminal stage that was reached for an unknown message. This matters only if some
+/// message looks unfinished, because it could be that unknown message.
 fn unattributed_terminal_hits(
     evidence: Evidence<'_>,
     ledger: &Ledger,
@@ -84,8 +83,7 @@ fn unattributed_terminal_hits(
         .collect()
 }
 
-/// Detects a total that the system reports as positive, although the harness never saw any of the
-/// stages that increase the total.
+/// Detects a positive reported total whose `add` stages were never reached.
 fn unobserved_totals(evidence: Evidence<'_>, stages: &StageHits<'_>) -> Vec<Finding> {
     let snapshot = last_snapshot(evidence);
     evidence
@@ -284,8 +282,7 @@ fn unmatched_terminal_stages(
         .collect()
 }
 
-/// Returns the stages in `terminals` whose pattern almost matches the call that `caller`,
-/// `dependency` and `actions` describe.
+/// Returns the stages in `terminals` whose pattern almost matches the given call.
 fn similar_stages<'e>(
     evidence: Evidence<'_>,
     terminals: &[&'e StageName],

@@ -1,5 +1,4 @@
-//! Finds *forks*. A fork is a job that was sent to several queues, although the manifest does not
-//! say which terminal state belongs to which queue.
+//! Finds *forks*. A job is a fork if it went to several queues that lack separate terminal states.
 //!
 //! The checker cannot give a verdict on a fork. If one consumer finished the job, the checker would
 //! not notice that another queue had lost its copy. The checker could also wrongly report that a
@@ -50,8 +49,7 @@ fn ambiguous_subscriber(
     ))
 }
 
-/// Reports the first job that was sent to several queues, one of which has no terminal state in the
-/// manifest.
+/// Reports the first fork.
 fn undeclared_subscriber(evidence: Evidence<'_>, ledger: &Ledger) -> Option<Finding> {
     let manifest = evidence.manifest;
     let mut accounts = ledger.accounts.iter();
@@ -61,9 +59,8 @@ fn undeclared_subscriber(evidence: Evidence<'_>, ledger: &Ledger) -> Option<Find
     let hops = Hops::new(evidence, ledger);
     let (message, fork) = ledger.accounts.keys().find_map(|message| {
         let fork = Fork::find(evidence, ledger, &hops, message)?;
-        // If the manifest sets `early_delete: off`, all queues are allowed to share one terminal
-        // state. Report the fork anyway if it could be the reason why the job finished more than
-        // once.
+        // With `early_delete: off`, all queues may share one terminal state. Still report a fork
+        // that could have made the job finish twice.
         let is_allowed = manifest.findings.early_delete == Level::Off
             && !fork.explains(ledger.subscriber_accounts_of(message).next()?.account);
         (!is_allowed).then_some((message, fork))
@@ -95,11 +92,11 @@ fn may_have_forks(manifest: &Manifest) -> bool {
     !manifest.terminal.is_empty() && queues.nth(1).is_some()
 }
 
-/// A job that was sent to several queues in parallel. At least one of the queues has no declared
-/// subscriber.
+/// A job that was sent to several queues in parallel. At least one queue is not listed in any
+/// `subscriber` key.
 pub(in crate::check) struct Fork<'h> {
-    /// Two sends for which [`Job::are_parallel`] is true. The first one went to a queue that has no
-    /// declared subscriber, and its queue message was later deleted.
+    /// Two parallel sends (see [`Job::are_parallel`]). The first went to a queue that no
+    /// `subscriber` key lists, and that copy was later deleted.
     sends: [&'h SendRecord<'h>; 2],
     /// Whether more than one of the queues has a consumer that could finish the job. See
     /// [`Job::can_finish`].
@@ -149,9 +146,8 @@ impl<'h> Fork<'h> {
     /// Returns whether the job finished more than once and this fork could be the reason. That is
     /// possible if the consumers of several queues can each finish the job.
     ///
-    /// The job may have finished more times than there are queues, and this method does not check
-    /// for that. If a consumer repeats its final write and another write happens in between, that
-    /// one consumer can be counted as finishing twice.
+    /// The job may even finish more times than there are queues. One consumer can count twice if it
+    /// repeats its final write after another write.
     pub(in crate::check) fn explains(&self, account: &Account) -> bool {
         let mut generation = 0..account.generations.len().max(1);
         self.several_can_finish
@@ -196,8 +192,7 @@ impl Job<'_> {
             && is_work_queue(other)
     }
 
-    /// Returns whether the queue that received `own` needs a separate terminal state from the queue
-    /// that received `other`.
+    /// Returns whether the destination queues of `own` and `other` need separate terminal states.
     ///
     /// If different calls made the two sends, the queues could instead be consecutive steps of a
     /// pipeline. This method therefore requires more evidence in that case.
@@ -243,8 +238,8 @@ impl Job<'_> {
         receives.filter_map(|it| Some(&it.receiver.incarnation()?.role))
     }
 
-    /// Returns whether the consumer of the queue message from `send` could finish the job. This is
-    /// true if the consumer's role has a terminal stage, or if that role later forwarded the job.
+    /// Returns whether a receiver of `send` could finish the job. It could if its role has a
+    /// terminal stage or later forwarded the job.
     fn can_finish(&self, send: &SendRecord<'_>) -> bool {
         let manifest = self.evidence.manifest;
         self.receivers(send).any(|role| {

@@ -4,9 +4,9 @@
 //! A queue message belongs to the subscriber that owns the queue. A terminal state belongs to the
 //! subscriber named by its `subscriber` key.
 //!
-//! Other sends and stages do not identify a subscriber. Such an event gets the subscriber of the
-//! queue message that the calling process had received earlier. Retries, forwarded messages and
-//! dead letters therefore stay with their original subscriber.
+//! Other sends and stages inherit their subscriber from a queue message that the caller received
+//! earlier. Retries, forwarded messages and dead letters therefore stay with their original
+//! subscriber.
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::{CallId, DependencyName, Incarnation, MessageName};
@@ -155,8 +155,7 @@ impl Subscribers {
 
 #[derive(Clone, Debug)]
 struct Split {
-    /// The events that belong to no subscriber, such as events that happened before the job was
-    /// sent to the subscribers.
+    /// The events that belong to no subscriber, such as those before the fan-out.
     shared: Account,
     is_fanned_out: bool,
     /// The account of each subscriber, with the subscriber's index.
@@ -210,8 +209,8 @@ fn split_account(
         .chain(delivered)
         .chain(stage_hits)
         .collect();
-    // If the harness did not see a send, that send has the same sequence number as the first
-    // delivery of its queue message. The sort is stable, so the send stays before the delivery.
+    // An unobserved send shares the sequence number of its first delivery. The sort is stable, so
+    // the send stays before the delivery.
     steps.sort_by_key(|(at, _)| *at);
     let mut splitter = Splitter {
         evidence,
@@ -413,8 +412,8 @@ impl<'a> Splitter<'a> {
     /// cases:
     ///
     /// - The sender finished the job itself after it had started sending to the subscribers.
-    /// - The sender has not deleted the queue message in which it received the job, so it can
-    ///   still send the job to the remaining subscribers.
+    /// - The sender has not deleted its own queue message, so it can still send the job to the
+    ///   remaining subscribers.
     fn may_skip_subscribers(&self) -> bool {
         let (shared, job) = (&self.split.shared, self.job);
         let parts = self.split.parts.iter();

@@ -18,9 +18,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         return Vec::new();
     };
     let since = entries[observing].seq;
-    // A job counts as finished if all of its subscribers finished it before the observation period.
-    // It is also enough that the subscribers involved in the event had finished it. `concerns`
-    // selects those subscribers.
+    // A job counts as finished if its subscribers finished it before the observation period. Either
+    // all subscribers must have done so, or all that `concerns` selects.
     let is_finished = |message: &Option<_>, concerns: &dyn Fn(&Account) -> bool| {
         let all_finished = |filter: &dyn Fn(&SubscriberAccount<'_>) -> bool| {
             let views = message

@@ -1,6 +1,8 @@
 //! Rule `concurrency-not-restored`: reports a live consumer that has not returned to its configured
-//! concurrency by the end of the run. The rule applies only if the last mode that the system
-//! reported is the one that the manifest names in `consumption.normal`.
+//! concurrency by the end of the run.
+//!
+//! A system can report a consumption mode, such as throttled. The rule applies only if the run ends
+//! in the normal mode (`consumption.normal`).
 //!
 //! A consumer's concurrency is the number of messages that it requested in its last poll, plus the
 //! number of messages that it already had in flight.
@@ -50,10 +52,8 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
                 .iter()
                 .rev()
                 .find(|poll| poll.incarnation == *incarnation)?;
-            // The harness stops counting a message as in flight as soon as the queue confirms that
-            // the message was deleted. The process sees that confirmation later, so it may still
-            // count the message when it decides how many more to request. Use `peak_in_flight` to
-            // allow for this delay.
+            // The process learns of a deletion later than the harness does, so it may still count a
+            // deleted message. Use `peak_in_flight` to allow for this delay.
             let concurrency = poll.max_messages as usize + poll.peak_in_flight;
             let is_wrong = poll.max_messages > *configured
                 || (concurrency < *configured as usize && poll.max_messages < MAX_BATCH_SIZE);

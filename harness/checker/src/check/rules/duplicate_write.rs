@@ -59,8 +59,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     violations
 }
 
-/// Reports a job that reached a terminal state without first making an external write that the
-/// state requires. A replayed job does not have to repeat a write that it made before the replay.
+/// Reports a job that finished without a required external write. A replayed job does not have to
+/// repeat its earlier writes.
 fn missing_writes(
     evidence: Evidence<'_>,
     (message, account): (&MessageName, &Account),

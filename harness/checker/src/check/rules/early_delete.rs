@@ -15,9 +15,8 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
         return Vec::new();
     }
     let hops = LazyCell::new(|| Hops::new(evidence, ledger));
-    // Returns the account in which to look for a send that forwarded the job. If the deleted queue
-    // message belongs to no subscriber, a send to any subscriber counts, so use the account of the
-    // whole job.
+    // Selects the account to search for a forwarding send. If `view` has no subscriber, any send
+    // counts, so search the whole job.
     let forwarding_account = |view: &SubscriberAccount<'l>| match view.subscriber {
         Some(_) => view.account,
         None => &ledger.accounts[view.message],
@@ -51,9 +50,8 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
     };
     let mut views: Vec<SubscriberAccount<'l>> =
         ledger.subscriber_accounts().filter(has_early).collect();
-    // If an early delete actually lost a job, do not also report the jobs that were forwarded after
-    // the delete and so survived. The same bug causes all of these violations, and the lost job
-    // shows it most clearly.
+    // If an early delete lost a job, omit the jobs that survived through a late forward. They have
+    // the same bug, and the lost job shows it best.
     let is_lost =
         |view: &SubscriberAccount<'_>| view.is_unsettled() && view.account.undeleted().is_empty();
     if views.iter().any(is_lost) {
@@ -86,8 +84,7 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
 /// Returns whether the job was finished or parked before the deletion. Finishing in the same
 /// transaction as the deletion also counts.
 ///
-/// If the deleted queue message was sent after a replay, a terminal state from before that replay
-/// does not count.
+/// If a replay came before the send, terminal states from before the replay do not count.
 fn has_finished(account: &Account, deletion: &Deletion) -> bool {
     if account.terminal_calls.contains(&deletion.call) {
         return true;

@@ -1,8 +1,8 @@
 //! Rule `finished-dead-letter`: reports a message that is in a dead-letter queue although its job
 //! has finished. An operator who finds that message might run the job again.
 //!
-//! A queue reports how many messages it holds, but not which ones. The rule therefore reports a
-//! violation only if there are more dead letters than undeleted queue messages of unfinished jobs.
+//! A queue reports how many messages it holds, but not which ones. The rule therefore applies only
+//! if unfinished jobs cannot account for all the dead letters.
 
 use rehearsal_core::text::plural;
 use rehearsal_manifest::built_in_totals::DEAD_LETTERS;

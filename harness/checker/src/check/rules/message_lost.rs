@@ -43,8 +43,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         } else if !account.is_sent() && accepted < cutoffs.idle {
             let mut cited = vec![accepted];
             if view.subscriber.is_some() {
-                // Add two more things to the evidence: the sends to the other subscribers, and the
-                // deletion of the queue message that should have been forwarded to this subscriber.
+                // Also cite the sends to the other subscribers, and the deletion of the original
+                // queue message.
                 let mut views = ledger.subscriber_accounts_of(view.message);
                 let original_deletions = views
                     .next()
@@ -117,9 +117,8 @@ impl<'e> Cutoffs<'e> {
     /// Returns whether it is too late for a job to finish, given that all its queue messages were
     /// deleted.
     ///
-    /// A process that deleted a queue message early may still be working on the job. So this
-    /// returns true only if the system became idle after the last deletion, or if every process
-    /// that deleted one of the job's queue messages has exited.
+    /// A process that deleted a queue message early may still be working on the job. It is too late
+    /// only once all such processes have exited, or the system has since become idle.
     fn is_final_for(&self, account: &Account) -> bool {
         let last = account.deletions.iter().map(|deletion| deletion.at).max();
         let all_exited = account.deletions.iter().all(|deletion| {

@@ -1,6 +1,5 @@
-//! Rule `receive-while-paused`: reports a consumer that polls its queue while the system is
-//! supposed to have paused or stopped consuming messages. `consumption.probes` in the manifest sets
-//! how many such polls are allowed.
+//! Rule `receive-while-paused`: reports a consumer that polls while consumption is paused or
+//! stopped. `consumption.probes` in the manifest sets how many such polls are allowed.
 //!
 //! A consumer that was already running is allowed one extra poll, because it may have been about to
 //! poll when the pause began.

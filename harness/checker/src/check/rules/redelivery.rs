@@ -76,8 +76,8 @@ impl Redelivered<'_> {
 struct Tracker<'e> {
     /// Maps the sequence number of each delivery to the name of the delivered message.
     message_names: FxHashMap<u64, &'e str>,
-    /// The state of all deliveries at the current entry. A change to a message's visibility timeout
-    /// is not applied here if a process other than the owner made it.
+    /// The state of all deliveries at the current entry. Ignores visibility changes by processes
+    /// other than the owner.
     table: Deliveries,
     /// The latest delivery of each queue message. `table` says whether the delivery is still in
     /// flight.

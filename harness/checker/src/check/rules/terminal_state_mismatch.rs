@@ -1,5 +1,5 @@
-//! Rule `terminal-state-mismatch`: reports a job that reached a terminal state, although the system
-//! has stored a different state for the job.
+//! Rule `terminal-state-mismatch`: reports a job whose stored state differs from the terminal state
+//! that it reached.
 //!
 //! The harness considers a job finished when it sees a call that matches the terminal state's
 //! stage. That call does not prove that the state was stored. It may have changed another job's

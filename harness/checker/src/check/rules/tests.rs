@@ -357,8 +357,7 @@ mod job_ids {
         })
     }
 
-    /// Appends an event in which `message` reaches a stage, and the harness reads the job ID from
-    /// the matching call.
+    /// Appends a `Stage` event that captures the job ID of `message`.
     fn created(history: HistoryBuilder, message: &str) -> HistoryBuilder {
         history.reached_with("tried", message, "job", &job(message))
     }

@@ -32,8 +32,8 @@ enum Exemption {
     None,
     /// The process never made a call.
     NeverCalled,
-    /// The process had received a message that the harness could not identify, and the manifest
-    /// defines a kind of message that is expected to crash processes of this role.
+    /// The process received an unidentified message. It could be a kind that is expected to crash
+    /// this role.
     MayBeExpected,
 }
 

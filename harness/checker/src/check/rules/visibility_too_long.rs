@@ -19,8 +19,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     // replaced the timeout in a call, `extended` maps that call to the replacement.
     let mut receives: FxHashMap<CallId, u64> = FxHashMap::default();
     let mut extended: FxHashMap<CallId, u64> = FxHashMap::default();
-    // Maps each receipt handle to the time at which its visibility timeout was set (in
-    // microseconds) and the length of that timeout (in seconds).
+    // The visibility timeout of each receipt handle: (start in microseconds, length in seconds).
     let mut timeouts: FxHashMap<&str, (u64, u64)> = FxHashMap::default();
     let mut violations = Vec::new();
     for entry in evidence.entries {

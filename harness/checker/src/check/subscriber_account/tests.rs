@@ -53,9 +53,8 @@ fn process(role: &str) -> Incarnation {
     }
 }
 
-/// Helpers that append events about M1. In these tests, the ID of a queue message starts with the
-/// name of the queue that it is sent to. For example, `audit` and `audit 2` are two messages in the
-/// queue `audit`.
+/// Helpers that append events about M1. Each queue message ID starts with its queue's name. For
+/// example, `audit` and `audit 2` are two messages in the queue `audit`.
 impl HistoryBuilder {
     fn sends(self, role: &str, message_ids: &[&str]) -> Self {
         let with_call = self.called(&process(role), "SendMessage");
@@ -215,8 +214,8 @@ fn undeclared(edits: Edits<'_>, history: HistoryBuilder) -> String {
     message_id.to_string()
 }
 
-/// Asserts that the checker reports that the auditor deleted its queue message without finishing
-/// the job, and reports nothing else.
+/// Asserts that only one problem is reported: the auditor deleted its queue message without
+/// finishing the job.
 #[track_caller]
 fn assert_audit_lost(history: HistoryBuilder) {
     let dropped = fanned_out_in_one_call().packs().drops("auditor", "audit");

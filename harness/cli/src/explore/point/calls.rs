@@ -88,9 +88,9 @@ pub(super) fn process_calls(
 
 /// Returns the indexes of the calls that process the `target` message.
 ///
-/// These are the calls that belong to `target`. A call that belongs to no message, such as `BEGIN`,
-/// also counts if the same incarnation makes it between two calls that belong to `target`. Periodic
-/// background calls never count, because their timing would make the plan differ between runs.
+/// Calls without a message, such as `BEGIN`, count if one incarnation makes them between two calls
+/// for `target`. Periodic background calls never count, because their timing would make the plan
+/// differ between runs.
 fn processing_calls(surveyed_calls: &[&SurveyedCall], target: &MessageName) -> BTreeSet<usize> {
     let mut spans: BTreeMap<&Incarnation, (usize, usize)> = BTreeMap::new();
     for (index, surveyed) in surveyed_calls.iter().enumerate() {
@@ -181,8 +181,8 @@ fn crash_point(
     })
 }
 
-/// Returns whether any call that matches `name` is made while the process is not working on the
-/// target message. Such a call is treated as a poll.
+/// Returns whether `name` is a poll. Any call that also occurs outside the target message's
+/// processing counts as one.
 fn is_poll(name: &str, surveyed_calls: &[&SurveyedCall], target_calls: &BTreeSet<usize>) -> bool {
     let Ok(pattern) = CallPattern::parse(name) else {
         return false;
@@ -272,8 +272,8 @@ pub(super) fn merged_groups(calls: &[Call]) -> Vec<CrashPointGroup> {
     groups
 }
 
-/// Builds a group from equivalent crash points. The one that will be tested is the first that
-/// belongs to a message, or the first in the list if none does.
+/// Builds a group from equivalent crash points. The group tests its first point, preferring points
+/// that have a message.
 fn to_group(mut group: Vec<CrashPoint>) -> Option<CrashPointGroup> {
     if group.is_empty() {
         return None;

@@ -1,5 +1,4 @@
-//! Tests the order in which the proxy reports events to its `Interceptor`, and each action that the
-//! interceptor can take on a request or a reply.
+//! Tests the order of `Interceptor` events, and each action on a request or a reply.
 
 use bytes::Bytes;
 use rehearsal_proxy::http::HttpReply;

@@ -45,8 +45,7 @@ async fn copies_rows_in_and_out() {
     assert_eq!(fixture.rows().await, [1, 2, 7]);
 }
 
-/// A size in bytes that is more than the proxy buffers for pipelined requests, and more than it
-/// reads at once.
+/// A size in bytes that exceeds both the proxy's pipeline buffer and its read size.
 const LARGE_COPY_LEN: usize = 24 << 20;
 
 /// Builds rows of `width` bytes, then splits the data into frames of `length` bytes. A frame can

@@ -1,5 +1,4 @@
-//! Tests how the proxy holds calls, how the `Gate` blocks a client's traffic, and the order in
-//! which the proxy reports events to its `Interceptor`.
+//! Tests held calls, traffic blocking by the `Gate`, and the order of `Interceptor` events.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;

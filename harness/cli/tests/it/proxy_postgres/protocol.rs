@@ -58,8 +58,7 @@ async fn forwards_cancel_request() {
     raw.send(&raw::query("SELECT pg_sleep(600)")).await;
     fixture.wait_until_executing("SELECT pg_sleep(600)").await;
     let cancel = |key: &[u8]| raw::packet(&[&80_877_102_u32.to_be_bytes()[..], key].concat());
-    // The proxy forwards a cancel request only if the request's secret key belongs to a session
-    // that goes through this proxy.
+    // The proxy forwards cancel requests only for its own sessions, identified by secret key.
     let mut unknown = RawClient::open(fixture.proxy.address()).await;
     unknown.send(&cancel(&[0; 8])).await;
     assert_eq!(unknown.next().await, None);

@@ -18,8 +18,8 @@ fn poll(address: std::net::SocketAddr, url: &str) -> TcpStream {
     stream
 }
 
-/// The server must not deliver a message to a long poll whose client has disconnected, even if the
-/// message is sent only microseconds after the disconnect.
+/// A disconnected long poll must not get a message, even one sent microseconds after the
+/// disconnect.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn send_after_aborted_poll_stays_visible() {
     let server = server().await;

@@ -109,8 +109,7 @@ impl CallRecorder {
         messages
     }
 
-    /// Returns the messages that `call` can be attributed to so far, and the method that identified
-    /// those messages.
+    /// Returns the known messages of `call`, and how they were identified.
     fn correlate(&self, call: &Call) -> (BTreeSet<MessageName>, Attribution) {
         let ids = call.ids(self.shared.manifest());
         let mut state = self.shared.state();

@@ -222,16 +222,15 @@ impl FaultEffects {
         }
     }
 
-    /// Applies one fault to `call` and stores the result in `disposition`. If an earlier fault has
-    /// already chosen a disposition, `disposition` contains that choice on entry.
+    /// Applies one fault to `call` and updates `disposition`, which may hold an earlier fault's
+    /// choice.
     fn decide(&self, call: &Call, entry: TriggeredFault, disposition: &mut Option<Disposition>) {
         let TriggeredFault { fault, effect, .. } = &entry;
         let decision = disposition
             .as_ref()
             .map(|disposition| &disposition.injection.decision);
         let injected = match (effect, decision) {
-            // The harness sends the request again separately from the original call, so this effect
-            // does not conflict with any disposition.
+            // A replay is a separate request, so it cannot conflict with another disposition.
             (Effect::Replay(delay), _)
                 if call.request.inner().replayer() == Some(Replayer::Engine) =>
             {

@@ -14,8 +14,7 @@ use super::shared::Shared;
 use crate::fault::Point;
 use crate::fault::inject::Confirmation;
 
-/// Records when each fault is triggered and confirmed, and reports which faults are still waiting
-/// for either.
+/// Records and reports whether each fault has been triggered and confirmed.
 #[derive(Clone)]
 pub(crate) struct FaultLog {
     shared: Arc<Shared>,
@@ -104,8 +103,7 @@ impl FaultLog {
         }
     }
 
-    /// Records the outcome of one of the two requests that are sent for a duplicated call. The
-    /// request either got a reply or lost its connection.
+    /// Records one reply to a duplicated call. A lost connection counts as a failed reply.
     pub(super) fn record_duplicate_reply(&self, call: &Call, reply: &Reply) {
         let broken = reply.response().is_none();
         let Some(faults) = self
@@ -148,8 +146,8 @@ impl FaultLog {
         stages.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// Returns whether at least one fault has never been confirmed and all such faults are
-    /// optional. Outages and partitions are ignored.
+    /// Returns whether unconfirmed faults remain and all are optional. Ignores outages and
+    /// partitions.
     pub(crate) fn has_only_optional_unconfirmed(&self) -> bool {
         let state = self.shared.state();
         let missing = state.per_hit_faults();

@@ -77,9 +77,8 @@ impl FaultSchedule {
         fault
     }
 
-    /// Returns whether a fault is injected before or after the call that it targets. Returns `None`
-    /// if the fault is injected at the moment that the manifest defines for the stage, such as a
-    /// checkpoint.
+    /// Returns whether a fault is injected before or after its call. `None` means that the stage's
+    /// definition decides.
     fn side_of(&self, fault: &Fault) -> Option<Side> {
         let stage = match &fault.scope.point {
             _ if fault.effect == Effect::KeepPolling => return None,

@@ -1,6 +1,6 @@
 //! Simulates a consumer that keeps polling after it was asked to stop or pause.
 //!
-//! The proxy simulates this by repeating the last request with which the consumer polled its queue.
+//! To do so, the proxy repeats the consumer's last poll.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -119,8 +119,7 @@ impl MessageTracker {
     }
 
     pub(crate) fn record_accepted(&self, message: &MessageName, job: &str) {
-        // Hold the lock, so that any task that sees the `Accepted` event also finds the job ID in
-        // the correlator.
+        // Hold the lock, so that the `Accepted` event and the job ID become visible together.
         let mut state = self.shared.state();
         let seq = self.shared.history().append(Event::Accepted {
             message: message.clone(),
@@ -349,8 +348,8 @@ impl MessageTracker {
         self.shared.state().correlator.infer_job_message(job)
     }
 
-    /// Creates a *deferred record*, which assigns a message to the history `entries` once one of
-    /// the IDs in `pending` is known. Returns the number that identifies the record.
+    /// Creates a *deferred record* and returns its number. Once an ID in `pending` is known, the
+    /// record assigns a message to `entries`.
     pub(super) fn defer(
         &self,
         pending: PendingCorrelation,
@@ -364,8 +363,8 @@ impl MessageTracker {
         number
     }
 
-    /// Records an [`Event::Ambiguous`] for each queue, route or service whose traffic should have
-    /// matched a message but did not.
+    /// Records an [`Event::Ambiguous`] for each queue, route or service with unexpectedly unmatched
+    /// traffic.
     pub(crate) fn report_uncorrelated_traffic(&self) {
         self.shared
             .state()

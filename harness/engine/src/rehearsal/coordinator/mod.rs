@@ -358,9 +358,8 @@ impl Coordinator {
         decision
     }
 
-    /// Records the stages that a call reached and applies the faults that it triggers. Until this
-    /// function returns or the calling process exits, the call is marked as held, which keeps the
-    /// system from counting as idle.
+    /// Records a call's stages and applies its faults. Meanwhile the call is marked as held, so the
+    /// system does not count as idle.
     async fn hold_and_apply_faults(
         &self,
         call: &Call,

@@ -105,8 +105,7 @@ impl OutageFilter {
         RequestAction::Forward
     }
 
-    /// Applies an outage to the reply to `call`, if `outage_before` selected an outage for that
-    /// reply.
+    /// Applies the outage that `outage_before` chose for this reply, if any.
     pub(super) async fn filter_reply(&self, call: &Call) -> ReplyAction {
         let Some((id, effect)) = self.shared.state().interventions.take_reply_outage(call.id)
         else {
@@ -159,8 +158,7 @@ impl OutageFilter {
         self.shared.wait_until(|| has_ended().then_some(())).await;
     }
 
-    /// Records what an outage did to a call. If the outage is limited to a number of calls and has
-    /// now reached that number, ends the outage.
+    /// Records what an outage did to a call. Ends the outage if it has reached its call limit.
     fn record_affected_call(
         &self,
         id: FaultId,

@@ -107,8 +107,7 @@ impl Outages {
         }
     }
 
-    /// Calls [`Self::probe_refusal`] again for each outage that should refuse connections but is
-    /// not confirmed yet.
+    /// Retries [`Self::probe_refusal`] for each unconfirmed outage that should refuse connections.
     async fn probe_refusals(&self) {
         let unconfirmed: Vec<(FaultId, CallFilter)> = {
             let state = self.shared.state();

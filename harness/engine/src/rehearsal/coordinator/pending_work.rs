@@ -87,8 +87,7 @@ impl PendingWorkTracker {
         reasons
     }
 
-    /// Returns the deliveries that `reason` refers to, if their visibility timeout prevents other
-    /// consumers from receiving them.
+    /// Returns the deliveries behind `reason` that a visibility timeout hides from other consumers.
     pub(crate) fn invisible_deliveries(&self, reason: &Reason) -> Vec<Delivery> {
         let state = self.shared.state();
         match reason {
@@ -136,8 +135,7 @@ impl PendingWorkTracker {
                 if is_pushed && latest.is_some() {
                     continue;
                 }
-                // The manifest does not say that this process consumes the queue, so the process
-                // may have polled once and never intend to poll again.
+                // An undeclared consumer might poll only once, so stop waiting when it is idle.
                 if !is_declared && Self::has_been_idle(state, incarnation, CONSUMER_IDLE_AFTER) {
                     continue;
                 }
@@ -159,9 +157,9 @@ impl PendingWorkTracker {
         known.is_some_and(|known| known.protocol.receive_mode() == Some(ReceiveMode::Claimed))
     }
 
-    /// Finds the long polls that are still open and that began before their consumer's last effect.
-    /// The consumer cannot start a new poll until such a poll times out. For each poll, returns the
-    /// dependency, the queue, and the number of the history entry for that effect.
+    /// Finds open long polls that began before their consumer's last effect. Such a poll delays the
+    /// next one until it times out.
+    /// Each item holds the dependency, the queue and the effect's history entry number.
     pub(crate) fn stale_polls(&self) -> BTreeSet<(DependencyName, String, u64)> {
         let state = self.shared.state();
         let mut polls = BTreeSet::new();
@@ -258,8 +256,7 @@ impl PendingWorkTracker {
         state.interventions.holds_role(role) || stopped.any(|owner| owner.role == *role)
     }
 
-    /// Returns whether a process with the given role uses a dependency that will stay down until a
-    /// scenario step ends the outage.
+    /// Returns whether `role` uses a dependency that is down until a scenario step restores it.
     pub(crate) fn is_blocked_by_outage(&self, role: &RoleName) -> bool {
         let state = self.shared.state();
         let down = state.faults.indefinite_outages(Some(role));
@@ -270,8 +267,7 @@ impl PendingWorkTracker {
         })
     }
 
-    /// Describes the processes that are held at a stage or suspended, and the faults that keep
-    /// being injected on every hit.
+    /// Describes held or suspended processes, and faults that repeat on every hit.
     pub(crate) fn active_interventions(&self) -> Vec<String> {
         let state = self.shared.state();
         let held = state.interventions.held_at_stages();
@@ -302,8 +298,7 @@ impl PendingWorkTracker {
         })
     }
 
-    /// Returns the queues that need a consumer, but for which no consumer has been declared in the
-    /// manifest or seen in the traffic.
+    /// Returns the queues that need a consumer but have none, either declared or observed.
     pub(crate) fn queues_without_consumer(&self) -> Vec<QueueRef> {
         self.shared.state().consumers.without_consumer()
     }

@@ -26,8 +26,8 @@ impl QueueRecorder {
         Self { shared, messages }
     }
 
-    /// Records what `call` did to a queue, and tells the correlator about the IDs involved. If the
-    /// call delivered a queue message that never reached a live process, returns that delivery.
+    /// Records what `call` did to a queue, and passes the IDs to the correlator. Returns the
+    /// delivery if no live process received it.
     pub(super) fn apply_queue_effect(
         &self,
         call: &Call,

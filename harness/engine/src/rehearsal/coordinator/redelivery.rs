@@ -68,8 +68,7 @@ impl Redelivery {
         }
     }
 
-    /// Returns the deliveries in a reply that never reached its consumer, and records that no
-    /// process owns those deliveries.
+    /// Marks the deliveries in a lost reply as having no owner, and returns them.
     pub(super) fn orphan_lost_deliveries(&self, call: &Call, reply: &Reply) -> Vec<Delivery> {
         let state = self.shared.state();
         let is_alive = call
@@ -92,8 +91,7 @@ impl Redelivery {
         orphans
     }
 
-    /// Records that these deliveries no longer have an owner, even though the process that
-    /// requested them is still running.
+    /// Records that these deliveries have no owner, although their consumer is still running.
     pub(super) fn record_orphans(&self, orphans: &[Delivery]) {
         if !orphans.is_empty() {
             let receipts = orphans.iter().map(|it| it.receipt.clone()).collect();
@@ -113,8 +111,7 @@ impl Redelivery {
 pub enum ExpireError {
     /// The message is not in flight.
     NotInFlight,
-    /// The requested queue message does not exist. The field is the number of queue messages that
-    /// do exist for the message.
+    /// The requested queue message does not exist. The field counts the existing ones.
     NoSuchQueueMessage(usize),
     /// The harness cannot end visibility timeouts on this queue.
     NoVisibilityTimeout(String),

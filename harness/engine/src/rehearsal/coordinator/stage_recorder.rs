@@ -241,8 +241,7 @@ pub(super) struct HitAttribution {
     pub(super) message: Option<MessageName>,
     /// A guess at the message. It is used while the job ID in the call is still unknown.
     pub(super) presumed: Option<MessageName>,
-    /// The number of the correlator's deferred record, which will assign the message once an ID is
-    /// known. `None` if the hit is not waiting for an ID.
+    /// The number of the deferred record, if the hit is still waiting for an ID.
     pub(super) deferred: Option<u64>,
 }
 

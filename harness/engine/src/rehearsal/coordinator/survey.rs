@@ -129,9 +129,8 @@ impl Survey {
         call.caller.incarnation().cloned()
     }
 
-    /// Finds the faults that target a call but were never triggered, and records them as
-    /// unconfirmed. If no call matched a fault's pattern, the recorded reason lists the most
-    /// similar calls.
+    /// Records each untriggered call fault as unconfirmed. If its pattern matched nothing, the
+    /// reason lists similar calls.
     pub(crate) fn report_untriggered_faults(&self) {
         let entries = self.entries().clone().unwrap_or_default();
         let untriggered: Vec<_> = {
@@ -199,8 +198,8 @@ pub struct SurveyedCall {
     pub after: Option<Vec<MessageName>>,
     /// Whether the call made a durable change.
     pub durable: bool,
-    /// Whether an ID in the call identified the messages. If false, the call is attributed to the
-    /// one message that the calling process had in flight, if any.
+    /// Whether an ID in the call identified the messages. Otherwise the caller's only in-flight
+    /// message is used, if any.
     pub has_id: bool,
 }
 
@@ -231,8 +230,7 @@ struct StoredCall {
 #[derive(Clone, Debug)]
 struct CorrelationInput {
     subjects: Vec<Subject>,
-    /// The message that the calling process had in flight at the time of the call, if it had
-    /// exactly one.
+    /// The caller's in-flight message at the time of the call, if there was exactly one.
     in_flight: Option<MessageName>,
 }
 

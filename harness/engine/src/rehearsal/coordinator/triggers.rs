@@ -179,9 +179,8 @@ impl Triggers {
         each.collect()
     }
 
-    /// Triggers the faults for one hit, even if the hit's message is only a guess. If `side` is
-    /// `None`, selects the faults that are injected at the moment that the manifest defines for the
-    /// stage.
+    /// Triggers the faults for one hit, even if its message is only a guess. A `side` of `None`
+    /// selects the faults that follow the stage's own timing.
     pub(super) fn trigger_for(
         &self,
         call: &Call,
@@ -235,8 +234,8 @@ impl Triggers {
         triggered
     }
 
-    /// Returns two lists. The first contains the faults that the hit triggers. The second contains
-    /// the faults that the hit might trigger, depending on its message, which is still unknown.
+    /// Returns the triggered faults and the undecided faults. A fault is undecided if it depends on
+    /// a message that is still unknown.
     pub(super) fn trigger(
         &self,
         call: &Call,
@@ -300,14 +299,13 @@ pub(super) struct Matched {
 
 /// A way in which a call matches an active fault.
 pub(super) enum Target {
-    /// The manifest uses the call to define a stage that a fault targets. The stage may be defined
-    /// as the moment before or after the call.
+    /// The call defines a stage that a fault targets.
     Stage(StageHit),
     Call(NormalizedCall, Vec<Subject>),
     Submission,
 }
 
-/// A summary of what the active faults are waiting for, limited to one caller and one [`Side`].
+/// What the active faults are waiting for, from one caller at one [`Side`].
 #[derive(Default)]
 struct Awaited {
     stages: Vec<StageName>,
@@ -406,8 +404,8 @@ fn is_targeted(
     }
 }
 
-/// Returns the deliveries of `message` that the calling process has in flight. If that process has
-/// none, returns the deliveries of `message` that any process has in flight.
+/// Returns the caller's in-flight deliveries of `message`. If the caller has none, returns those of
+/// all processes.
 fn in_flight(state: &State, call: &Call, message: Option<&MessageName>) -> Vec<Delivery> {
     let Some(message) = message else {
         return Vec::new();

@@ -63,8 +63,8 @@ impl Aliases {
             .is_some_and(|id| self.known.contains_key(id))
     }
 
-    /// Returns the messages that the IDs in one row or batch entry identify. If there are none,
-    /// uses the IDs from the other statements in the same transaction.
+    /// Returns the messages that one row or batch entry identifies. Falls back to other IDs in the
+    /// same transaction.
     pub(super) fn messages_of_subject(&self, subject: &Subject) -> BTreeSet<MessageName> {
         let own = self.messages(&subject.ids);
         if own.is_empty() {

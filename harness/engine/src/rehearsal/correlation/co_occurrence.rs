@@ -1,5 +1,4 @@
-//! Guesses which message an unknown ID belongs to, based on the known IDs that appeared in the same
-//! row or body.
+//! Guesses an unknown ID's message from the known IDs in the same row or body.
 //!
 //! The system often uses a job ID before it has returned that ID to the client. For example, it may
 //! insert a row that contains both the new job ID and the idempotency key of M1. The harness knows
@@ -32,8 +31,8 @@ impl CoOccurrences {
         }
     }
 
-    /// Returns the message whose ID appeared together with one of `ids`. Only messages in
-    /// `candidates` are considered, and exactly one must match.
+    /// Returns the only candidate that was seen together with one of `ids`. Returns `None` if there
+    /// are several.
     pub(super) fn presume<'a>(
         &self,
         ids: impl IntoIterator<Item = &'a String>,

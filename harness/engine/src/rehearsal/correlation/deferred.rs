@@ -22,12 +22,11 @@ pub(crate) struct Deferrals {
     next: u64,
     all: BTreeMap<u64, DeferredRecord>,
     by_id: HashMap<String, Vec<u64>>,
-    /// The numbers of the waiting records, indexed by a text in which an ID may be embedded.
+    /// Maps a text that may contain IDs to the records waiting on it.
     by_text: BTreeMap<IdCandidate, Vec<u64>>,
-    /// The numbers of the records that describe queue messages, indexed by queue message ID.
+    /// Maps a queue message ID to its record numbers.
     by_queue_message: HashMap<String, Vec<u64>>,
-    /// The numbers of the records that are ready to be resolved, because one of their IDs has just
-    /// become known.
+    /// The records that can now be resolved, because one of their IDs became known.
     due: Vec<u64>,
     /// The messages that each resolved record turned out to belong to.
     resolved: BTreeMap<u64, BTreeSet<MessageName>>,
@@ -162,8 +161,7 @@ pub(crate) enum RecordKind {
         /// Whether the reply omits the number of rows that the statement wrote.
         rows_unknown: bool,
         job: Option<String>,
-        /// The message that was used when the stage hit was first checked against the triggers of
-        /// faults.
+        /// The message that was assumed when the hit was first checked for faults.
         reported: Option<MessageName>,
     },
     QueueMessage {

@@ -18,9 +18,9 @@
 //! The guess is called the *presumed* message. It can trigger a fault, but it is not written to the
 //! history:
 //!
-//! 4. **Co-occurrence.** The subject contains an unknown value. In earlier calls, that value
-//!    appeared together with a known ID of exactly one message, whose job ID is outstanding. The
-//!    subject's own values are tried before inherited values.
+//! 4. **Co-occurrence.** An unknown value in the subject appeared earlier next to a known ID. That
+//!    ID's message must be the only match, and its job ID must be outstanding. Own values are tried
+//!    before inherited values.
 //! 5. **Co-occurrence in the delivery.** The process has exactly one delivery in flight, and its
 //!    message is unknown. Rule 4 is applied to the values in that delivery.
 //! 6. **Elimination.** Exactly one job ID is outstanding, so its message is the only candidate.
@@ -44,8 +44,7 @@
 //!
 //! - [`is_distinctive`](rehearsal_proxy::call::is_distinctive) rejects small numbers as IDs.
 //! - `MIN_EMBEDDED_LEN` in [`search`] is the minimum length of an ID to search for in binary data.
-//! - `MIN_UNIQUE_LEN` in [`aliases`] is the minimum length at which an ID also matches as part of a
-//!   longer word.
+//! - An ID with at least `MIN_UNIQUE_LEN` characters also matches inside a word (see [`aliases`]).
 
 mod aliases;
 mod co_occurrence;
@@ -107,14 +106,13 @@ impl Correlation {
 pub(crate) struct PendingCorrelation {
     pub(crate) ids: Vec<IdCandidate>,
     pub(crate) fallback_ids: Vec<IdCandidate>,
-    /// Whether the subject has no known ID of its own, so that its message may be corrected later.
+    /// Whether the message may be corrected later, because the subject has no known ID of its own.
     pub(crate) guessed: bool,
     /// The maximum number of additional messages that the subject may turn out to belong to.
     pub(crate) max_extra: usize,
 }
 
-/// Returns the values that are compared with an ID as a whole, and skips the texts that are
-/// searched for embedded IDs.
+/// Returns the candidates that must equal an ID exactly.
 fn exact(candidates: &[IdCandidate]) -> impl Iterator<Item = &String> {
     candidates.iter().filter_map(IdCandidate::as_exact)
 }
@@ -232,8 +230,8 @@ impl Correlator {
         late
     }
 
-    /// Records an [`Event::Ambiguous`] for each queue, route or service whose traffic should have
-    /// matched a message but did not.
+    /// Records an [`Event::Ambiguous`] for each queue, route or service with unexpectedly unmatched
+    /// traffic.
     pub(crate) fn report_uncorrelated_traffic(&self, queues: &QueueNames) {
         let diagnosis = Diagnosis::new(&self.manifest, queues);
         let all = self.unattributed.summarize(self.aliases.known());
@@ -357,9 +355,7 @@ impl Correlator {
             .collect()
     }
 
-    /// Returns whether a subject is known to belong to no message. This requires that a proxy has
-    /// reported one of the subject's IDs as unrelated, and that none of its IDs identifies a
-    /// message.
+    /// Returns whether a subject belongs to no message: it has an unrelated ID and no known ID.
     pub(crate) fn is_unrelated(&self, subject: &Subject) -> bool {
         let ids = || exact(&subject.ids).chain(exact(&subject.inherited));
         !self.unrelated.is_empty()
@@ -392,9 +388,8 @@ impl Correlator {
         }
     }
 
-    /// Finds an unanswered submission whose known ID appeared in the same row or body as one of
-    /// `ids`. If there is exactly one, records the matching `ids` as IDs of the submitted message,
-    /// and returns that message.
+    /// Matches `ids` to an unanswered submission by co-occurrence (rule 4). If exactly one
+    /// submission matches, learns the matching IDs and returns its message.
     fn correlate_unanswered(&mut self, ids: &[IdCandidate]) -> Option<MessageName> {
         let co_occurrences = &self.co_occurrences;
         let message = self
@@ -568,8 +563,8 @@ impl Correlator {
         messages.first().cloned()
     }
 
-    /// Stores faults that were injected on the basis of a guess, in the deferred record with this
-    /// number. If the record has been resolved in the meantime, checks the guess immediately.
+    /// Adds provisional injections to record `number`. If the record is already resolved, checks
+    /// them immediately.
     pub(crate) fn record_injections(&mut self, number: u64, injections: Vec<ProvisionalInjection>) {
         let messages = self.deferred.resolution(number).cloned();
         match (messages, self.deferred.get_mut(number)) {
@@ -586,8 +581,8 @@ impl Correlator {
         }
     }
 
-    /// Stores faults that were skipped because the message was unknown, in the deferred record with
-    /// this number. If the record has been resolved in the meantime, checks the faults immediately.
+    /// Adds undecided faults to record `number`. If the record is already resolved, checks them
+    /// immediately.
     pub(crate) fn record_undecided(
         &mut self,
         faults: &mut Faults,

@@ -7,8 +7,7 @@ use rehearsal_core::ids::MessageName;
 
 use super::search::KnownIds;
 
-/// The approximate cost of one call to `prefixes`, which is used to choose between two search
-/// methods. On the same scale, a substring search costs 1 per byte for each known ID.
+/// The approximate cost of one `prefixes` call. A substring search costs 1 per byte per known ID.
 const LOOKUP_COST: usize = 1_000;
 
 /// Returns the known IDs that occur anywhere in `content`.

@@ -1,5 +1,5 @@
-//! Searches for known IDs in content that the manifest's selectors did not match to a message. Also
-//! describes the structure of such content.
+//! Searches for known IDs that the manifest's selectors missed. Also describes the structure of the
+//! searched content.
 //!
 //! The search decodes JSON, JSON nested in strings, base64, gzip, zlib and URL-encoded forms. A
 //! match is *exact* if a whole value equals the ID. It then comes with a selector that can be

@@ -161,7 +161,7 @@ pub(crate) struct TrafficSummary {
     pub(crate) count: usize,
     pub(crate) callers: Vec<String>,
     pub(crate) structure: Option<String>,
-    /// Whether there is a sample in which the manifest's selectors found no value.
+    /// Whether the selectors found no value in at least one sample.
     has_empty_sample: bool,
     pub(crate) matches: Vec<IdMatch>,
 }

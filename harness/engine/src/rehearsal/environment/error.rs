@@ -47,8 +47,7 @@ pub enum EnvironmentError {
         timeout: Duration,
         log: String,
     },
-    /// A `build` or `prepare` command uses a placeholder that is not available to that kind of
-    /// command.
+    /// A `build` or `prepare` command uses an unavailable placeholder.
     #[error("invalid `{section}` command in {manifest}: {source}")]
     Placeholder {
         section: &'static str,

@@ -73,7 +73,7 @@ pub struct Environment {
     submitted: AtomicBool,
     /// The stages that any rehearsal has reached.
     reached: Mutex<BTreeSet<StageName>>,
-    /// Warnings about settings that the manifest omits and that the harness inferred from traffic.
+    /// Warnings about omitted settings that were inferred from traffic.
     inferred: Mutex<BTreeSet<String>>,
 }
 
@@ -187,8 +187,8 @@ impl Environment {
         Err(EnvironmentError::Queries(Box::new(error)))
     }
 
-    /// Runs the `prepare` commands against the template databases. If `replacement` is set, the
-    /// commands use it instead of the template that the run shares for that dependency.
+    /// Runs the `prepare` commands against the template databases. `replacement` overrides the
+    /// shared template of its dependency.
     async fn prepare(
         &self,
         replacement: Option<&dyn DatabaseTemplate>,
@@ -250,8 +250,8 @@ impl Environment {
         &self.driver
     }
 
-    /// Stops the servers and removes everything that the run created. Returns a description of each
-    /// cleanup error, and of each process that was still running and had to be killed.
+    /// Stops the servers and removes everything that the run created. Returns the cleanup errors,
+    /// including any leftover processes.
     pub async fn close(&self) -> Vec<String> {
         self.driver.close().await;
         self.servers.close().await;
@@ -311,9 +311,8 @@ impl Environment {
         for name in self.manifest().dependencies.keys() {
             let server = self.servers.server_for(name, provision_request).await?;
             let provided = dependencies.provided.entry(name.clone()).or_insert(server);
-            // This server is not shared with other rehearsals, but it still gets a template
-            // database. If the `prepare` commands connected to the rehearsal's own database, they
-            // would be reported as clients that bypassed the proxies.
+            // A dedicated server also needs a template database. Otherwise the `prepare` commands
+            // would be reported for bypassing the proxies.
             if provided.dedicated.is_some()
                 && let Some(template) = self.servers.template(name, &*provided.server)
             {

@@ -45,8 +45,8 @@ pub(super) struct ProcessHandle {
     pub(super) incarnation: Incarnation,
     pub(super) child: Child,
     pub(super) gate: Arc<Gate>,
-    /// The address of the proxy through which the client reaches the process. `None` if the process
-    /// does not listen on a port.
+    /// The proxy address for the harness's own requests. `None` if the process does not listen on a
+    /// port.
     pub(super) client_address: Option<SocketAddr>,
     /// The address that the process itself listens on, without a proxy.
     pub(super) direct_address: Option<SocketAddr>,
@@ -56,9 +56,8 @@ pub(super) struct ProcessHandle {
 }
 
 impl ProcessHandle {
-    /// Sends a signal and records `cause` as the reason for the exit that may follow. If the signal
-    /// cannot be sent, restores the previous cause, so that a later crash still counts as
-    /// unexpected.
+    /// Sends a signal and records `cause` as the exit reason. If sending fails, restores the old
+    /// cause, so a later crash still counts as unexpected.
     pub(super) fn signal_for(&self, signal: Signal, cause: ExitCause) -> Result<(), String> {
         let before = *locked(&self.cause);
         locked(&self.cause).get_or_insert(cause);

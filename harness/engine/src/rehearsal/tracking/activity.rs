@@ -28,11 +28,11 @@ pub(crate) struct Activity {
     /// The latest receive call for each consumer and queue. The key uses the queue's name on its
     /// server.
     receives: BTreeMap<(Incarnation, DependencyName, String), Receive>,
-    /// The number of the history entry in which each process last ran each SQL statement. This is
-    /// tracked only for processes that use a table as a queue.
+    /// The latest history entry number for each process and SQL statement. Only consumers of queue
+    /// tables are tracked.
     last_statements: HashMap<(Incarnation, DependencyName, SqlDigest), u64>,
     claim_statements: ClaimStatements,
-    /// The processes that have made the call that the manifest defines as their sign of readiness.
+    /// The processes that have made their `ready` call.
     ready: BTreeSet<Incarnation>,
     /// The latest tick of each timer in each process. A timer is identified by its index in the
     /// manifest's `background` list.
@@ -260,8 +260,7 @@ impl Activity {
         }
     }
 
-    /// Returns whether `call` goes to a database in which consumers receive messages by claiming
-    /// rows.
+    /// Returns whether `call` goes to a database that can serve as a queue.
     fn claims_rows(&self, call: &Call) -> bool {
         self.manifest.protocol_of(&call.dependency).receive_mode() == Some(ReceiveMode::Claimed)
     }

@@ -76,8 +76,7 @@ impl Consumers {
         })
     }
 
-    /// Returns the queues that need a consumer, but for which no consumer has been declared in the
-    /// manifest or seen in the traffic.
+    /// Returns the queues that need a consumer but have none, either declared or observed.
     pub(crate) fn without_consumer(&self) -> Vec<QueueRef> {
         let manifest = &self.manifest;
         let roles: BTreeSet<&RoleName> = manifest.processes.keys().collect();
@@ -178,8 +177,7 @@ impl Consumers {
             .collect()
     }
 
-    /// Returns a warning for each database that is used by a terminal stage but has no entry in
-    /// `messages.correlate`.
+    /// Warns about each terminal stage's database that is missing from `messages.correlate`.
     fn inferred_binds(&self) -> Vec<String> {
         let manifest = &self.manifest;
         let terminal_stages = manifest.terminal.values().map(|terminal| &terminal.stage);

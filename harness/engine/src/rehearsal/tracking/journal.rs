@@ -93,8 +93,8 @@ impl Journal {
         caller.incarnation().map(deliveries_of).unwrap_or_default()
     }
 
-    /// Returns the messages that `caller` may have in flight. If one of its deliveries has not been
-    /// matched to a message yet, the result includes every message whose job ID is still unknown.
+    /// Returns the messages that `caller` may have in flight. An unmatched delivery could be any
+    /// message whose job ID is still unknown.
     pub(crate) fn possibly_in_flight(&self, caller: &Caller) -> BTreeSet<MessageName> {
         let deliveries = self.in_flight(caller.incarnation());
         let mut messages: BTreeSet<_> = deliveries

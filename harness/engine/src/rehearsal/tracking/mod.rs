@@ -15,6 +15,5 @@ use std::collections::BTreeMap;
 
 use rehearsal_core::ids::DependencyName;
 
-/// Maps a dependency name and a queue name from the manifest to the actual name of that queue on
-/// the server.
+/// Maps `(dependency, queue)` from the manifest to the queue's name on the server.
 pub(crate) type QueueNames = BTreeMap<(DependencyName, String), String>;

@@ -22,12 +22,10 @@ pub(crate) struct TerminalStages {
     manifest: Arc<Manifest>,
     journal: Journal,
     finished: BTreeSet<(StageName, MessageName)>,
-    /// The terminal stage and the stored state of the last write that finished each message. The
-    /// key is the message and the index of the subscriber. There is no entry if the last write was
-    /// not idempotent.
+    /// Maps `(message, subscriber index)` to the stage and state of the last finishing write. There
+    /// is no entry if that write was not idempotent.
     last_writes: BTreeMap<(MessageName, Option<usize>), (StageName, Arc<str>)>,
-    /// Warnings about terminal stages for which the harness can check how many rows were written,
-    /// but not which messages the rows belong to.
+    /// Warnings about terminal stages whose rows can be counted but not matched to messages.
     warnings: BTreeSet<String>,
 }
 
@@ -108,8 +106,7 @@ impl TerminalStages {
         candidates
     }
 
-    /// Returns whether the write described by `subject` is idempotent and stores the same terminal
-    /// state as the previous write that finished `message`.
+    /// Returns whether this write is idempotent and repeats the last terminal state of `message`.
     pub(crate) fn is_repeat(
         &mut self,
         stage: &StageName,
@@ -156,8 +153,8 @@ impl TerminalStages {
             ));
             return candidates;
         }
-        // If there are more written rows than unfinished messages, the statement may also have
-        // written rows for finished messages. In that case, keep all candidates.
+        // Extra rows may belong to finished messages, so keep all candidates unless the counts
+        // match.
         if u64::try_from(unfinished.len()).is_ok_and(|count| count == rows) {
             unfinished
         } else {
@@ -204,8 +201,7 @@ impl TerminalStages {
         }
     }
 
-    /// Records an `Ambiguous` event if the calls alone do not show whether the row of a terminal
-    /// stage is stored.
+    /// Records an `Ambiguous` event if the calls cannot prove that a terminal row was stored.
     ///
     /// This happens if the insert has a `WHERE` clause, if the table's schema is unknown, or if a
     /// later statement may have deleted the row. No event is recorded if the manifest checks the

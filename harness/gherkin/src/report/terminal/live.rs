@@ -163,8 +163,7 @@ impl Live {
             self.not_passed.push(info.location());
         }
         self.overall.inc(1);
-        // If the scenario that just ended had a line in the display, give that line to a scenario
-        // that is running but not shown.
+        // Give the freed line to a running scenario that is not shown yet.
         let free = self
             .running
             .values()

@@ -135,8 +135,8 @@ impl<W: Write + Send> TermLike for Screen<W> {
         self.write_raw(&format!("{text}\x1b[K\r\n"))
     }
 
-    /// Writes part of a line. `indicatif` pads each line with spaces, and this function replaces
-    /// that padding with the escape sequence that erases the rest of the line.
+    /// Writes part of a line. Replaces the padding from `indicatif` with an erase-to-end-of-line
+    /// sequence.
     fn write_str(&self, text: &str) -> io::Result<()> {
         if text == "\r" {
             return self.write_raw(text);

@@ -72,7 +72,6 @@ pub struct RouteReply {
 pub enum ReplyBody {
     Empty,
     Text(String),
-    /// The body is the content of the submitted message (such as M1) that the request refers to.
-    /// The reply also uses that message's media type.
+    /// The content and media type of the request's message, such as M1.
     Message,
 }

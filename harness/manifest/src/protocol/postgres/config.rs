@@ -58,8 +58,8 @@ pub struct TableQueue {
     /// The statement that enqueues a message. It takes the message body as `$1` and returns the new
     /// row's ID.
     pub insert: Option<String>,
-    /// The statement that makes a row available again after the worker that took the row has
-    /// exited. `$1` is the row ID as text.
+    /// The statement that makes a row available again after its worker exits. `$1` is the row ID as
+    /// text.
     pub expire: Option<String>,
     /// The name of this queue's dead-letter queue, as written in the manifest.
     pub dead_letter: Option<String>,

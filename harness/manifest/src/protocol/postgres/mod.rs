@@ -86,8 +86,8 @@ impl Protocol for Postgres {
         true
     }
 
-    /// Returns mutations only for inserts and commits. A correct system still works if a read or a
-    /// lease renewal is lost, so no scenario would fail if those calls were mutated.
+    /// Returns mutations only for inserts and commits. Losing a read or a lease renewal does not
+    /// break a correct system.
     fn mutations(&self, request: &Signature) -> &'static [ProtocolMutation] {
         match request {
             Signature::Statements(statements) if has_insert(statements) => {

@@ -15,9 +15,8 @@ pub fn are_commands(written: &str) -> bool {
         match words.as_slice() {
             // `GET /parcels` is an HTTP request.
             [_, key, ..] if key.starts_with('/') || *key == "*" => false,
-            // These words can also start an SQL statement. SQL statements are usually longer than
-            // two words, so treat only two-word text as a Redis command. `SELECT` is always treated
-            // as SQL.
+            // These words can also start SQL, which is usually longer. Only two-word text counts as
+            // Redis, and `SELECT` never does.
             ["SET" | "COPY" | "MOVE" | "SELECT" | "EXISTS", rest @ ..] => {
                 is_known(words[0]) && rest.len() == 1 && words[0] != "SELECT"
             }

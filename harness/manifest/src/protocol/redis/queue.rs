@@ -28,8 +28,8 @@ pub enum KeyKind {
     /// A sorted set, ordered by due time or priority.
     Sorted {
         key: String,
-        /// The Redis key that a worker sets to mark a job as taken, so that other workers skip the
-        /// job. The job stays in the sorted set until the worker has finished it.
+        /// The Redis key that marks a job as taken. The job stays in the sorted set until it is
+        /// finished.
         claim: Option<KeyPattern>,
     },
 }
@@ -52,8 +52,7 @@ impl RedisQueue {
         }
     }
 
-    /// Returns whether an element that a worker has taken can become available to other workers
-    /// after a timeout, like a message in SQS.
+    /// Returns whether a taken element can become available again after a timeout, as in SQS.
     pub fn has_visibility(&self) -> bool {
         matches!(
             self.kind,

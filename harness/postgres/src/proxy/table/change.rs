@@ -1,5 +1,5 @@
-//! Determines how one row of a queue table changed between two scans. A *scan* is a query with
-//! which the harness reads the table.
+//! Determines how one row of a queue table changed between two scans. In a *scan*, the harness
+//! reads the table.
 //!
 //! Each change is reported as a `QueueEffect`, which says that the row was sent, delivered,
 //! released or deleted. In this module, `tracked` is the row's last reported state, and `current`
@@ -57,8 +57,8 @@ pub(super) fn is_unchanged(
     }
 }
 
-/// Returns whether a worker may have claimed an in-flight row again, judging only by the row
-/// itself. A worker *claims* a row when it takes the row for processing.
+/// Returns whether an in-flight row shows signs of a new claim. A worker *claims* a row when it
+/// takes the row for processing.
 fn may_be_reclaimed(queue: &TableQueue, tracked: &TrackedRow, current: &Row) -> bool {
     if queue.claim.is_some() {
         // If the queue's `claim` expression became null, no worker has claimed the row.
@@ -69,10 +69,9 @@ fn may_be_reclaimed(queue: &TableQueue, tracked: &TrackedRow, current: &Row) -> 
 
 /// Returns whether an in-flight row was claimed again.
 ///
-/// If the manifest gives the queue a `claim` expression, the row was claimed again if that
-/// expression has a new value. Otherwise, the row was claimed again if `actor` updated it and got
-/// its ID in a reply, but did not send that ID in a statement. The last condition excludes
-/// heartbeats, which update a row by its ID.
+/// If the queue has a `claim` expression, a new value means a new claim. Otherwise, `actor` must
+/// have updated the row and received its ID without sending it. This excludes heartbeats, which
+/// update a row by its ID.
 fn is_claimed_again(
     queue: &TableQueue,
     tracked: &TrackedRow,

@@ -35,7 +35,7 @@ fn fields(value: &str) -> impl Iterator<Item = &str> {
 /// A summary of a transaction's statements and results so far.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Evidence {
-    /// Whether the transaction ran any statement for which `is_plain_read` is false.
+    /// Whether the transaction did more than plain reads (see `is_plain_read`).
     has_side_effects: bool,
     queues: Vec<QueueEvidence>,
 }
@@ -46,7 +46,7 @@ struct QueueEvidence {
     queue: TableQueue,
     /// Whether any statement mentions the queue's table or one of the queue's functions.
     is_mentioned: bool,
-    /// Whether any statement that mentions the queue is not a plain `INSERT`.
+    /// Whether the queue is mentioned outside a plain `INSERT`.
     has_non_insert: bool,
     /// The bind values and literals in the statements that mention the queue.
     values: HashSet<String>,
@@ -58,9 +58,8 @@ struct QueueEvidence {
 }
 
 impl QueueEvidence {
-    /// Returns whether `queue` has the same table, ID column and functions as `self.queue`. Such
-    /// queues share one `QueueEvidence`, because a statement that mentions one of them also
-    /// mentions the other.
+    /// Returns whether `queue` has the same table, ID column and functions as `self.queue`.
+    /// Statements cannot tell such queues apart, so the queues share one `QueueEvidence`.
     fn matches(&self, queue: &TableQueue) -> bool {
         let other = &self.queue;
         other.table == queue.table && other.id == queue.id && other.calls == queue.calls

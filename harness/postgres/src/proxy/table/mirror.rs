@@ -1,5 +1,5 @@
-//! Keeps a local copy of one queue's rows. The copy is updated by each *scan*, which is a query
-//! with which the harness reads the queue's table.
+//! Keeps a local copy of one queue's rows. Each *scan* reads the queue's table and updates the
+//! copy.
 //!
 //! A row's *tracked state* is the state that was last reported to the rest of the harness, such as
 //! waiting or in flight. A row is *dirty* if its local copy may differ from its tracked state.
@@ -79,8 +79,8 @@ impl Mirror {
     }
 
     /// Prepares for a scan. Rows that match their tracked state stop being dirty. The next scan
-    /// reads the remaining dirty rows even if their fingerprints are unchanged, because `ALTER
-    /// TABLE` can change a row's content without changing its fingerprint.
+    /// rereads the remaining dirty rows, because `ALTER TABLE` can change a row but not its
+    /// fingerprint.
     pub(super) fn prepare_scan(&mut self, queue: &TableQueue, rows: &TrackedRows) {
         let mut dirty = std::mem::take(&mut self.dirty);
         dirty.retain(|id| {

@@ -43,8 +43,7 @@ use rehearsal_proxy::call::{IdCandidate, Item, is_distinctive};
 /// The number of buckets that row IDs are hashed into. Must be a power of two.
 const BUCKETS: u32 = 512;
 
-/// Returns whether a statement's text contains the name of the queue's table, or of a function that
-/// the manifest lists for the queue.
+/// Returns whether a statement names the queue's table or a function in `queue.calls`.
 pub(crate) fn is_mentioned_in(queue: &TableQueue, statement: &Statement) -> bool {
     let text = statement.sql.to_lowercase();
     let table = queue.table.rsplit('.').next().unwrap_or_default();
@@ -53,21 +52,19 @@ pub(crate) fn is_mentioned_in(queue: &TableQueue, statement: &Statement) -> bool
     text.contains(&table) || names.any(|name| text.contains(&name))
 }
 
-/// Returns the query that scans a queue. The query selects the queue's waiting and in-flight rows.
-/// It also selects waiting and in-flight rows in the same table that belong to none of the queues
-/// in `all`.
+/// Returns the query that scans a queue for waiting and in-flight rows. It also selects such rows
+/// if they belong to no queue in `all`.
 ///
 /// Rows are grouped into buckets, as the `mirror` module explains. `$1` and `$2` are the bucket
 /// numbers and digests from the previous scan. The query returns only the buckets whose digest has
-/// changed. For each of these buckets it adds a result row whose `mark` column is null, so that a
-/// bucket also appears in the result if it has become empty.
+/// changed. Each changed bucket gets an extra row with a null `mark`, so emptied buckets appear
+/// too.
 ///
 /// In all other result rows, `mark` is the row's fingerprint. It covers every selected column
 /// except `text`, which holds the row's content.
 ///
-/// The queue's conditions, such as `waiting`, are evaluated even for rows that were not written
-/// since the previous scan. This is necessary because a condition can depend on the time or on
-/// other tables.
+/// Every scan evaluates conditions such as `waiting`, even for unchanged rows. A condition can
+/// depend on the time or on other tables.
 pub(crate) fn scan_sql<'q>(
     queue: &TableQueue,
     all: impl Iterator<Item = &'q TableQueue>,

@@ -14,7 +14,7 @@ use rehearsal_proxy::intercept::Call;
 use super::state::{Row, RowState, TrackedRows};
 use super::watcher::CallEffects;
 
-/// Records that the reply to a call contained the ID of a row that no scan has seen.
+/// Records that a reply contained a row ID that no scan has seen.
 #[derive(Debug)]
 pub(super) struct Mention {
     pub(super) queue: String,
@@ -81,8 +81,8 @@ impl ShortLivedRows {
         vec![(first.call, vec![sent]), (call, vec![delivered, deleted])]
     }
 
-    /// Drops the mentions that can no longer form a pair, because every call in their `concurrent`
-    /// set has finished.
+    /// Drops each mention once all its `concurrent` calls have finished. It can no longer form a
+    /// pair.
     pub(super) fn prune(&mut self, in_flight: &HashSet<CallId>) {
         let old_len = self.mentions.len();
         self.mentions

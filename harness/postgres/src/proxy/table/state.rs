@@ -18,8 +18,7 @@ pub(super) struct Row {
     /// The ID of the transaction that last wrote the row.
     pub(super) version: String,
     pub(super) text: String,
-    /// The PID of the server process whose open transaction has locked or changed the row, if there
-    /// is one.
+    /// If an open transaction has locked or changed the row, the PID of its server process.
     pub(super) holder: Option<i32>,
 }
 

@@ -1,5 +1,5 @@
-//! Scans queue tables after each call and determines which call changed each row. A *scan* is a
-//! query with which the harness reads a table's waiting and in-flight rows.
+//! Scans queue tables after each call and determines which call changed each row. A *scan* reads a
+//! table's waiting and in-flight rows.
 //!
 //! Each change is reported as a `QueueEffect`, which says that a row was sent, delivered, released
 //! or deleted. To decide which call made a change, this module uses [`Evidence`], a summary of the
@@ -44,8 +44,8 @@ pub(crate) struct TableWatcher {
     in_flight: Mutex<HashSet<CallId>>,
     /// The PID of the server process for each connection.
     backend_pids: Mutex<HashMap<ConnectionId, i32>>,
-    /// The IDs of rows that belong to no queue, because they match no queue's `where` condition in
-    /// the manifest. `report_unrelated_rows` empties this list.
+    /// The IDs of rows that match no queue's `where` condition. `report_unrelated_rows` empties
+    /// this list.
     unrelated_rows: Mutex<Vec<String>>,
     state: tokio::sync::Mutex<WatcherState>,
 }
@@ -73,7 +73,7 @@ impl WatcherState {
 struct UnattributedChange {
     /// The calls that may have made the change and have not finished yet.
     candidate_calls: HashSet<CallId>,
-    /// The processes or clients whose calls may have made the change and have already finished.
+    /// The callers of the candidate calls that have already finished.
     others: Vec<Caller>,
 }
 
@@ -127,9 +127,8 @@ impl TableWatcher {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Tells the interceptor which rows belong to no queue. The lock on `unrelated_rows` is held
-    /// until all of them are reported. Another connection that calls this function therefore waits,
-    /// and cannot deliver its reply too early.
+    /// Tells the interceptor which rows belong to no queue. Holds the lock throughout, so other
+    /// connections cannot deliver a reply before the rows are reported.
     pub(crate) fn report_unrelated_rows(&self, interceptor: &dyn Interceptor) {
         for row in self.unrelated_rows().drain(..) {
             interceptor.on_unrelated_id(row);
@@ -156,8 +155,7 @@ impl TableWatcher {
     }
 
     /// Scans the tables after the server has replied to `call`, and returns the queue effects of
-    /// `call`. The result may also include effects of earlier calls, if this scan is the first that
-    /// can attribute them.
+    /// `call`. The result may also include newly attributed effects of earlier calls.
     pub(crate) async fn on_reply(&self, call: &Arc<Call>, summary: ReplySummary) -> CallEffects {
         let Some(request) = pg_request(call).filter(|_| self.has_queues()) else {
             return Vec::new();
@@ -588,9 +586,8 @@ impl TableWatcher {
 
 /// Returns the index of the call that most likely changed a row.
 ///
-/// The best match is a call that has the row's ID in its statements or replies. If there is no such
-/// call and the row is no longer in flight, the next best match is a call from the consumer that
-/// last received the row.
+/// Prefers a call with the row's ID in its statements or replies. If the row is no longer in
+/// flight, falls back to a call from its last consumer.
 fn find_by_evidence(
     possible: &[Candidate<'_>],
     queue: &TableQueue,
@@ -629,8 +626,8 @@ fn may_affect_tables(request: &PgRequest) -> bool {
     request.commits || request.statements.iter().any(may_write)
 }
 
-/// Moves the entries that start with a `Sent` effect to the front. If a row moves from one queue to
-/// another, it is then reported in the new queue before it is reported as deleted from the old one.
+/// Moves the entries that start with a `Sent` effect to the front. A row that changes queues then
+/// enters the new queue before it leaves the old one.
 fn sends_first(mut changes: CallEffects) -> CallEffects {
     changes.sort_by_key(|(_, effects)| !matches!(effects.first(), Some(QueueEffect::Sent(_))));
     changes

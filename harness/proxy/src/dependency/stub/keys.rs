@@ -14,8 +14,8 @@ pub(super) struct IdempotencyKeys(Mutex<HashMap<String, (HttpRequest, RouteOutco
 
 impl IdempotencyKeys {
     /// Returns the outcome of a write request that uses `key`. The first request with this key
-    /// performs the write. A later request with the same key gets the first response if the two
-    /// requests are identical, and is rejected otherwise.
+    /// performs the write. An identical request later gets the same response. A different request
+    /// with this key is rejected.
     pub(super) fn deduplicate(
         &self,
         key: &str,

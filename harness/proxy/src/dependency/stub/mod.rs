@@ -103,8 +103,8 @@ impl Stub {
         self.service.log.writes_for(job_or_message)
     }
 
-    /// Forgets the idempotency key of each write that has a job ID or message name for which
-    /// `predicate` returns `true`. Returns the number of keys removed.
+    /// Forgets a write's idempotency key if `predicate` accepts its job ID or message name. Returns
+    /// the number of keys removed.
     pub fn forget_keys(&self, predicate: impl Fn(&str) -> bool) -> usize {
         self.service.routes.forget_keys(predicate)
     }

@@ -14,7 +14,7 @@ pub struct HandledRequest {
     pub request: HttpRequest,
     /// The matching route, such as `POST /parcels`.
     pub route: Option<String>,
-    /// The job ID that the route's `job` selector or `{job}` path parameter found in the request.
+    /// The job ID, taken from the route's `job` selector or the `{job}` path parameter.
     pub job: Option<String>,
     /// Any further job IDs in the request.
     pub other_jobs: Vec<String>,

@@ -102,8 +102,7 @@ pub(super) struct RouteOutcome {
     pub(super) group: Option<String>,
     pub(super) message: Option<String>,
     pub(super) is_write: bool,
-    /// Whether the request repeated an earlier write's idempotency key and got that write's
-    /// response.
+    /// Whether the request repeated an earlier write and got the same response.
     pub(super) is_deduplicated: bool,
     /// Whether no route matched.
     pub(super) is_unmatched: bool,

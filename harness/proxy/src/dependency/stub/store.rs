@@ -1,8 +1,7 @@
 //! A stub's key-value store, which `PUT`, `POST` and `DELETE` requests modify.
 //!
-//! The store initially holds the content of each declared message. The exception is a path to which
-//! the system under test can write and that does not contain a message name. Such a path has no
-//! content until the system stores some.
+//! The store initially holds the content of each declared message. However, a writable path starts
+//! empty unless it contains a message name.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};

@@ -36,8 +36,8 @@ pub(super) enum Location {
     /// The element was popped and is not stored in any key. The fields identify the call that
     /// popped the element and that call's connection.
     Popped(CallId, ConnectionId),
-    /// The element is stored in keys that the manifest lists under `processing`. Each pair holds a
-    /// Redis key and the name under which the element is stored in that key, such as a hash field.
+    /// The element is stored in `processing` keys. Each pair is a Redis key and a member name, such
+    /// as a hash field.
     Processing(BTreeSet<(Bytes, Bytes)>),
     /// The element is still in its sorted set. A worker has claimed the element by setting this
     /// Redis key, which acts as a lock.

@@ -169,9 +169,8 @@ impl QueueView {
         self.state().handle_orphan(receipt)
     }
 
-    /// Marks as finished the elements that `caller` popped but never stored in a processing key.
-    /// This happens when `request` polls the same queue again on the same connection, because the
-    /// caller is then assumed to be done with those elements.
+    /// Finishes the elements that `caller` popped but never stored in a processing key. Polling the
+    /// same queue again on the same connection implies that the caller is done.
     fn finish_popped(
         &self,
         state: &mut ViewState,
@@ -258,8 +257,8 @@ impl QueueView {
             .collect()
     }
 
-    /// Removes and returns the effects that were inferred for `call`, if it is an overtaken move of
-    /// the element `text`. Those effects were inferred earlier, from the reply to another call.
+    /// If `call` is an overtaken move of the element `text`, removes and returns its inferred
+    /// effects.
     fn take_overtaken(
         state: &mut ViewState,
         call: CallId,
@@ -357,9 +356,8 @@ impl QueueView {
     /// Waits until no script is running, so that a reply can be processed. Returns `None` if there
     /// are no queues to track.
     ///
-    /// The elements that a script pushes are only known once the script's reply arrives. Without
-    /// this lock, the proxy could process another client's pop of those elements before it knows
-    /// that they exist.
+    /// A script's pushes are unknown until its reply arrives. The lock stops the proxy from
+    /// processing a pop of those elements first.
     pub(super) async fn lock_scripts_for_reply(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
         if self.queues.is_empty() {
             return None;
@@ -435,9 +433,8 @@ impl QueueView {
     /// Returns ordinary commands, such as `LPOP` and `RPUSH`, that have the same effect as the
     /// change between two snapshots.
     ///
-    /// Returns `None` if the change is ambiguous. That happens if the script removed an element
-    /// from a queue, and also added a value to a processing key that matches no removed element.
-    /// The proxy cannot tell whether that value represents the removed element.
+    /// Returns `None` if the change is ambiguous. For example, a script removes `a` from a queue
+    /// and adds `b` to a processing key. The proxy cannot tell whether `b` represents `a`.
     fn diff_to_commands(
         &self,
         caller: &Caller,
@@ -965,8 +962,8 @@ struct ViewState {
     /// All unfinished elements.
     elements: ElementTable,
     last_id: u64,
-    /// The IDs of finished stream entries. They are kept because a consumer can finish an entry
-    /// before the proxy sees the reply to the `XADD` that added it.
+    /// The IDs of finished stream entries. A consumer can finish an entry before the proxy sees its
+    /// `XADD` reply.
     finished: HashSet<String>,
     /// Moves that are waiting for their replies.
     pending_moves: Vec<PendingMove>,
@@ -1031,8 +1028,7 @@ impl ViewState {
         self.elements.add(element);
     }
 
-    /// Undoes the pushes and moves that were recorded for `call` but were not confirmed by its
-    /// reply.
+    /// Undoes the unconfirmed pushes and moves of `call`.
     fn undo(&mut self, call: CallId) {
         self.clear_moves(call);
         for number in self.elements.matching(&IndexKey::PushedBy(call)).clone() {
@@ -1209,9 +1205,8 @@ impl ViewState {
         item
     }
 
-    /// If a stream entry is known in any of `groups`, starts to track it in the other groups too.
-    /// This is needed because one group can read an entry before the proxy sees the reply to the
-    /// `XADD` that added it.
+    /// If any of `groups` knows a stream entry, tracks the entry in all of them. One group can read
+    /// an entry before the proxy sees its `XADD` reply.
     fn add_to_all_groups(&mut self, groups: &[&RedisQueue], entry: &Bytes) {
         let (known, unknown): (Vec<&RedisQueue>, Vec<_>) = groups.iter().partition(|group| {
             let id = entry_id(&group.name(), entry);
@@ -1246,7 +1241,7 @@ impl ViewState {
         }
     }
 
-    /// Completes a push that [`Self::push`] recorded, now that the reply shows that it succeeded.
+    /// Confirms a push from [`Self::push`] after a successful reply.
     fn confirm_push(
         &mut self,
         queue: &RedisQueue,

@@ -12,8 +12,7 @@ use super::removals;
 use super::table::{ElementTable, IndexKey};
 use super::text_index::{TextIndex, appears_in};
 
-/// The members that a request removes. Use this value only while recording that request's pushes,
-/// because it becomes out of date when the elements change later.
+/// The members that a request removes. Valid only while that request's pushes are being recorded.
 #[derive(Default)]
 pub(super) struct Removed {
     names: FxHashSet<Bytes>,
@@ -22,9 +21,8 @@ pub(super) struct Removed {
     /// The elements that the request removes from a queue's `processing` keys, indexed by their
     /// text.
     by_text: FxHashMap<Bytes, VecDeque<u64>>,
-    /// The names under which removed elements were stored, where the name differs from the
-    /// element's text. An example is a hash field that is named after the job ID. `aliased` maps
-    /// each entry in this index to its element's number.
+    /// The member names that differ from their element's text, such as a job ID used as a hash
+    /// field. `aliased` maps each name's number to its element's number.
     aliases: TextIndex,
     aliased: FxHashMap<u64, u64>,
 }
@@ -60,8 +58,7 @@ impl Removed {
         removed
     }
 
-    /// Finds a removed element that the request puts back by pushing `text` to `queue`. If several
-    /// elements qualify, returns the number of the oldest.
+    /// Returns the oldest removed element that a push of `text` to `queue` would put back.
     pub(super) fn match_push(
         &mut self,
         elements: &ElementTable,
@@ -75,8 +72,8 @@ impl Removed {
             }
             equal.front().copied()
         });
-        // A worker may modify an element before pushing it back. The element is still recognized if
-        // the pushed text contains the name under which the element was stored.
+        // A worker may modify an element before pushing it back, so also look for its member name
+        // in `text`.
         let named = self.aliases.all(text);
         let rewritten = named
             .filter(|(_, name)| appears_in(name, text))

@@ -39,8 +39,8 @@ pub(super) enum IndexKey {
     PushedWithText(CallId, Bytes),
     /// In-flight elements of this queue that this caller received.
     InFlight(Caller, String),
-    /// In-flight elements that this caller received and that have this text, excluding those that
-    /// are being pushed. The caller is `None` if the process that received the element has died.
+    /// This caller's in-flight elements with this text, unless they are being pushed. `None` means
+    /// that the caller has died.
     InFlightWithText(Option<Caller>, Bytes),
     /// Elements that were popped on this connection and are not stored in any key.
     Popped(Caller, ConnectionId, String),
@@ -224,9 +224,8 @@ impl ElementTable {
         numbers.find(|number| predicate(&self[*number]))
     }
 
-    /// Searches the elements that match `index_key`, and returns the number of the oldest one whose
-    /// text equals, contains or is contained in `other`. `other` is a member name or a value from
-    /// another Redis key.
+    /// Returns the oldest element under `index_key` whose text matches `other`. Texts match if they
+    /// are equal or one contains the other.
     pub(super) fn find_by_text(&mut self, index_key: IndexKey, other: &[u8]) -> Option<u64> {
         let numbers = self.indexed.get(&index_key);
         if numbers.is_empty() {

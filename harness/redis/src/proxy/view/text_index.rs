@@ -52,8 +52,8 @@ pub(super) struct TextIndex {
     /// The texts that are scanned linearly instead of being indexed by word.
     unindexed: BTreeSet<u64>,
     by_word: Index<u64, u64>,
-    /// Maps a word hash to text numbers. Each text is listed under only one of its words: the one
-    /// that occurred in the fewest other texts when it was inserted.
+    /// Maps a word hash to text numbers. Each text is listed only under its rarest word, chosen at
+    /// insertion.
     by_rarest: Index<u64, u64>,
 }
 

@@ -138,8 +138,7 @@ async fn not_idle_during_restart() {
         None,
         Some(ExitCause::Requested),
     );
-    // The coordinator sees no live process and no delivery. It learns about the restart only from
-    // the list of starting processes that is passed to `pending_work`.
+    // No process is live, so only the `starting` argument tells the coordinator about the restart.
     assert_eq!(fixture.reasons(&[]), Vec::<String>::new());
     let starting = Reason::Starting {
         process: "packer-1".to_owned(),

@@ -1,5 +1,4 @@
-//! Tests which process owns a delivery, and when a delivery becomes an *orphan*, which no process
-//! owns.
+//! Tests who owns a delivery. A delivery without an owner is an *orphan*.
 
 use super::*;
 

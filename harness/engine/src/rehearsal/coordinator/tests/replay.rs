@@ -1,5 +1,4 @@
-//! Tests that a `Model` rebuilt from the history file equals the `Model` that was maintained during
-//! the run.
+//! Tests that replaying the history file reproduces the live `Model`.
 
 use rehearsal_checker::history::SCHEMA;
 use rehearsal_checker::model::Model;

@@ -1,5 +1,4 @@
-//! Tests that traffic that matches no message is reported when the rehearsal ends, once for each
-//! queue or route.
+//! Tests that unmatched traffic is reported at the end, once per queue or route.
 
 use rehearsal_proxy::dependency::stub::HandledRequest;
 use serde_json::{Value, json};
