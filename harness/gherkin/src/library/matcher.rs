@@ -82,7 +82,7 @@ impl Matcher {
             let text: Result<String, _> = text.into_regex_char_iter().collect();
             text.map_err(|error| error.to_string())
                 .map(|text| LazyPattern {
-                    text,
+                    text: allow_capital_article(text),
                     compiled: OnceLock::new(),
                 })
         };
@@ -145,6 +145,14 @@ impl Matcher {
             None => MatchResult::Valid(Arguments::new(values)),
             Some(first) => MatchResult::Invalid { count, first },
         }
+    }
+}
+
+/// Makes a pattern that starts with `the` also accept `The`.
+fn allow_capital_article(pattern: String) -> String {
+    match pattern.strip_prefix("^the ") {
+        Some(rest) => format!("^[Tt]he {rest}"),
+        None => pattern,
     }
 }
 

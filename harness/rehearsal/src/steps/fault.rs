@@ -105,6 +105,7 @@ pub(super) fn other_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
         StepDefinition::given("the visibility timeout of {target} expires at {stage} {times}")
             .alias("the visibility timeout of {target} expires {times} at {stage}")
             .alias("the visibility timeout of {target} expires at {stage}")
+            .alias("the visibility timeout of {target} expires at {stage}, {times}")
             .also(StepKind::When)
             .doc(
                 "Makes the queue redeliver the message while it is still in flight, as a standard \
@@ -189,8 +190,8 @@ fn definition(subject: &str, effect: &str) -> StepDefinition {
     fault_step(subject, effect, AT_STAGE)
 }
 
-/// Creates a fault step that can be written in three ways: with `{times}` after `location`, with
-/// `{times}` before `location`, or without `{times}`.
+/// Creates a fault step that can be written with `{times}` after `location`, with `{times}` before
+/// `location`, or without `{times}`. The form with a comma accepts `, if reached` without a count.
 #[track_caller]
 pub(super) fn fault_step(subject: &str, effect: &str, location: &str) -> StepDefinition {
     let spellings = |effect: &str| {
@@ -198,6 +199,7 @@ pub(super) fn fault_step(subject: &str, effect: &str, location: &str) -> StepDef
             format!("{subject} {effect} {location} {{times}}"),
             format!("{subject} {effect} {{times}} {location}"),
             format!("{subject} {effect} {location}"),
+            format!("{subject} {effect} {location}, {{times}}"),
         ]
     };
     let [main, aliases @ ..] = spellings(effect);

@@ -13,9 +13,9 @@ use rehearsal_manifest::Manifest;
 
 use super::count::Count;
 
-const TIMES: &str = r"(?:every time|each time|once|twice|(?:the first )?\d+ times?|the (?:first|second|third|\d+(?:st|nd|rd|th)) time)(?:, if reached)?";
+const TIMES: &str = r"(?:if reached|(?:every time|each time|once|twice|(?:the first )?\d+ times?|the (?:first|second|third|\d+(?:st|nd|rd|th)) time)(?:, if reached)?)";
 /// The suffix of `{times}` that lets the scenario pass even if the fault never triggers.
-const OPTIONAL_SUFFIX: &str = ", if reached";
+const OPTIONAL_SUFFIX: &str = "if reached";
 const ONCE_OR_TWICE: &str = r"(?:at least |at most |exactly )?(?:once|twice)";
 const COUNT: &str = r"(?:at least \d+|at most \d+|exactly \d+|\d+ to \d+|\d+)";
 const CALL: &str = r#"(?:"[^"]*"|'[^']*'|[A-Z][A-Za-z]+(?: of [A-Za-z0-9_-]+)?)"#;
@@ -135,6 +135,7 @@ impl Frequency {
 
     fn parse(text: &str) -> Option<Self> {
         let stripped = text.strip_suffix(OPTIONAL_SUFFIX);
+        let stripped = stripped.map(|count| count.trim_end_matches(", "));
         Some(Self {
             times: parse_times(stripped.unwrap_or(text))?,
             optional: stripped.is_some(),
@@ -211,6 +212,13 @@ fn parse_times(text: &str) -> Option<Times> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn optional_fault_defaults_to_once() {
+        let frequency = Frequency::parse("if reached").unwrap();
+        assert_eq!(frequency.times, Times::First(1));
+        assert!(frequency.optional);
+    }
 
     #[test]
     fn parses_times() {
