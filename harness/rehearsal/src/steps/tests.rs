@@ -116,3 +116,24 @@ fn steps_that_stop_a_server_are_defined() {
         assert!(steps.any(|step| step.expression == expression));
     }
 }
+
+#[test]
+fn suggests_checks_for_common_expectations() {
+    let library = library();
+    for (step, expected) in [
+        ("Then the queue is empty", "the totals are"),
+        ("Then no messages are lost", "the totals are"),
+        ("When M1 is in the dead-letter queue", "finished as"),
+        ("When M1 is processed exactly once", "finished as"),
+        // After `Then`, these steps match `{messages} is {state}`, so the hint lists the states.
+        ("Then M1 is in the dead-letter queue", "`quarantined`"),
+        ("Then M1 is processed exactly once", "`completed`"),
+    ] {
+        let text = format!("Feature: f\nScenario: s\n{step}\n");
+        let feature = rehearsal_gherkin::read(&FeatureText::new("test.feature", &text)).unwrap();
+        let problems = Plan::new(&feature.scenarios, &library, 0).err().unwrap();
+        let report = miette::Report::new(problems);
+        let hint = rehearsal_gherkin::report::diagnostic::diagnostic(&report, false, None);
+        assert!(hint.contains(expected), "{hint}");
+    }
+}

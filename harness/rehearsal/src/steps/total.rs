@@ -24,7 +24,7 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
             .example("When the system is idle")
             .run(async |world: &mut ScenarioWorld| world.snapshot().await.map(drop)),
         StepDefinition::then(TOTALS)
-            .with_synonyms("there are empty count counts left none no messages jobs number")
+            .with_synonyms("there are empty count counts left none no messages jobs number lost drained")
             .doc("Compares totals with a table. Put a label in parentheses (`quarantined (attempt \
              limit)`), and add totals with `+` (`completed + quarantined`). Each value is a \
              number or a range such as `10 to 20`, `at most 20` or `at least 10`.")
@@ -44,7 +44,7 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
         StepDefinition::then("{messages} finished as {state}")
             .alias("{messages} is/are {state}")
             .alias("{messages} has/have finished as {state}")
-            .with_synonyms("finished done finally")
+            .with_synonyms("finished done finally processed exactly once dead-letter dlq")
             .doc("Checks that each message is in this terminal state and no other. States from \
              before the message's last replay are ignored.")
             .example("Then M4 and M5 finished as completed")
