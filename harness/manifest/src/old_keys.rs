@@ -141,8 +141,7 @@ mod tests {
     }
 
     fn rename_warnings(manifest: &Manifest) -> Vec<&String> {
-        let warnings = manifest.warnings.iter();
-        warnings.filter(|it| it.contains("renamed")).collect()
+        manifest.rename_warnings.iter().collect()
     }
 
     /// Returns the location of `rename.new` in [`CURRENT`].
@@ -173,6 +172,7 @@ mod tests {
     /// Returns the debug output of a manifest without the parts that depend on its source text.
     fn contents(mut manifest: Manifest) -> String {
         manifest.warnings.clear();
+        manifest.rename_warnings.clear();
         let debug = format!("{manifest:?}");
         debug.split_once(" queries: [").unwrap().0.to_owned()
     }

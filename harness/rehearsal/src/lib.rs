@@ -11,6 +11,7 @@
 #![warn(missing_docs)]
 
 mod api;
+mod deprecation;
 #[allow(missing_docs, reason = "internal")]
 mod durability;
 mod helper;
@@ -31,6 +32,9 @@ pub use api::{Fault, Harness, HistoryEntry, Outage, Outcome, Rehearsal, Rule, Ve
 pub mod internal {
     pub use crate::logging::init as init_logging;
 
+    pub mod deprecation {
+        pub use crate::deprecation::*;
+    }
     pub mod durability {
         pub use crate::durability::*;
     }

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
+use rehearsal::internal::deprecation::load_manifest;
 use rehearsal_checker::check;
 use rehearsal_checker::check::{CheckResult, Evidence, Finding, FindingKind, Verdict};
 use rehearsal_checker::history;
@@ -13,7 +14,6 @@ use rehearsal_core::redact::printable;
 use rehearsal_core::warning;
 use rehearsal_gherkin::Exit;
 use rehearsal_gherkin::report::explain_hints;
-use rehearsal_manifest::Manifest;
 
 use super::{CommandError, Console, ManifestArgument, VerboseArgument};
 
@@ -32,7 +32,7 @@ pub(super) fn analyze(
     arguments: &AnalyzeArguments,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
-    let manifest = Manifest::load(&arguments.manifest.path()).map_err(CommandError::invalid)?;
+    let manifest = load_manifest(&arguments.manifest.path()).map_err(CommandError::invalid)?;
     let entries = history::read(&arguments.history)
         .map_err(|error| CommandError::invalid(miette::miette!("{error}")))?;
     if let Some(Event::Began { system, .. }) = entries.first().map(|entry| &entry.event)

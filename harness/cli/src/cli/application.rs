@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::{env, io};
 
 use miette::Report;
+use rehearsal::internal::deprecation::load_manifest;
 use rehearsal::internal::suite::{Machine, Suite};
 use rehearsal_engine::rehearsal::EnvironmentError;
 use rehearsal_gherkin::{Exit, Interrupt, StepError, new_run_id};
@@ -61,7 +62,7 @@ impl Application for DefaultApplication {
     type Project = Suite;
 
     fn load(&self, manifest: &Path) -> Result<Suite, Report> {
-        let manifest = Manifest::load(manifest)?;
+        let manifest = load_manifest(manifest)?;
         Ok(Suite::new(manifest, self.machine.clone()))
     }
 

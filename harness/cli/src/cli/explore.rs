@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use rehearsal::internal::deprecation::warn_once;
 use rehearsal::internal::suite::Suite;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_gherkin as gherkin;
@@ -180,6 +181,7 @@ fn rerun(
         .compile()
         .map_err(|errors| CommandError::harness_error(miette::miette!("{errors}")))?;
     let plan = Plan::new(&scenarios, &library, info.seed).map_err(CommandError::invalid)?;
+    warn_once(plan.warnings());
     let run = Arc::new(RunInfo {
         id: new_run_id(),
         directory: directory.join("runs"),

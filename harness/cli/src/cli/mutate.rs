@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use rehearsal::internal::deprecation::warn_once;
 use rehearsal::internal::suite::Suite;
 use rehearsal_gherkin::report::terminal::results::plural;
 use rehearsal_gherkin::{
@@ -267,7 +268,8 @@ pub(super) fn mutate<A: Application>(
     let library = suite.step_library().compile();
     let library =
         library.map_err(|errors| CommandError::harness_error(miette::miette!("{errors}")))?;
-    Plan::new(&scenarios, &library, info.seed).map_err(CommandError::invalid)?;
+    let plan = Plan::new(&scenarios, &library, info.seed).map_err(CommandError::invalid)?;
+    warn_once(plan.warnings());
     if let Some(list) = &arguments.current {
         let list = accepted_file::<MutantKind>(list, manifest);
         return check_current(arguments, &suite, &scenarios, &list, console);

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use rehearsal::internal::deprecation::load_manifest;
 use rehearsal_checker::check;
 use rehearsal_checker::check::Evidence;
 use rehearsal_checker::history;
@@ -16,7 +17,7 @@ use rehearsal_core::redact::printable;
 use rehearsal_gherkin::report::RecordedResults;
 use rehearsal_gherkin::report::terminal::color::Painter;
 use rehearsal_gherkin::{Exit, ScenarioOutcome};
-use rehearsal_manifest::{Manifest, nearest};
+use rehearsal_manifest::nearest;
 
 use super::{CommandError, Console, ManifestArgument, VerboseArgument};
 
@@ -277,7 +278,7 @@ fn cited(path: &Path, entries: &[Entry], manifest: &Path) -> BTreeSet<u64> {
     let Some(Event::Began { system, .. }) = entries.first().map(|entry| &entry.event) else {
         return BTreeSet::new();
     };
-    match Manifest::load(manifest) {
+    match load_manifest(manifest) {
         Ok(manifest) if *system == manifest.name => {
             let check_result = check::check_history(Evidence {
                 manifest: &manifest,

@@ -13,6 +13,7 @@ mod cli_input;
 mod cli_interrupt;
 mod cli_run;
 mod database_server;
+mod deprecation;
 mod docs_proxies;
 mod driver_conformance;
 mod driver_leftovers;

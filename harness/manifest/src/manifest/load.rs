@@ -262,6 +262,7 @@ pub(super) fn read_manifest<'n>(
         profiles: profiles?,
         unused_settings,
         warnings,
+        rename_warnings: Vec::new(),
         lint_errors: Vec::new(),
         queries: std::mem::take(&mut cx.queries),
         text: cx.source.masked(SecretsKeys::ALL.names),
@@ -272,10 +273,14 @@ pub(super) fn read_manifest<'n>(
 
 /// Adds the warnings that depend on the whole manifest.
 fn add_warnings<'n>(cx: &mut Context<'n>, table: &Table<'n>, manifest: &mut Manifest) {
-    manifest.warnings.extend(cx.rename_warnings.drain(..));
+    manifest
+        .rename_warnings
+        .extend(cx.rename_warnings.drain(..));
     if let Some(file) = &manifest.mutants.file {
         let warnings = mutants_file_warnings(&manifest.root.join(file));
-        manifest.warnings.extend(warnings.unwrap_or_default());
+        manifest
+            .rename_warnings
+            .extend(warnings.unwrap_or_default());
     }
     let misplaced = subscriber_mismatches(cx, table, manifest);
     manifest.warnings.extend(misplaced);

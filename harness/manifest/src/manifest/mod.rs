@@ -97,6 +97,8 @@ pub struct Manifest {
     pub unused_settings: Vec<String>,
     /// Warnings about the manifest, each prefixed with its location.
     pub warnings: Vec<String>,
+    /// One warning for each use of an old key name, prefixed with its location.
+    pub rename_warnings: Vec<String>,
     /// Problems that make `rehearse check` fail but do not prevent a run. Each starts with its
     /// location.
     pub lint_errors: Vec<String>,

@@ -5,10 +5,7 @@
 //! a result, test code never receives a harness error, and so cannot ignore one or mistake it for a
 //! failed assertion.
 
-use std::collections::BTreeSet;
-use std::io::{self, Write as _};
 use std::panic::AssertUnwindSafe;
-use std::sync::{Mutex, PoisonError};
 
 use futures::FutureExt as _;
 use futures::future::{LocalBoxFuture, try_join};
@@ -20,6 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::fault::{self, Fault, Outage};
 use super::history::HistoryEntry;
+use crate::deprecation::warn_once;
 use crate::steps::{self, ScenarioWorld};
 
 type StepResult<T = ()> = Result<T, StepError>;
@@ -187,7 +185,7 @@ impl Rehearsal {
             let library = steps::checked_at_run_time(world.manifest()).compile();
             let library = library.map_err(StepError::harness_error)?;
             let plan = Plan::new(&feature.scenarios, &library, 0).map_err(invalid)?;
-            plan.warnings().iter().for_each(|it| warn_once(it));
+            warn_once(plan.warnings());
             plan.run_steps(world).await
         })
         .await;
@@ -219,15 +217,6 @@ impl Rehearsal {
             Ok(value) => value,
             Err(_) => std::future::pending().await,
         }
-    }
-}
-
-/// Prints a warning unless this process has already printed it.
-fn warn_once(warning: &str) {
-    static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-    let mut printed = PRINTED.lock().unwrap_or_else(PoisonError::into_inner);
-    if printed.insert(warning.to_owned()) {
-        let _ = writeln!(io::stderr(), "{}", rehearsal_core::warning::format(warning));
     }
 }
 
