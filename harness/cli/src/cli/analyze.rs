@@ -139,5 +139,10 @@ fn describe_result(entries: &[Entry], check_result: &CheckResult, unfinished: &[
         "(the expectations in the scenario's steps were not checked)"
     };
     let _ = writeln!(text, "{steps}");
+    // A history does not say which command recorded it, so this note must be true for all of them.
+    let _ = writeln!(
+        text,
+        "(`analyze` checks only the rules; unlike `explore`, it does not compare durable state with the baseline)"
+    );
     text
 }

@@ -178,6 +178,9 @@ enum Command {
     #[command(after_long_help = examples::CHECK)]
     Check(check::CheckArguments),
     /// Check a scenario's saved event history for violations without starting the system
+    ///
+    /// This command checks only the rules. It does not compare durable state with the baseline, so
+    /// a history that failed in `explore` can pass here.
     #[command(after_long_help = examples::ANALYZE)]
     Analyze(analyze::AnalyzeArguments),
     /// Show the timeline of a scenario
