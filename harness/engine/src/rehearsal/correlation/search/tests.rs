@@ -126,7 +126,7 @@ fn structure_hides_values() {
 fn limits_search_depth() {
     let deep = "[".repeat(100_000) + &"]".repeat(100_000);
     assert!(find(&known(), &Root::Body, deep.as_bytes()).is_empty());
-    assert!(describe_structure(&known(), deep.as_bytes()).starts_with("text of"));
+    assert!(describe_structure(&known(), deep.as_bytes()).starts_with("<string, "));
     let mut wrapped = JOB.to_owned();
     for _ in 0..20 {
         wrapped = BASE64_STANDARD.encode(wrapped);
