@@ -4,10 +4,7 @@
 //! what the test does. The handle only sends requests, and [`serve`] applies them to that state.
 //! Test code therefore never receives a harness error and cannot ignore one.
 
-use std::collections::BTreeSet;
-use std::io::{self, Write as _};
 use std::panic::AssertUnwindSafe;
-use std::sync::{Mutex, PoisonError};
 
 use futures::FutureExt as _;
 use futures::future::{LocalBoxFuture, try_join};
@@ -19,6 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::fault::{self, Fault, Outage};
 use super::history::HistoryEntry;
+use crate::deprecation::warn_once;
 use crate::steps::{self, ScenarioWorld};
 
 type StepResult<T = ()> = Result<T, StepError>;
@@ -185,7 +183,7 @@ impl Rehearsal {
             let library = steps::checked_at_run_time(world.manifest()).compile();
             let library = library.map_err(StepError::harness_error)?;
             let plan = Plan::new(&feature.scenarios, &library, 0).map_err(invalid)?;
-            plan.warnings().iter().for_each(|it| warn_once(it));
+            warn_once(plan.warnings());
             plan.run_steps(world).await
         })
         .await;
@@ -217,15 +215,6 @@ impl Rehearsal {
             Ok(value) => value,
             Err(_) => std::future::pending().await,
         }
-    }
-}
-
-/// Prints a warning unless this process has already printed it.
-fn warn_once(warning: &str) {
-    static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-    let mut printed = PRINTED.lock().unwrap_or_else(PoisonError::into_inner);
-    if printed.insert(warning.to_owned()) {
-        let _ = writeln!(io::stderr(), "{}", rehearsal_core::warning::format(warning));
     }
 }
 

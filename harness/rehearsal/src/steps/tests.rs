@@ -69,6 +69,9 @@ fn accepts_natural_variants() {
         "Given the worker is killed 3 times at processing of M3",
         "Given the worker is killed at processing of M3 twice",
         "Given the worker is killed at processing of M3",
+        "Given the worker is killed at processing of M3, if reached",
+        "Given the visibility timeout of M1 expires at processing, if reached",
+        "Given The worker is killed at processing of M3",
         "Given the worker is killed while processing M3",
         "Given the Worker-1 crashes every time at processing of M3",
         "Given the worker crashes once before \"DeleteMessage\" of M3",
@@ -111,5 +114,26 @@ fn steps_that_stop_a_server_are_defined() {
     for expression in STOPS_SERVER {
         let mut steps = library.steps().iter();
         assert!(steps.any(|step| step.expression == expression));
+    }
+}
+
+#[test]
+fn suggests_checks_for_common_expectations() {
+    let library = library();
+    for (step, expected) in [
+        ("Then the queue is empty", "the totals are"),
+        ("Then no messages are lost", "the totals are"),
+        ("When M1 is in the dead-letter queue", "finished as"),
+        ("When M1 is processed exactly once", "finished as"),
+        // After `Then`, these steps match `{messages} is {state}`, so the hint lists the states.
+        ("Then M1 is in the dead-letter queue", "`quarantined`"),
+        ("Then M1 is processed exactly once", "`completed`"),
+    ] {
+        let text = format!("Feature: f\nScenario: s\n{step}\n");
+        let feature = rehearsal_gherkin::read(&FeatureText::new("test.feature", &text)).unwrap();
+        let problems = Plan::new(&feature.scenarios, &library, 0).err().unwrap();
+        let report = miette::Report::new(problems);
+        let hint = rehearsal_gherkin::report::diagnostic::diagnostic(&report, false, None);
+        assert!(hint.contains(expected), "{hint}");
     }
 }
