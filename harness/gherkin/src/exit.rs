@@ -57,7 +57,7 @@ impl Exit {
             Self::Invalid => "the command line, a feature file or the manifest is invalid",
             Self::HarnessError => "the harness or its environment failed",
             Self::Inconclusive => {
-                "a fault was not seen to take effect, or no calls from the system were observed"
+                "inconclusive: the harness could not confirm a fault, or saw no calls"
             }
             Self::Interrupted => "interrupted",
         }

@@ -539,8 +539,9 @@ impl Queues for LeasedQueues {
             let help = format!("add the queue to `dependencies.{dependency}.queues`");
             let message = if received > 0 {
                 format!(
-                    "the system received {received} messages from queue `{queue}`, which is not in \
-                     the manifest, so they were not checked; {help}"
+                    "the system received {} from queue `{queue}`, which is not in the manifest, so \
+                     its messages were not checked; {help}",
+                    rehearsal_core::text::plural(received, "message")
                 )
             } else {
                 format!(

@@ -179,8 +179,8 @@ enum Command {
     Check(check::CheckArguments),
     /// Check a scenario's saved event history for violations without starting the system
     ///
-    /// This command checks only the rules. It does not compare durable state with the baseline, so
-    /// a history that failed in `explore` can pass here.
+    /// This command checks only the rules. Unlike `explore`, it does not compare the stored data
+    /// with a run without faults. A test that failed in `explore` can therefore pass here.
     #[command(after_long_help = examples::ANALYZE)]
     Analyze(analyze::AnalyzeArguments),
     /// Show the timeline of a scenario

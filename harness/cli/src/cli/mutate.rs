@@ -32,7 +32,7 @@ use crate::shards::{Command, ShardFile};
 /// The values of `--only`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Category {
-    /// Remove each scenario's faults (a scenario that still passes does not test them)
+    /// Run each scenario without its faults, to check that it depends on them
     Controls,
     /// Enable the bugs listed under `mutants` in the manifest
     Code,
@@ -79,7 +79,7 @@ pub(super) struct MutateArguments {
     mutant: Vec<String>,
     /// Test each mutant only with the scenarios that are expected to catch it
     ///
-    /// If no scenario is expected to catch a mutant, this option does not affect that mutant.
+    /// A mutant without expected scenarios is tested with all selected scenarios.
     #[arg(long)]
     targeted_only: bool,
     /// Time to wait for a mutated system to become idle
@@ -96,10 +96,10 @@ pub(super) struct MutateArguments {
     shard: Option<Shard>,
     #[command(flatten)]
     gate: AcceptArguments,
-    /// Skip mutants that were already caught (requires --accept)
+    /// Test only mutants whose saved result is missing or out of date (requires --accept)
     ///
-    /// A mutant is tested again if the scenario that caught it has changed, or if the manifest has
-    /// changed.
+    /// A result is out of date if its scenario or the manifest has changed. Missed mutants are
+    /// always tested again.
     #[arg(long, requires = "accept")]
     stale: bool,
     /// Check that the results saved in FILE are up to date, without running any tests

@@ -72,7 +72,7 @@ impl SystemArguments {
 /// Options that compare results with an accepted-results file, or update that file.
 #[derive(Clone, Debug, Args)]
 pub(super) struct AcceptArguments {
-    /// Fail only on regressions from the results saved in FILE
+    /// Fail only if a result is worse than the one saved in FILE
     ///
     /// FILE defaults to rehearsal-accepted.json for `run`, rehearsal-explored.json for `explore`,
     /// and features/rehearsal-mutants.json for `mutate`. These paths are relative to the manifest's

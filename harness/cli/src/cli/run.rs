@@ -33,7 +33,7 @@ pub(super) struct RunArguments {
     pub(super) profile: Option<String>,
     /// Number of scenarios to run in parallel [default: two per CPU core]
     ///
-    /// By default, up to four more scenarios can start when a CPU core is idle.
+    /// Without this option, rehearse starts up to four extra scenarios while the CPU is idle.
     #[arg(long, short, value_name = "N", value_parser = super::number::parse_positive)]
     jobs: Option<NonZeroUsize>,
     /// Stop starting new scenarios after N failures (N defaults to 1)
@@ -57,10 +57,10 @@ pub(super) struct RunArguments {
     /// scenarios that did not pass). Use `-` as FILE to write to stdout.
     #[arg(long, value_name = "KIND=FILE")]
     report: Vec<String>,
-    /// Choose how much output to keep for passing scenarios: all, failed or none
+    /// Choose which scenarios keep their full logs: all, failed or none
     ///
-    /// `all` keeps every file. `failed` keeps only the timeline and a compressed history. `none`
-    /// keeps only the timeline. Scenarios that do not pass always keep every file.
+    /// With `failed`, a passing scenario keeps only its timeline and a compressed history. With
+    /// `none`, it keeps only its timeline. The files of a failing scenario are never deleted.
     #[arg(long, value_name = "WHICH", default_value = "failed")]
     keep: Keep,
     /// Wait for visibility timeouts and similar delays in real time instead of skipping them

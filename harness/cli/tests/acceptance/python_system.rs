@@ -72,8 +72,8 @@ fn passes_with_manifest_only() {
     assert_eq!(output.status.code(), Some(0), "{printed}");
     for (started, counted) in [(7, 3), (9, 5), (5, 1)] {
         let totals = format!(
-            "dead letters 0 · failed tries {counted} · invoices 4 · left in queue 0 · external requests 4 · \
-             set aside (too many tries) 1 · tries started {started}"
+            "dead letters 0 · external requests 4 · failed tries {counted} · invoices 4 · \
+             left in queue 0 · set aside (too many tries) 1 · tries started {started}"
         );
         assert!(printed.contains(&totals), "no `{totals}` in\n{printed}");
     }

@@ -187,7 +187,7 @@ fn init_rejects_invalid_input_with_hints() {
         (&["init"][..], &["--process", "--from"][..]),
         (
             &["init", "--process", "worker"],
-            &["`worker`", "NAME=COMMAND"],
+            &["`--process worker`", "NAME=COMMAND"],
         ),
         (
             &["init", "--process", "worker=python3 w.py"],

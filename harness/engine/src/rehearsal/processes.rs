@@ -642,8 +642,7 @@ impl Processes {
             .collect();
         (!unused.is_empty()).then(|| {
             format!(
-                "no connection to {}; the process may ignore that address, or may not have \
-                 tried to connect yet",
+                "no connection to {}; the process might not be using that address yet",
                 unused.join(" and ")
             )
         })
@@ -879,7 +878,7 @@ impl Processes {
                 Err(reason) => {
                     self.0.coordinator.history().append(Event::HarnessError {
                         reason: format!(
-                            "cannot return a message that {owner} held to its queue: \
+                            "cannot requeue a message held by {owner}: \
                             {reason}"
                         ),
                     });

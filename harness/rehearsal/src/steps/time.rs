@@ -167,7 +167,7 @@ impl Intervals {
                     "{message} reached {earlier} (history: {at}) but did not reach {later} afterwards"
                 )),
                 _ => StepError::inconclusive(format!(
-                    "{message} never reached {later} after {earlier}, so there is no interval \
+                    "{message} did not reach `{later}` after `{earlier}`, so there is no interval \
                      to check"
                 )),
             });
