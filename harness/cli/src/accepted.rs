@@ -34,7 +34,7 @@ pub struct Accepted<S: EntryKind> {
     pub manifest: Option<String>,
     /// The results, keyed by the name of the test.
     pub results: BTreeMap<String, Entry<S>>,
-    /// The durations of the most recent runs that did not skip any test in their categories.
+    /// The duration of the latest complete run for each kind of test.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub timings: Vec<Timing<S>>,
 }

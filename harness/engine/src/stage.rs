@@ -152,7 +152,10 @@ pub fn explain_unknown_checkpoint(
             );
         }
         Some(StageTrigger::Checkpoint(checkpoint)) => {
-            return format!("{prefix}, but the checkpoint of that stage is named `{checkpoint}`");
+            return format!(
+                "{prefix}, which is a stage name; the checkpoint \
+                     for that stage is `{checkpoint}`"
+            );
         }
         None => {}
     }

@@ -158,7 +158,7 @@ impl RunGuard {
     }
 
     /// Kills and removes the run's remaining resources and returns a list of them. After a normal
-    /// shutdown, only directories remain.
+    /// shutdown, there are only directories to remove.
     pub async fn finish(mut self) -> SweptRun {
         let run = self.registry.run().clone();
         let state = self.state.take();

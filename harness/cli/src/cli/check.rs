@@ -13,7 +13,7 @@ pub(super) struct CheckArguments {
     selection: SelectionArguments,
     #[command(flatten)]
     manifest: ManifestArgument,
-    /// Do not start a database to validate the manifest's SQL queries
+    /// Skip the validation of SQL queries, so that no database is needed
     #[arg(long = "static")]
     only_static: bool,
 }

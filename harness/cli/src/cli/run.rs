@@ -33,7 +33,8 @@ pub(super) struct RunArguments {
     pub(super) profile: Option<String>,
     /// Number of scenarios to run in parallel [default: two per CPU core]
     ///
-    /// Without this option, rehearse starts up to four extra scenarios while the CPU is idle.
+    /// If the CPU is idle, rehearse may exceed the default by four. It never exceeds a value that
+    /// you set.
     #[arg(long, short, value_name = "N", value_parser = super::number::parse_positive)]
     jobs: Option<NonZeroUsize>,
     /// Stop starting new scenarios after N failures (N defaults to 1)
@@ -57,10 +58,10 @@ pub(super) struct RunArguments {
     /// scenarios that did not pass). Use `-` as FILE to write to stdout.
     #[arg(long, value_name = "KIND=FILE")]
     report: Vec<String>,
-    /// Choose which scenarios keep their full logs: all, failed or none
+    /// Set how many files are kept for passing scenarios
     ///
-    /// With `failed`, a passing scenario keeps only its timeline and a compressed history. With
-    /// `none`, it keeps only its timeline. The files of a failing scenario are never deleted.
+    /// `all` keeps every file. `failed` keeps the timeline and a compressed history. `none` keeps
+    /// only the timeline. A failing scenario always keeps every file.
     #[arg(long, value_name = "WHICH", default_value = "failed")]
     keep: Keep,
     /// Wait for visibility timeouts and similar delays in real time instead of skipping them

@@ -97,8 +97,7 @@ impl Installation {
             .output()
             .map_err(|error| match (error.kind(), account) {
                 (std::io::ErrorKind::PermissionDenied, Some(account)) => format!(
-                    "PostgreSQL cannot run as root, but {} is not accessible to the \
-                     unprivileged user (uid {})",
+                    "cannot access {} as uid {}, the user that runs PostgreSQL instead of root",
                     postgres.display(),
                     account.user
                 ),

@@ -33,8 +33,8 @@ pub(super) fn proxy_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
         definition(
             "refuses connections",
             "Refuses new connections. Open connections can complete at most one more call. \
-             Refused connections cannot be recorded, so they are reset instead if the scenario \
-             counts calls to this dependency.",
+             If the scenario counts calls to this dependency, new connections are accepted and \
+             then reset, so that they can be recorded.",
         )
         .alias("the {dependency} is down/unavailable/unreachable/offline/stopped")
         .alias("the {dependency} goes down/away/offline")
