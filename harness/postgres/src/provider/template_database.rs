@@ -181,8 +181,7 @@ pub(super) async fn connect(options: &PgConnectOptions) -> Result<PgConnection, 
     let result = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
     result.unwrap_or_else(|_| {
         let message = format!(
-            "the server accepted the connection but did not respond within {CONNECT_TIMEOUT:?}; is \
-             it a PostgreSQL server?"
+            "the server accepted the connection but did not respond within {CONNECT_TIMEOUT:?}"
         );
         let timeout = std::io::Error::new(std::io::ErrorKind::TimedOut, message);
         Err(sqlx::Error::Io(timeout))

@@ -153,8 +153,8 @@ impl TerminalStages {
             ));
             return candidates;
         }
-        // Extra rows may belong to finished messages, so keep all candidates unless the counts
-        // match.
+        // A row may belong to a message that has already finished. Drop those messages only if
+        // the unfinished ones account for every row.
         if u64::try_from(unfinished.len()).is_ok_and(|count| count == rows) {
             unfinished
         } else {
