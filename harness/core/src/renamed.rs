@@ -434,13 +434,13 @@ pub const STEPS: &[Rename] = &[
         "${1} external repeats",
     ),
     rename(
-        "Then the totals are\n| outside requests | 1 |",
-        r"^outside requests \| ",
-        "external requests | ",
+        "Then the totals are\n| outside requests + completed | 1 |",
+        r"(^|\+ )outside requests((?: \+ [^|]*)?) \| ",
+        "${1}external requests${2} | ",
     ),
     rename(
         "Then the totals are\n| outside repetitions | 1 |",
-        r"^outside repetitions \| ",
-        "external repeats | ",
+        r"(^|\+ )outside repetitions((?: \+ [^|]*)?) \| ",
+        "${1}external repeats${2} | ",
     ),
 ];

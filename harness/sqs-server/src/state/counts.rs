@@ -23,8 +23,8 @@ impl Counts {
 
 /// The totals since the queue was created.
 ///
-/// `sent + moved_in` always equals the number of messages now in the queue plus `deleted + expired
-/// + purged + dead_lettered + moved_out`.
+/// `sent + moved_in` always equals the number of messages now in the queue plus
+/// `deleted + expired + purged + dead_lettered + moved_out`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LifetimeTotals {
     /// Messages that clients sent.
