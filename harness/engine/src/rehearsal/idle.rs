@@ -162,12 +162,10 @@ impl IdleWaiter {
             tracing::trace!(reasons = reasons.len(), "not idle yet");
             if timed_out && !reasons.is_empty() {
                 log_timeout(&reasons);
+                let starting = start.map(|seq| ProgressStatus::Progressing { seq });
                 let not_idle = NotIdle {
                     timeout,
-                    progress: start.map_or_else(
-                        || progress.status(timeout),
-                        |seq| ProgressStatus::Progressing { seq },
-                    ),
+                    progress: starting.unwrap_or_else(|| progress.status(timeout)),
                     active_faults: self.observer.active_faults(),
                     reasons: self.report.explain(reasons),
                 };
