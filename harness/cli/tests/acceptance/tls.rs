@@ -125,7 +125,7 @@ fn assert_no_credentials(text: &str) {
 fn assert_no_credentials_in_files(path: &Path) {
     match fs::read_dir(path) {
         Ok(entries) => {
-            entries.for_each(|entry| assert_no_credentials_in_files(&entry.unwrap().path()))
+            entries.for_each(|entry| assert_no_credentials_in_files(&entry.unwrap().path()));
         }
         Err(_) => assert_no_credentials(&String::from_utf8_lossy(&fs::read(path).unwrap())),
     }
