@@ -1,0 +1,17 @@
+# A GitLab CI job to extend. See "GitLab CI" in docs/guides/ci.md.
+.rehearse:
+  image: python:3.12-bookworm
+  variables:
+    # Path or URL of the wheel to install. A path can contain `*`.
+    REHEARSAL_WHEEL: tools/rehearsal_cli-*.whl
+    # Arguments for `rehearse`. They must start with `run`, `explore` or `merge`.
+    REHEARSAL_ARGS: run
+  script:
+    - python3 -m pip install --quiet --only-binary=rehearsal-cli --target /tmp/rehearsal-cli $REHEARSAL_WHEEL
+    - eval "/tmp/rehearsal-cli/bin/rehearse $REHEARSAL_ARGS --reports reports --report junit=rehearsal-junit.xml"
+  artifacts:
+    when: always
+    expire_in: 14 days
+    paths: [reports/]
+    reports:
+      junit: rehearsal-junit.xml

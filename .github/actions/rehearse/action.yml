@@ -1,0 +1,45 @@
+name: rehearse
+description: Crash-test your queue workers, annotate the failures and upload the reports.
+
+inputs:
+  args:
+    description: Arguments for `rehearse`, written as in a shell.
+    default: run
+  wheel:
+    description: >-
+      Path or URL of the wheel to install. A path can contain `*`. Without a wheel, the action uses
+      `rehearse` from the PATH, or else compiles it.
+    default: ""
+  retention-days:
+    description: Number of days to keep the uploaded reports.
+    default: "14"
+
+outputs:
+  exit-code:
+    description: Exit code of `rehearse`.
+    value: ${{ steps.run.outputs.exit-code }}
+  reports:
+    description: Directory that holds the reports, or empty if the command wrote none.
+    value: ${{ steps.run.outputs.reports }}
+
+runs:
+  using: composite
+  steps:
+    - name: Install rehearse
+      shell: bash
+      env:
+        WHEEL: ${{ inputs.wheel }}
+      run: '"$GITHUB_ACTION_PATH/install" "$WHEEL"'
+    - name: Run rehearse
+      id: run
+      shell: bash
+      env:
+        ARGS: ${{ inputs.args }}
+      run: '"$GITHUB_ACTION_PATH/run" "$ARGS"'
+    - name: Upload the reports
+      if: always() && steps.run.outputs.reports != ''
+      uses: actions/upload-artifact@v4
+      with:
+        name: ${{ steps.run.outputs.artifact }}
+        path: ${{ steps.run.outputs.reports }}
+        retention-days: ${{ inputs.retention-days }}
