@@ -575,7 +575,7 @@ observations:
 # and a crash during a write to the partner quarantines the job.
 explore:
   allowed: [quarantined]
-  ignore: [attempts, external_writes.number, results.number, outbox.failures, dependencies.last_success_at]
+  ignore: [attempts, external_writes.number, results.number, outbox.failures, outbox.message_id, dependencies.last_success_at]
 
 # Deliberate bugs that `rehearse mutate` enables to check that the scenarios catch them.
 mutants:

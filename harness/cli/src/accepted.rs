@@ -187,11 +187,14 @@ pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> Result<(), File
     write_file(path, &(text + "\n"))
 }
 
-/// Like [`write_json`], but redacts the secrets of the system under test.
-pub(crate) fn write_redacted_json(path: &Path, value: &impl Serialize) -> Result<(), FileError> {
+/// Like [`write_json`], but redacts the secrets of the system under test, and replaces the file
+/// atomically. A run that is killed therefore never leaves half a file.
+pub(crate) fn replace_json(path: &Path, value: &impl Serialize) -> Result<(), FileError> {
     let text = serde_json::to_string_pretty(value);
     let text = text.map_err(|error| FileError::new("write", path, error))?;
-    write_file(path, &redactor().json(&(text + "\n")))
+    let temporary = path.with_extension("partial");
+    write_file(&temporary, &redactor().json(&(text + "\n")))?;
+    fs::rename(temporary, path).map_err(|error| FileError::new("write", path, error))
 }
 
 /// Writes a file, and creates its directory if necessary.

@@ -1,15 +1,17 @@
-//! Reads and writes `shard.json`. `rehearse merge` uses this file to check that all shards come
-//! from the same run.
+//! Reads and writes `shard.json`. `rehearse merge` and `--resume` use this file to check that
+//! results come from the same run, and to find the shards that are incomplete.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
+use rehearsal_core::private_dir::create_output_dir;
 use rehearsal_core::text::hex;
-use rehearsal_gherkin::Shard;
+use rehearsal_gherkin::{Evidence, Exit, Shard};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use crate::accepted::{FileError, read_json, write_json};
+use crate::accepted::{FileError, read_json, replace_json};
 
 const FILE: &str = "shard.json";
 
@@ -28,11 +30,14 @@ pub struct ShardFile {
     command: Command,
     system: String,
     /// A digest of the full list of scenarios, tests or mutants, before it is divided into shards.
-    work: String,
+    /// It is `None` until that list is known.
+    work: Option<String>,
     shard: Shard,
+    /// Whether the shard ran to its end. This stays `false` if it is interrupted or killed.
+    finished: bool,
 }
 
-/// The reason that shards cannot be merged.
+/// The reason that shards cannot be merged or resumed.
 #[derive(Debug, thiserror::Error, miette::Diagnostic)]
 pub enum MergeError {
     #[error(transparent)]
@@ -46,31 +51,56 @@ pub enum MergeError {
         difference: &'static str,
     },
     #[error("{} and {} are both shard {number}", .first.display(), .second.display())]
-    #[diagnostic(help("pass each shard once; for a resumed shard, pass only the last run"))]
+    #[diagnostic(help("pass each shard once; for a resumed shard, pass only its `latest` run"))]
     Duplicate {
         first: PathBuf,
         second: PathBuf,
         number: usize,
     },
-    #[error("shard {number}/{of} is missing")]
-    Missing { number: usize, of: usize },
+    #[error("cannot resume {}: it differs from this run in {difference}", .earlier.display())]
+    #[diagnostic(help("use the same commit and options as before, or remove `--resume`"))]
+    NotResumable {
+        earlier: PathBuf,
+        difference: &'static str,
+    },
 }
 
 impl ShardFile {
-    /// Creates the file contents for one shard. `work` lists the scenarios, tests or mutants of the
-    /// whole run, not just those of this shard. A run without `--shard` counts as shard 1/1.
-    pub fn new(
-        command: Command,
-        system: &str,
-        shard: Option<Shard>,
-        work: impl IntoIterator<Item = String>,
-    ) -> Self {
-        let work: Vec<String> = work.into_iter().collect();
+    /// Describes a shard that is about to start. A run without `--shard` counts as shard 1/1.
+    pub fn new(command: Command, system: &str, shard: Option<Shard>) -> Self {
         Self {
             command,
             system: system.to_owned(),
-            work: hex(&Sha256::digest(work.join("\0"))[..8]),
+            work: None,
             shard: shard.unwrap_or(Shard { number: 1, of: 1 }),
+            finished: false,
+        }
+    }
+
+    /// Sets the scenarios, tests or mutants of the whole run, not just those of this shard.
+    #[must_use]
+    pub fn with_work(self, work: impl IntoIterator<Item = String>) -> Self {
+        let work: Vec<String> = work.into_iter().collect();
+        let work = Some(hex(&Sha256::digest(work.join("\0"))[..8]));
+        Self { work, ..self }
+    }
+
+    /// Checks that this shard can continue the run in the directory `earlier`.
+    ///
+    /// # Errors
+    /// If that run is unreadable, or is not the same shard of the same work.
+    pub fn resuming(self, earlier: &Path) -> Result<Self, MergeError> {
+        let other: Self = read_json(&earlier.join(FILE))?;
+        let number = (self.shard.number != other.shard.number).then_some("the shard number");
+        match self.difference(&other).or(number) {
+            Some(difference) => Err(MergeError::NotResumable {
+                earlier: earlier.to_owned(),
+                difference,
+            }),
+            None => Ok(Self {
+                work: self.work.or(other.work),
+                ..self
+            }),
         }
     }
 
@@ -79,17 +109,33 @@ impl ShardFile {
     /// # Errors
     /// If the file cannot be written.
     pub fn write(&self, directory: &Path) -> Result<(), FileError> {
-        write_json(&directory.join(FILE), self)
+        replace_json(&directory.join(FILE), self)
+    }
+
+    /// Records that the run in `directory` has finished. Call this after its results are written.
+    ///
+    /// # Errors
+    /// If the file cannot be read or written.
+    pub fn finish(directory: &Path) -> Result<(), FileError> {
+        let mut file: Self = read_json(&directory.join(FILE))?;
+        file.finished = true;
+        file.write(directory)
+    }
+
+    /// Returns whether the run in `directory` has finished.
+    pub fn is_finished(directory: &Path) -> bool {
+        read_json(&directory.join(FILE)).is_ok_and(|file: Self| file.finished)
     }
 
     fn difference(&self, other: &Self) -> Option<&'static str> {
+        let works = self.work.as_ref().zip(other.work.as_ref());
         let same = [
             (self.command == other.command, "the command"),
             (self.system == other.system, "the system"),
             (self.shard.of == other.shard.of, "the number of shards"),
             (
-                self.work == other.work,
-                "their scenarios, crash points or mutants",
+                works.is_none_or(|(own, other)| own == other),
+                "the scenarios, crash points or mutants",
             ),
         ];
         same.into_iter().find(|(same, _)| !same).map(|(_, it)| it)
@@ -108,15 +154,21 @@ impl Shards {
     ///
     /// # Errors
     /// If a shard is unreadable, belongs to another run, or is a duplicate.
+    ///
+    /// # Panics
+    /// If `runs` is empty.
     pub fn read(runs: &[PathBuf]) -> Result<Self, MergeError> {
-        let none = MergeError::Missing { number: 1, of: 1 };
-        let first: ShardFile = read_json(&runs.first().ok_or(none)?.join(FILE))?;
-        let mut directories = BTreeMap::new();
+        let mut files = Vec::new();
         for run in runs {
-            let file: ShardFile = read_json(&run.join(FILE))?;
+            files.push((run, read_json::<ShardFile>(&run.join(FILE))?));
+        }
+        let planned = files.iter().find(|(_, file)| file.work.is_some());
+        let (first_run, first) = planned.unwrap_or(&files[0]).clone();
+        let mut directories = BTreeMap::new();
+        for (run, file) in files {
             if let Some(difference) = first.difference(&file) {
                 return Err(MergeError::Mismatch {
-                    first: runs[0].clone(),
+                    first: first_run.clone(),
                     second: run.clone(),
                     difference,
                 });
@@ -137,20 +189,66 @@ impl Shards {
         self.first.command
     }
 
+    /// Returns the name of the system under test.
+    pub fn system(&self) -> &str {
+        &self.first.system
+    }
+
     /// Returns the run directories in shard order. There is at least one.
     pub fn directories(&self) -> Vec<&Path> {
         self.directories.values().map(PathBuf::as_path).collect()
     }
 
-    /// Checks that all shards are present.
-    ///
-    /// # Errors
-    /// Reports the first missing shard.
-    pub fn check_complete(&self) -> Result<(), MergeError> {
+    /// Describes each shard that is missing or did not finish.
+    pub fn gaps(&self) -> Vec<Evidence> {
         let of = self.first.shard.of;
-        let missing = (1..=of).find(|number| !self.directories.contains_key(number));
-        missing.map_or(Ok(()), |number| Err(MergeError::Missing { number, of }))
+        let gaps = (1..=of).filter_map(|number| {
+            let gap = match self.directories.get(&number) {
+                None => "is missing".to_owned(),
+                Some(run) if ShardFile::is_finished(run) => return None,
+                Some(run) => format!(
+                    "did not finish; continue it with `--resume {}`",
+                    run.display()
+                ),
+            };
+            let message = format!("the results are incomplete: shard {number}/{of} {gap}");
+            Some(Evidence::new(Exit::Inconclusive, message))
+        });
+        gaps.collect()
     }
+}
+
+/// Copies the directory of one scenario or test from the run `from` to the run `to`. Returns the
+/// new path of its `history`. This works even if `from` has been moved since it was written.
+pub(crate) fn copy_files(
+    history: Option<&Path>,
+    from: &Path,
+    to: &Path,
+) -> Result<Option<PathBuf>, FileError> {
+    let Some((name, file)) = history.and_then(|it| it.parent()?.file_name().zip(it.file_name()))
+    else {
+        return Ok(None);
+    };
+    let (from, to) = (from.join(name), to.join(name));
+    if from.is_dir() {
+        copy_directory(&from, &to).map_err(|error| FileError::new("copy", &from, error))?;
+    }
+    Ok(Some(to.join(file)))
+}
+
+/// Copies directories and regular files. Links are left out, because they could point anywhere.
+fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
+    create_output_dir(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let (kind, target) = (entry.file_type()?, to.join(entry.file_name()));
+        if kind.is_dir() {
+            copy_directory(&entry.path(), &target)?;
+        } else if kind.is_file() {
+            fs::copy(entry.path(), target)?;
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -158,22 +256,32 @@ mod tests {
     use super::*;
 
     fn shard(command: Command, system: &str, shard: &str, work: &str) -> ShardFile {
-        ShardFile::new(command, system, shard.parse().ok(), [work.to_owned()])
+        ShardFile::new(command, system, shard.parse().ok()).with_work([work.to_owned()])
     }
 
-    fn with_first_of_two(other: &ShardFile) -> Result<(), MergeError> {
+    /// Returns the number of gaps if `other` is merged with a finished first shard.
+    fn with_first_of_two(other: &ShardFile) -> Result<usize, MergeError> {
         let root = tempfile::tempdir().unwrap();
         let runs = ["a", "b"].map(|name| root.path().join(name));
         shard(Command::Run, "shop", "1/2", "w").write(&runs[0])?;
+        ShardFile::finish(&runs[0])?;
         other.write(&runs[1])?;
-        let half = Shards::read(&runs[..1])?.check_complete();
-        assert!(matches!(half, Err(MergeError::Missing { number: 2, .. })));
-        Shards::read(&runs)?.check_complete()
+        assert_eq!(Shards::read(&runs[..1])?.gaps().len(), 1);
+        Ok(Shards::read(&runs)?.gaps().len())
     }
 
     #[test]
-    fn rejects_missing_duplicate_and_mismatched_shards() {
-        with_first_of_two(&shard(Command::Run, "shop", "2/2", "w")).unwrap();
+    fn unfinished_shard_is_a_gap() {
+        let unplanned = ShardFile::new(Command::Run, "shop", "2/2".parse().ok());
+        assert_eq!(with_first_of_two(&unplanned).unwrap(), 1);
+        let mut second = shard(Command::Run, "shop", "2/2", "w");
+        assert_eq!(with_first_of_two(&second).unwrap(), 1);
+        second.finished = true;
+        assert_eq!(with_first_of_two(&second).unwrap(), 0);
+    }
+
+    #[test]
+    fn rejects_duplicate_and_mismatched_shards() {
         let duplicate = with_first_of_two(&shard(Command::Run, "shop", "1/2", "w"));
         assert!(matches!(duplicate, Err(MergeError::Duplicate { .. })));
         for mismatched in [

@@ -19,6 +19,20 @@ pub enum Side {
     After,
 }
 
+/// What a reply carried. This tells a poll that found work from one that found none.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
+)]
+#[serde(rename_all = "kebab-case")]
+pub enum ReplyKind {
+    /// The call returned nothing and changed nothing.
+    Empty,
+    /// The call returned or changed data.
+    Data,
+    /// The call sent, received, deleted or released a queue message.
+    Messages,
+}
+
 /// How much of a request reached the dependency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]

@@ -1,5 +1,7 @@
 //! Driver names and settings that can appear in a manifest.
 
+use std::path::PathBuf;
+
 /// The driver that runs processes on the host. It is the default.
 pub const PROCESSES: &str = "processes";
 /// The driver that runs each process in a container.
@@ -14,4 +16,6 @@ pub struct ContainerSettings {
     pub image: Option<String>,
     /// The CPU limit, in cores.
     pub cpus: Option<f64>,
+    /// The rehearsal's `${scratch}` directory, which is mounted at the same path as on the host.
+    pub scratch: Option<PathBuf>,
 }

@@ -15,6 +15,7 @@ pub mod private_dir;
 pub mod redact;
 pub mod renamed;
 pub mod sql;
+pub mod state;
 pub mod text;
 pub mod timestamps;
 pub mod url;

@@ -31,7 +31,6 @@ pub const COMMANDS: &[Rename] = &[
 /// Long flags. The scope is the current name of the subcommand.
 pub const FLAGS: &[Rename] = &[
     rename("explore", "--effect", "--fault"),
-    rename("explore", "--of", "--target"),
     rename("init", "--outside", "--external"),
     rename("merge", "--figures", "--results-page"),
     rename("mutate", "--figures", "--results-page"),

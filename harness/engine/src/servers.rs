@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::redact::redactor;
@@ -34,6 +34,8 @@ pub(crate) struct Servers {
     started: Vec<Arc<dyn ManagedServer>>,
     /// The template databases that the run created on shared servers.
     templates: Vec<Box<dyn DatabaseTemplate>>,
+    /// The dependencies whose dedicated servers start with a copy of the prepared data.
+    saved: OnceLock<BTreeSet<DependencyName>>,
 }
 
 /// The information that is needed to set up the dependencies of one rehearsal.
@@ -70,6 +72,7 @@ impl Servers {
             shared: BTreeMap::new(),
             started: Vec::new(),
             templates: Vec::new(),
+            saved: OnceLock::new(),
         }
     }
 
@@ -98,6 +101,23 @@ impl Servers {
             }
         }
         Ok(())
+    }
+
+    /// Saves the prepared data of the shared servers, so that dedicated servers can start with it.
+    pub(crate) async fn save_prepared(&self) -> Result<(), ProvideError> {
+        let mut saved = BTreeSet::new();
+        for (name, server) in &self.shared {
+            if self.providers[name].save_prepared(&**server).await? {
+                saved.insert(name.clone());
+            }
+        }
+        self.saved.get_or_init(|| saved);
+        Ok(())
+    }
+
+    /// Returns whether a dedicated server of `name` starts with the prepared template database.
+    pub(crate) fn starts_prepared(&self, name: &DependencyName) -> bool {
+        self.saved.get().is_some_and(|saved| saved.contains(name))
     }
 
     /// Finds a running embedded server with the same protocol, so that `name` can share it.

@@ -40,7 +40,7 @@ pub use library::parameter::{
 pub use library::signature::{Action, Argument, Inputs, Reader, Signature};
 pub use library::similarity::stem as word_stem;
 pub use library::{CompiledLibrary, ScenarioIssue, StepLibrary};
-pub use runner::event::{RunEvent, RunResult, ScenarioId};
+pub use runner::event::{Fact, RunEvent, RunResult, ScenarioId};
 pub use runner::interrupt::Interrupt;
 pub use runner::outcome::{
     CloseResult, Evidence, FinalTotal, ScenarioOutcome, StepRecord, Warning,
@@ -50,6 +50,6 @@ pub use runner::plan::Plan;
 pub use runner::project::{Limits, ProfileOptions, Project, Shared};
 pub use runner::run_id::new_run_id;
 pub use runner::scheduler::{Scheduler, Slot};
-pub use runner::world::{Context, Notes, RunInfo, ScenarioInfo, World};
+pub use runner::world::{Cell, Context, Notes, RunInfo, ScenarioInfo, World};
 pub use runner::{Listener, RunOptions, claim_panic, install_panic_hook, rehearse, with_shared};
 pub use scenario::{DocString, Feature, FeatureText, Scenario, StepKind, StepText, Table};

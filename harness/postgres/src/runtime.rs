@@ -20,7 +20,7 @@ impl ProtocolRuntime for Runtime {
 
     fn provider(&self, config: &dyn Config) -> Box<dyn Provider> {
         let PgConfig { queues } = config.downcast::<PgConfig>().clone();
-        Box::new(PgProvider { queues })
+        Box::new(PgProvider::new(queues))
     }
 
     fn open(&self, context: ProxyContext) -> BoxFuture<'static, io::Result<Proxy>> {

@@ -35,9 +35,6 @@ pub mod internal {
     pub mod deprecation {
         pub use crate::deprecation::*;
     }
-    pub mod durability {
-        pub use crate::durability::*;
-    }
     pub mod serve_queue {
         pub use crate::serve_queue::*;
     }

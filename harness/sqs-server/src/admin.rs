@@ -3,6 +3,7 @@
 //! | request | effect | body | response |
 //! |---|---|---|---|
 //! | `GET callers?queue=NAME` | lists the TCP ports of a queue's clients | | [`Ports`] |
+//! | `GET messages?prefix=TEXT` | lists the messages of the queues with a name prefix | | [`Bodies`] |
 //! | `POST due` | ends the delay of a message | [`MessageRequest`] | [`MessageResponse`] |
 //! | `POST release` | ends the long polls on a queue | [`Release`] | [`Released`] |
 //! | `POST forget` | ends a message's deduplication window | [`MessageRequest`] | [`MessageResponse`] |
@@ -11,7 +12,7 @@
 //!
 //! Errors have the status 400, 404 or 500 and the body `{"error": "…"}`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hyper::Method;
 use serde::de::DeserializeOwned;
@@ -35,6 +36,9 @@ pub const DELETIONS: &str = "x-rehearsal-deletions";
 pub struct Ports {
     pub ports: BTreeSet<u16>,
 }
+
+/// The bodies of the visible, in-flight and delayed messages of each queue, oldest first.
+pub type Bodies = BTreeMap<String, Vec<String>>;
 
 /// A request that refers to one message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,6 +120,7 @@ pub(crate) fn handle(
 ) -> Result<Vec<u8>, AdminError> {
     match (method.as_str(), endpoint) {
         ("GET", "callers") => render(&callers(shared, parameters)?),
+        ("GET", "messages") => render(&bodies(shared, parameters)?),
         ("POST", "due") => render(&make_due(shared, &parse(body)?)?),
         ("POST", "release") => {
             let Release { queue } = parse(body)?;
@@ -124,8 +129,8 @@ pub(crate) fn handle(
         }
         ("POST", "forget") => render(&forget(shared, &parse(body)?)?),
         _ => Err(AdminError::not_found(format!(
-            "unknown endpoint {method} {PREFIX}{endpoint}; expected GET callers, POST due, POST \
-             release or POST forget"
+            "unknown endpoint {method} {PREFIX}{endpoint}; expected GET callers, GET messages, \
+             POST due, POST release or POST forget"
         ))),
     }
 }
@@ -152,6 +157,18 @@ fn callers(shared: &Shared, parameters: &str) -> Result<Ports, AdminError> {
         message,
     })?;
     Ok(Ports { ports })
+}
+
+fn bodies(shared: &Shared, parameters: &str) -> Result<Bodies, AdminError> {
+    let prefix = parameters
+        .strip_prefix("prefix=")
+        .ok_or_else(|| AdminError::bad_request("missing prefix; use messages?prefix=TEXT"))?;
+    Ok(shared.broker.read(|state, _| {
+        let queues = state
+            .queues_after(prefix)
+            .take_while(|it| it.name.starts_with(prefix));
+        queues.map(|it| (it.name.clone(), it.bodies())).collect()
+    }))
 }
 
 fn make_due(shared: &Shared, request: &MessageRequest) -> Result<MessageResponse, AdminError> {

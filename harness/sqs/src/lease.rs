@@ -11,6 +11,7 @@ use aws_sdk_sqs::config::timeout::TimeoutConfig;
 use aws_sdk_sqs::error::DisplayErrorContext;
 use aws_sdk_sqs::operation::change_message_visibility::ChangeMessageVisibilityError;
 use aws_sdk_sqs::operation::delete_queue::DeleteQueueError;
+use aws_sdk_sqs::operation::get_queue_attributes::GetQueueAttributesError;
 use aws_sdk_sqs::primitives::Blob;
 use aws_sdk_sqs::types::{
     Message, MessageAttributeValue, MessageSystemAttributeName, QueueAttributeName,
@@ -20,6 +21,7 @@ use base64::engine::general_purpose::STANDARD;
 use futures::future::BoxFuture;
 use indexmap::IndexMap;
 use rehearsal_core::ids::DependencyName;
+use rehearsal_core::state::Store;
 use rehearsal_manifest::protocol::sqs::{FIFO_QUEUE, FIFO_SUFFIX, Queue};
 use rehearsal_proxy::dependency::Expiry;
 use rehearsal_proxy::dependency::ProtocolRuntime;
@@ -296,14 +298,48 @@ impl LeasedQueues {
 
     /// Returns the client ports from which `queue` was accessed. This requires the embedded server.
     async fn callers(&self, queue: &str) -> Result<BTreeSet<u16>, reqwest::Error> {
-        let url = format!(
-            "http://{}{}callers?queue={queue}",
-            self.address,
-            admin::PREFIX
-        );
-        let client = reqwest::Client::builder().no_proxy().build()?;
-        let response = client.get(url).send().await?.error_for_status()?;
+        let response = self.admin_get(&format!("callers?queue={queue}")).await?;
         Ok(response.json::<admin::Ports>().await?.ports)
+    }
+
+    async fn admin_get(&self, endpoint: &str) -> Result<reqwest::Response, reqwest::Error> {
+        let url = format!("http://{}{}{endpoint}", self.address, admin::PREFIX);
+        let client = reqwest::Client::builder().no_proxy().build()?;
+        client.get(url).send().await?.error_for_status()
+    }
+
+    /// Returns the message bodies of each queue, by server-side name. Only the embedded server can
+    /// show a body without delivering the message. Other servers only tell how many there are.
+    async fn bodies(&self) -> Result<BTreeMap<String, Vec<Option<String>>>, String> {
+        if self.has_admin_api {
+            let endpoint = format!("messages?prefix={}", self.names.prefix());
+            let bodies = async { self.admin_get(&endpoint).await?.json().await };
+            return bodies.await.map_err(|error| error.to_string());
+        }
+        let request = self.client.list_queues().max_results(1000);
+        let listed = request.queue_name_prefix(self.names.prefix()).send().await;
+        let listed = listed.map_err(|error| describe_error(&error))?;
+        // AWS lists a new queue only after a delay.
+        let declared = self.queues.values().map(|leased| &leased.url);
+        let urls: BTreeSet<_> = declared.chain(listed.queue_urls()).collect();
+        let mut bodies = BTreeMap::new();
+        for url in urls {
+            let request = self.client.get_queue_attributes().queue_url(url);
+            let is_gone = GetQueueAttributesError::is_queue_does_not_exist;
+            let attributes = match request
+                .attribute_names(QueueAttributeName::All)
+                .send()
+                .await
+            {
+                Ok(response) => response.attributes.unwrap_or_default(),
+                Err(error) if error.as_service_error().is_some_and(is_gone) => continue,
+                Err(error) => return Err(describe_error(&error)),
+            };
+            let count = usize::try_from(queue_counts(&attributes).total()).unwrap_or(0);
+            let name = url.rsplit('/').next().unwrap_or(url);
+            bodies.insert(name.to_owned(), vec![None; count]);
+        }
+        Ok(bodies)
     }
 
     /// Deletes all queues of the rehearsal, including those that the system created.
@@ -358,6 +394,25 @@ impl Lease for LeasedQueues {
         values
     }
 
+    fn direct_urls(&self, address: SocketAddr) -> Vec<(String, String)> {
+        let mut urls = vec![("url".to_owned(), format!("http://{address}"))];
+        let queues = self.queues.iter();
+        urls.extend(queues.map(|(queue, leased)| (format!("{queue}.url"), leased.url.clone())));
+        urls
+    }
+
+    fn state<'a>(&'a self, name: &'a DependencyName) -> BoxFuture<'a, Result<Vec<Store>, String>> {
+        Box::pin(async move {
+            let store = |(server_name, bodies): (String, Vec<_>)| {
+                let declared = self.queues.iter().find(|(_, it)| it.name == server_name);
+                let queue = declared.map(|(queue, _)| queue.clone());
+                let queue = queue.or_else(|| self.names.system_name(&server_name));
+                Store::queue(format!("{name}/{}", queue.unwrap_or(server_name)), bodies)
+            };
+            Ok(self.bodies().await?.into_iter().map(store).collect())
+        })
+    }
+
     fn client_ports<'a>(&'a self, _: &'a dyn Server) -> BoxFuture<'a, ClientPorts> {
         Box::pin(async {
             if !self.has_admin_api {
@@ -369,6 +424,13 @@ impl Lease for LeasedQueues {
                 ports.extend(callers.map_err(|error| error.to_string())?);
             }
             Ok(Some(ports))
+        })
+    }
+
+    fn ping(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            let reply = self.client.list_queues().send().await;
+            reply.map(drop).map_err(|error| describe_error(&error))
         })
     }
 
@@ -408,17 +470,7 @@ impl Queues for LeasedQueues {
         Box::pin(async {
             let attributes = self.attributes(queue, QueueAttributeName::All).await;
             let attributes = attributes.map_err(QueueFailure::during("GetQueueAttributes"))?;
-            let count = |name| {
-                attributes
-                    .get(&name)
-                    .and_then(|it| it.parse().ok())
-                    .unwrap_or(0)
-            };
-            Ok(QueueCounts {
-                visible: count(QueueAttributeName::ApproximateNumberOfMessages),
-                in_flight: count(QueueAttributeName::ApproximateNumberOfMessagesNotVisible),
-                delayed: count(QueueAttributeName::ApproximateNumberOfMessagesDelayed),
-            })
+            Ok(queue_counts(&attributes))
         })
     }
 
@@ -560,6 +612,20 @@ impl Queues for LeasedQueues {
             .into_iter()
             .map(to_undeclared)
             .collect()
+    }
+}
+
+fn queue_counts(attributes: &HashMap<QueueAttributeName, String>) -> QueueCounts {
+    let count = |name| {
+        attributes
+            .get(&name)
+            .and_then(|it| it.parse().ok())
+            .unwrap_or(0)
+    };
+    QueueCounts {
+        visible: count(QueueAttributeName::ApproximateNumberOfMessages),
+        in_flight: count(QueueAttributeName::ApproximateNumberOfMessagesNotVisible),
+        delayed: count(QueueAttributeName::ApproximateNumberOfMessagesDelayed),
     }
 }
 

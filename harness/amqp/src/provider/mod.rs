@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use indexmap::IndexMap;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::redact::redactor;
+use rehearsal_core::state::Store;
 use rehearsal_manifest::Provide;
 use rehearsal_manifest::protocol::amqp::AmqpQueue;
 use rehearsal_manifest::protocol::amqp::MANAGEMENT_PORT;
@@ -126,6 +127,10 @@ impl Lease for Broker {
         self.placeholder_values(address)
     }
 
+    fn state<'a>(&'a self, _: &'a DependencyName) -> BoxFuture<'a, Result<Vec<Store>, String>> {
+        Box::pin(async { self.stores().await.map_err(|error| error.to_string()) })
+    }
+
     fn client_ports<'a>(&'a self, server: &'a dyn Server) -> BoxFuture<'a, ClientPorts> {
         Box::pin(async {
             let ConnectionLog::File(log) = server.connection_log() else {
@@ -134,6 +139,10 @@ impl Lease for Broker {
             let client_ports = server::client_ports(&read_log(&log)?, self.vhost());
             Ok(Some(&client_ports - &self.own_ports()))
         })
+    }
+
+    fn ping(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { self.log_in().await.map_err(|error| error.to_string()) })
     }
 
     fn queues(&self) -> Option<&dyn Queues> {

@@ -28,6 +28,9 @@ use crate::proxy::{AmqpCredentials, BrokerError};
 const PACKAGE_DIRECTORY: &str = "/usr/lib/rabbitmq/bin";
 const WRAPPER_DIRECTORIES: [&str; 4] = ["/usr/sbin", "/sbin", "/usr/bin", "/bin"];
 const START_TIMEOUT: Duration = Duration::from_mins(2);
+/// The last log message of a start, and how long to wait for it after the port has opened.
+const STARTED_MESSAGE: &str = "Server startup complete";
+const STARTED_TIMEOUT: Duration = Duration::from_secs(10);
 /// Flags that make the Erlang VM use two scheduler threads, avoid busy waiting, and accept
 /// connections from other Erlang nodes only on the loopback interface.
 const ERLANG_FLAGS: &str = "+S 2:2 +sbwt none +sbwtdcpu none +sbwtdio none \
@@ -87,11 +90,19 @@ impl RabbitServer {
         setup.configure()?;
         let mapper = setup.launch("epmd", &epmd, setup.mapper_port).await?;
         match setup.launch_node().await {
-            Ok(node) => Ok(Self {
-                setup,
-                mapper,
-                node: Mutex::new(node),
-            }),
+            Ok(node) => {
+                if !shared {
+                    // The port opens before the first start is complete. A durable queue that is
+                    // declared in between may not survive a crash that follows soon after.
+                    let started = node.logs().line_containing(STARTED_MESSAGE);
+                    let _ = tokio::time::timeout(STARTED_TIMEOUT, started).await;
+                }
+                Ok(Self {
+                    setup,
+                    mapper,
+                    node: Mutex::new(node),
+                })
+            }
             Err(error) => {
                 mapper.kill().await;
                 Err(error)
@@ -262,8 +273,7 @@ impl Setup {
         variables.map(|(name, value)| (name.into(), value)).into()
     }
 
-    /// Starts the server and waits until its AMQP port is open. Opening that port is the last step
-    /// of the server's start-up.
+    /// Starts the server and waits until its AMQP port is open.
     async fn launch_node(&self) -> Result<Child, BrokerError> {
         self.launch("RabbitMQ", &self.program, self.port).await
     }

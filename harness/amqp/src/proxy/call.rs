@@ -197,6 +197,10 @@ impl ProtocolResponse for AmqpReply {
         self.is_success() && !self.empty
     }
 
+    fn is_empty(&self) -> bool {
+        self.empty
+    }
+
     fn wrote(&self, request: &Request) -> bool {
         let Some(request) = request.get::<AmqpRequest>() else {
             return false;

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::ids::CallId;
 use rehearsal_proxy::call::{ProtocolResponse, QueueEffect};
@@ -163,6 +163,10 @@ pub(super) struct AmqpConnection {
     /// Output that is already encoded for the transport, such as TLS records, but not yet written.
     pub(super) unsent: BytesMut,
     wrote_to_broker: bool,
+    /// Set while the broker hangs. The future resolves when the outage ends.
+    hang: Option<BoxFuture<'static, ()>>,
+    /// Whether the broker is owed a heartbeat from the client.
+    is_heartbeat_due: bool,
 }
 
 /// Serves a connection until both sides are closed. Returns the reason why the connection closed.
@@ -203,6 +207,8 @@ pub(super) async fn serve(
         output: BytesMut::new(),
         unsent: BytesMut::new(),
         wrote_to_broker: false,
+        hang: None,
+        is_heartbeat_due: false,
     });
     let Err(cause) = connection.run().await;
     connection.close(&cause).await;
@@ -222,6 +228,10 @@ impl AmqpConnection {
         );
         let (mut closing, mut revoked) = (pin!(tokens.0.cancelled()), pin!(tokens.1.cancelled()));
         loop {
+            if self.hang.is_none() {
+                self.hang = self.context.proxy.hold_traffic();
+            }
+            let is_hanging = self.hang.is_some();
             self.process_input().await?;
             self.next_delivery();
             let finished = self.close_reason();
@@ -236,7 +246,7 @@ impl AmqpConnection {
             let BufferedSocket { stream, buffer, .. } = &mut self.client.socket;
             tokio::select! {
                 biased;
-                _ = stream.write_buffered(&mut self.output, &mut self.unsent), if unwritten > 0 => {
+                _ = stream.write_buffered(&mut self.output, &mut self.unsent), if unwritten > 0 && !is_hanging => {
                     // If the write failed, the next read detects that the client is gone.
                     self.output.clear();
                     self.unsent.clear();
@@ -251,6 +261,7 @@ impl AmqpConnection {
                     self.resume_delivery(&call, decision).await?;
                 }
                 Some(cause) = std::future::ready(finished) => return Err(cause),
+                Some(()) = OptionFuture::from(self.hang.as_mut()) => self.hang = None,
                 () = &mut closing => return Err(CloseReason::Closing),
                 () = &mut revoked => return Err(CloseReason::Revoked),
                 () = black_holed(&*self.context.proxy.interceptor, held) => return Err(CloseReason::BlackHoled),
@@ -286,7 +297,8 @@ impl AmqpConnection {
                 self.is_awaiting_broker() || self.held_call.as_ref().is_some_and(is_delayed);
             return (!is_pending).then(|| CloseReason::Client(reason.clone()));
         }
-        let is_held = self.held_call.is_some() || self.held_delivery.is_some();
+        let is_held =
+            self.held_call.is_some() || self.held_delivery.is_some() || self.hang.is_some();
         self.broker
             .socket
             .close_reason
@@ -312,7 +324,6 @@ impl AmqpConnection {
     }
 
     async fn read_client(&mut self) -> Result<(), CloseReason> {
-        let mut send_heartbeat = false;
         let Peer {
             socket, commands, ..
         } = &mut self.client;
@@ -321,15 +332,15 @@ impl AmqpConnection {
             .map_err(CloseReason::Malformed)?
         {
             if command.method == Method::Heartbeat {
-                send_heartbeat = true;
+                self.is_heartbeat_due = true;
                 continue;
             }
-            send_heartbeat |=
+            self.is_heartbeat_due |=
                 self.heartbeats_enabled && self.current.is_some() && self.broker.claim_heartbeat();
             self.from_client_bytes += command.bytes.len();
             self.from_client.push_back(command);
         }
-        if send_heartbeat {
+        if self.hang.is_none() && std::mem::take(&mut self.is_heartbeat_due) {
             self.forward(HEARTBEAT).await?;
         }
         Ok(())
@@ -400,6 +411,7 @@ impl AmqpConnection {
         while self.current.is_none()
             && self.broker.is_connected()
             && self.broker.closing.is_empty()
+            && (self.hang.is_none() || self.is_call_next())
             && let Some(command) = self.from_client.pop_front()
         {
             self.from_client_bytes -= command.bytes.len();
@@ -414,6 +426,13 @@ impl AmqpConnection {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether the next client command is a method that the `Interceptor` decides on.
+    fn is_call_next(&self) -> bool {
+        self.from_client.front().is_some_and(|command| {
+            self.channels.contains_key(&command.channel) && method::name(command.id).is_some()
+        })
     }
 
     /// Starts a call for `command` and asks the `Interceptor` for a decision. If `command` does not
@@ -1095,6 +1114,9 @@ impl AmqpConnection {
             // With `SO_LINGER` set to zero, closing the socket sends a reset.
             let _ = self.client.socket.stream.reset_on_close();
             return;
+        }
+        if self.hang.is_some() {
+            self.output.clear();
         }
         let graceful_close = async {
             let stream = &self.client.socket.stream;

@@ -21,7 +21,8 @@
 //! reply to the barrier proves that it has handled the earlier method. The client never sees the
 //! barrier or its reply.
 //!
-//! **Heartbeats** are forwarded immediately, even while a call waits for the `Interceptor`.
+//! **Heartbeats** are forwarded immediately, even while a call waits for the `Interceptor`. They
+//! stop only while the broker hangs (see `Interceptor::hold_traffic`).
 
 mod call;
 mod client;

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use indexmap::IndexMap;
+use rehearsal_core::state::Store;
 use rehearsal_core::url::encode;
 use rehearsal_manifest::protocol::amqp::AmqpQueue;
 use tokio::net::TcpStream;
@@ -25,6 +26,8 @@ use super::view::BrokerView;
 const TRANSIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The delay before the queues are counted again.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How often a snapshot counts the queues again while messages are in transit.
+const MAX_RECOUNTS: usize = 5;
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The broker of one rehearsal.
@@ -136,6 +139,14 @@ impl Broker {
         client.map_err(|error| BrokerError::Login(self.address, error.to_string()))
     }
 
+    /// Replaces the harness's connection with a new one.
+    pub(crate) async fn log_in(&self) -> Result<(), BrokerError> {
+        self.state().client = None;
+        let client = self.client().await?;
+        self.state().client = Some(client);
+        Ok(())
+    }
+
     /// Returns the values of manifest placeholders, such as `url`, for a client that connects to
     /// `address`. The result omits the `host` and `port` placeholders.
     pub(crate) fn placeholder_values(&self, address: SocketAddr) -> Vec<(String, String)> {
@@ -229,6 +240,29 @@ impl Broker {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Returns the messages in each queue. Waits only briefly for messages that are in transit.
+    pub(crate) async fn stores(&self) -> Result<Vec<Store>, BrokerError> {
+        let mut client = self.client().await?;
+        let mut ready = BTreeMap::new();
+        for _ in 0..=MAX_RECOUNTS {
+            let version = self.view.queues().version;
+            let queues = self.view.queues().lasting_queues();
+            ready.clear();
+            for queue in queues {
+                let count = client.ready_count(&queue).await?;
+                ready.insert(queue, count);
+            }
+            let counted = ready.values().sum::<usize>() + self.state().vanished;
+            let expected = self.view.queues().ready();
+            if expected <= counted && self.view.queues().version == version {
+                break;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        self.state().client = Some(client);
+        Ok(self.view.queues().stores(&ready))
     }
 
     /// Returns `true` unless `queue` is a dead-letter queue.

@@ -9,10 +9,11 @@
 
 mod table;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use indexmap::IndexMap;
+use rehearsal_core::state::{Store, text};
 use rehearsal_manifest::protocol::amqp::AmqpQueue;
 use rehearsal_proxy::call::{Item, QueueEffect};
 use rehearsal_proxy::intercept::Call;
@@ -354,6 +355,59 @@ impl QueueTracker {
         };
         let expires = self.messages.totals(queue).expiring > 0;
         has(DEAD_LETTER_EXCHANGE) && (has("x-message-ttl") || expires)
+    }
+
+    /// Returns the broker's names of the queues in the manifest, and of all other queues except for
+    /// exclusive and auto-delete ones.
+    pub(super) fn lasting_queues(&self) -> BTreeSet<String> {
+        let declared = self.topology.queues.iter().filter(|(_, it)| !it.temporary);
+        let listed = self.listed.values().map(|queue| &queue.name);
+        declared
+            .map(|(name, _)| name)
+            .chain(listed)
+            .cloned()
+            .collect()
+    }
+
+    /// Returns the messages of each queue. `ready` holds the broker's count of waiting messages for
+    /// each queue, which overrides the number that the proxies have seen.
+    pub(super) fn stores(&self, ready: &BTreeMap<String, usize>) -> Vec<Store> {
+        let mut in_flight: HashMap<&str, Vec<&AmqpMessage>> = HashMap::new();
+        let mut waiting: BTreeMap<&str, Vec<&AmqpMessage>> = BTreeMap::new();
+        for queued in self.messages.iter() {
+            let queue = self.listed[&queued.queue].name.as_str();
+            let messages = match queued.state {
+                MessageState::Gone => continue,
+                MessageState::InFlight(_) => in_flight.entry(queue).or_default(),
+                MessageState::Fresh | MessageState::Requeued => waiting.entry(queue).or_default(),
+            };
+            messages.push(&queued.message);
+        }
+        // The broker expires the oldest messages by itself, and may dead-letter them.
+        let mut dead_lettered: HashMap<String, Vec<&AmqpMessage>> = HashMap::new();
+        for (queue, messages) in &mut waiting {
+            let remaining = ready.get(*queue).copied().unwrap_or(0);
+            for message in messages.drain(..messages.len().saturating_sub(remaining)) {
+                for target in self
+                    .topology
+                    .dead_letter(queue, queue, &message.fields)
+                    .queues
+                {
+                    dead_lettered.entry(target).or_default().push(message);
+                }
+            }
+        }
+        let store = |(queue, count): (&String, &usize)| {
+            let body = |message: &&AmqpMessage| Some(text(&message.body));
+            let known = waiting.get(queue.as_str()).into_iter();
+            let known = known.chain(dead_lettered.get(queue)).flatten().map(body);
+            let waiting = known.chain(std::iter::repeat(None)).take(*count);
+            let in_flight = in_flight.get(queue.as_str()).into_iter().flatten();
+            let name = self.manifest_name(queue).unwrap_or_else(|| queue.clone());
+            let name = format!("{}/{name}", self.dependency);
+            Store::queue(name, in_flight.map(body).chain(waiting))
+        };
+        ready.iter().map(store).collect()
     }
 
     /// Returns the first message that had this body, including its headers and properties.

@@ -449,7 +449,7 @@ fn describe_dependency(event: &Event) -> Option<LineBuilder> {
         } => {
             let text = match (write, repeated) {
                 (true, _) => format!("performed {request} → {status}"),
-                (false, true) => format!("deduplicated {request} by idempotency key → {status}"),
+                (false, true) => format!("deduplicated {request} → {status}"),
                 (false, false) => format!("answered {request} → {status}"),
             };
             let importance = if *write || *repeated { Notable } else { Normal };

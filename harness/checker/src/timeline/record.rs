@@ -199,10 +199,11 @@ impl Record {
                 }
             }
         }
+        let is_cited: HashSet<&u64> = cited.iter().collect();
         for entry in evidence.entries {
             let line = describe(entry);
             register(&line, &mut positions);
-            if line.importance > Importance::Noise {
+            if line.importance > Importance::Noise || is_cited.contains(&entry.seq) {
                 let mark = point_event(&line, &entry.event, evidence, &mut lanes, &positions);
                 let is_wanted = include(&line) && is_drawn(&mark.6);
                 marks

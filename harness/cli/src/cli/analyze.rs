@@ -142,7 +142,7 @@ fn describe_result(entries: &[Entry], check_result: &CheckResult, unfinished: &[
     // A history does not say which command recorded it, so this note must be true for all of them.
     let _ = writeln!(
         text,
-        "(`analyze` checks only the rules; unlike `explore`, it does not compare durable state with the baseline)"
+        "(`analyze` checks only the rules; unlike `explore`, it does not compare durable state with fault-free runs)"
     );
     text
 }

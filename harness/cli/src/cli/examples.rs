@@ -2,6 +2,7 @@
 
 pub(super) const REHEARSE: &str = "\
 Examples:
+  rehearse demo                      Find a bug in an example worker
   rehearse init --from compose.yaml  Create a manifest
   rehearse explore                   Find bugs without writing scenarios
   rehearse                           Run the scenarios in features/";
@@ -18,6 +19,11 @@ Examples:
   rehearse explore                               Kill each process at every crash point
   rehearse explore --fault all --process worker  Inject every kind of fault into one process
   rehearse explore --depth 2 --for 10m           Also test pairs of faults; stop after 10 minutes";
+
+pub(super) const DEMO: &str = "\
+Examples:
+  rehearse demo            Create rehearsal-demo/ and explore the worker in it
+  rehearse demo try-again  Use another directory";
 
 pub(super) const INIT: &str = "\
 Examples:

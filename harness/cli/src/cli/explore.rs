@@ -2,33 +2,33 @@
 
 mod scope;
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use clap::Args;
-use rehearsal::internal::deprecation::warn_once;
 use rehearsal::internal::suite::Suite;
 use rehearsal_core::normalized::SqlDetail;
-use rehearsal_gherkin as gherkin;
-use rehearsal_gherkin::report::command_line;
-use rehearsal_gherkin::{
-    Exit, Interrupt, PathFilter, Plan, Project as _, RunEvent, RunInfo, RunOptions, Selection,
-    Shard, new_run_id,
-};
-use rehearsal_manifest::Manifest;
+use rehearsal_core::redact::printable;
+use rehearsal_core::text::plural;
+use rehearsal_gherkin::report::{ReportOptions, command_line};
+use rehearsal_gherkin::{Evidence, Exit, RunInfo};
+use rehearsal_manifest::{Manifest, Provide};
 
 use self::scope::{ScopeArguments, build_request};
 use super::options::{AcceptArguments, AcceptedFiles, SystemArguments, report_regressions};
+use super::output::{
+    KeepArgument, ReportArgument, check_for_exploration, check_writable, route, write_reports,
+};
 use super::{Application, CommandError, Console, VerboseArgument, with_environment};
 use crate::explore::gate::{self, TestCategory};
 use crate::explore::{
-    Exploration, ExploreError, Outcome, Progress, Request, Rerun, Summary, collect_reruns,
-    explore as run, save_report, write_counterexamples,
+    Exploration, ExploreError, Inspection, Progress, Request, Summary, TestCase, explore as run,
+    ignore_hint, resume, save_report, to_results,
 };
+use crate::shards::{Command, ShardFile, Shards};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ExploreArguments {
@@ -39,9 +39,16 @@ pub(super) struct ExploreArguments {
     /// Number of tests to run in parallel [default: two per CPU core]
     #[arg(long, short, value_name = "N", value_parser = super::number::parse_positive)]
     jobs: Option<NonZeroUsize>,
-    /// Split the tests into N shards and run only shard K (see `rehearse merge`)
-    #[arg(long, value_name = "K/N")]
-    shard: Option<Shard>,
+    /// Run only the test with this ID, which the `rerun:` line of a failure shows
+    #[arg(long, value_name = "ID", conflicts_with_all = ["shard", "resume", "check", "accept"])]
+    point: Option<String>,
+    /// Keep the deployment of --point running after the test, and print its addresses
+    #[arg(long, requires = "point")]
+    inspect: bool,
+    #[command(flatten)]
+    report: ReportArgument,
+    #[command(flatten)]
+    keep: KeepArgument,
     /// Resume the interrupted run that is saved in the directory RUN, using its original options
     #[arg(long, value_name = "RUN")]
     resume: Option<PathBuf>,
@@ -60,68 +67,140 @@ pub(super) fn explore<A: Application>(
         .suite(&arguments.system.manifest.path())
         .map_err(CommandError::invalid)?;
     let system = &arguments.system;
+    let requests = arguments.report.requests(&system.reports())?;
+    check_for_exploration(&requests)?;
     let gate = arguments.gate.open(&system.manifest)?;
-    let scope = match &arguments.resume {
-        Some(run) => arguments
-            .scope
-            .merge_with_saved(&system.run_directory(run))?,
+    let earlier = arguments.resume.as_ref().map(|it| system.run_directory(it));
+    let scope = match &earlier {
+        Some(run) => arguments.scope.merge_with_saved(run)?,
         None => arguments.scope.clone(),
     };
     let info = Arc::new(system.new_run(&suite.manifest().name, scope.seed));
-    let request = build_request(arguments, &scope, suite.manifest(), &info)?;
-    scope.save(&request.directory)?;
+    let mut request = build_request(arguments, &scope, suite.manifest(), &info)?;
+    start(
+        &mut request,
+        &scope,
+        &info.system,
+        earlier.as_deref(),
+        system,
+    )?;
+    let (mut options, _) = route(requests, system, console);
+    options.keep = request.keep;
+    let (started, manifest) = (Instant::now(), system.manifest.path());
+    options
+        .announce(&info)
+        .map_err(CommandError::harness_error)?;
     console.print(&describe_request(&request, suite.manifest()));
-    let suite = Arc::new(suite);
     let sql = arguments.verbose.sql();
-    let interrupt = console.interrupt.clone();
-    let exploration = with_environment(&suite, &info, &interrupt, |environment| {
-        let mut on_progress = |progress: Progress<'_>| {
-            console.print(&sql.format_text(&describe_progress(&progress)));
-        };
-        run(environment, &request, &interrupt, &mut on_progress)
-            .map_err(|error| to_command_error(&error, sql))
-    })?;
-    let exploration =
-        exploration.ok_or_else(|| to_command_error(&ExploreError::Interrupted, sql))?;
-    let rerun_time = Instant::now();
-    let reruns = confirm_failures(arguments, &suite, &info, &request, &exploration, console)?;
-    let rerun_time = rerun_time.elapsed();
-    let report = Summary {
+    let exploration = match run_tests(&Arc::new(suite), &info, &request, sql, console) {
+        Ok(exploration) => exploration,
+        Err(error) => {
+            let evidence = vec![Evidence {
+                help: error.report.help().map(|help| help.to_string()),
+                ..Evidence::new(error.exit, error.report.to_string())
+            }];
+            let results = to_results(&info, &manifest, None, evidence, started.elapsed());
+            write_reports(&results, options, console);
+            return Err(error);
+        }
+    };
+    let summary = Summary {
         plan: &exploration.plan,
         outcomes: &exploration.outcomes,
-        reruns,
+        arguments: [scope.to_args(), system.to_args()].concat(),
     };
-    let mut text = write_report(&report, &exploration, rerun_time, &request, sql)?;
-    if exploration.interrupted {
+    console.print(&write_report(&summary, &exploration, &request, sql)?);
+    let interruption = exploration.interrupted.then(|| {
         let command = resume_command(arguments, &request);
-        let _ = writeln!(text, "interrupted; resume with `{command}`");
-    }
-    console.print(&text);
+        let message = format!("interrupted; resume with `{command}`");
+        console.print(&format!("{message}\n"));
+        Evidence::new(Exit::Interrupted, message)
+    });
+    let (tests, evidence) = (
+        Some((&summary, request.shard)),
+        Vec::from_iter(interruption),
+    );
+    let results = to_results(&info, &manifest, tests, evidence, started.elapsed());
+    let written = write_reports(&results, options, console);
     if exploration.interrupted {
         return Ok(Exit::Interrupted);
     }
-    conclude(&gate, &scope, &report, request.shard, console)
+    ShardFile::finish(&request.directory).map_err(CommandError::harness_error)?;
+    let required = summary.plan.for_shard(request.shard);
+    let exit = summary.exit(request.shard);
+    Ok(conclude(&gate, &scope, &summary, (exit, &required), console)?.max(written))
+}
+
+/// Creates the run's directory, and copies the results of the `earlier` run into it.
+fn start(
+    request: &mut Request,
+    scope: &ScopeArguments,
+    name: &str,
+    earlier: Option<&Path>,
+    system: &SystemArguments,
+) -> Result<(), CommandError> {
+    check_writable(&system.reports())?;
+    let mut shard = ShardFile::new(Command::Explore, name, request.shard);
+    if let Some(run) = earlier {
+        shard = shard.resuming(run).map_err(CommandError::invalid)?;
+        request.done = resume(run, &request.directory)
+            .map_err(|error| CommandError::invalid(miette::miette!("cannot resume: {error}")))?;
+    }
+    scope.save(&request.directory)?;
+    shard
+        .write(&request.directory)
+        .map_err(CommandError::harness_error)
+}
+
+/// Starts the shared servers, runs the exploration and prints its progress.
+fn run_tests(
+    suite: &Arc<Suite>,
+    info: &Arc<RunInfo>,
+    request: &Request,
+    sql: SqlDetail,
+    console: &mut Console,
+) -> Result<Exploration, CommandError> {
+    let interrupt = console.interrupt.clone();
+    let exploration = with_environment(suite, info, &interrupt, |environment| {
+        let mut on_progress = |progress: Progress<'_>| {
+            console.print(&sql.format_text(&describe_progress(&progress)));
+            if let Progress::Inspecting(inspection) = progress {
+                console.print_styled(&describe_addresses(inspection, suite.manifest()));
+            }
+        };
+        run(environment, request, &interrupt, &mut on_progress)
+            .map_err(|error| to_command_error(&error, sql))
+    })?;
+    exploration.ok_or_else(|| to_command_error(&ExploreError::Interrupted, sql))
 }
 
 fn to_command_error(error: &ExploreError, sql: SqlDetail) -> CommandError {
     let exit = match error {
         ExploreError::Rehearsal(_) | ExploreError::Results(_) => Exit::HarnessError,
-        ExploreError::BaselineFailed { mark, .. } => mark.exit(),
-        ExploreError::UnknownIgnore { .. } | ExploreError::NoPoints { .. } => Exit::Invalid,
-        ExploreError::NothingToCompare => Exit::Inconclusive,
+        ExploreError::FailsWithoutFaults { mark, .. } => mark.exit(),
+        ExploreError::UnknownIgnore { .. } | ExploreError::UnknownPoint(_) => Exit::Invalid,
+        ExploreError::NothingToCompare | ExploreError::Unstable(_) | ExploreError::NoPoints(_) => {
+            Exit::Inconclusive
+        }
         ExploreError::Interrupted => {
             return CommandError::interrupted("interrupted before any test started");
         }
     };
     let help = match error {
-        ExploreError::BaselineFailed { .. } => Some(
+        ExploreError::FailsWithoutFaults { .. } => Some(
             "make the system pass without faults first, because `explore` uses that run as the \
-             expected result",
+             expected result"
+                .to_owned(),
         ),
+        ExploreError::Unstable(differences) => ignore_hint(differences),
         ExploreError::NothingToCompare => Some(
-            "define a terminal state under `terminal` (`rehearse record` suggests one), or \
-             remove entries from `explore.ignore`",
+            "write the result to a dependency or to `${scratch}`, remove entries from \
+             `explore.ignore`, or define a state under `terminal`"
+                .to_owned(),
         ),
+        ExploreError::UnknownPoint(_) => {
+            Some("copy the whole command from the `rerun:` line of the failure".to_owned())
+        }
         _ => None,
     };
     let message = sql.format_text(&error.to_string());
@@ -132,129 +211,52 @@ fn to_command_error(error: &ExploreError, sql: SqlDetail) -> CommandError {
     CommandError { exit, report }
 }
 
-/// Writes a counterexample (a scenario that reproduces the failure) for each failed test. Then runs
-/// each counterexample to confirm that it also fails.
-fn confirm_failures(
-    arguments: &ExploreArguments,
-    suite: &Arc<Suite>,
-    info: &RunInfo,
-    request: &Request,
-    exploration: &Exploration,
-    console: &mut Console,
-) -> Result<BTreeMap<String, Rerun>, CommandError> {
-    let failed: Vec<&Outcome> = exploration
-        .outcomes
-        .iter()
-        .filter(|outcome| outcome.mark.is_failure())
-        .collect();
-    if failed.is_empty() || exploration.interrupted {
-        return Ok(BTreeMap::new());
-    }
-    let directory = request.directory.join("counterexamples");
-    let files = write_counterexamples(&directory, failed.iter().copied()).map_err(|error| {
-        CommandError::harness_error(miette::miette!("cannot write counterexamples: {error}"))
-    })?;
-    console.print(&format!(
-        "\nrerunning {} counterexample{}\n",
-        files.len(),
-        if files.len() == 1 { "" } else { "s" }
-    ));
-    let result = rerun(suite, info, &directory, &console.interrupt.clone())?;
-    let reruns = collect_reruns(&files, &arguments.system.to_args(), &result);
-    let keys = failed.iter().map(|outcome| outcome.point.key());
-    Ok(keys.zip(reruns).collect())
-}
-
-fn rerun(
-    suite: &Arc<Suite>,
-    info: &RunInfo,
-    directory: &Path,
-    interrupt: &Interrupt,
-) -> Result<gherkin::RunResult, CommandError> {
-    let selection = Selection {
-        paths: vec![PathFilter::Path(directory.to_owned())],
-        ..Selection::default()
-    };
-    let scenarios = selection.select().map_err(CommandError::invalid)?;
-    let library = suite
-        .step_library()
-        .compile()
-        .map_err(|errors| CommandError::harness_error(miette::miette!("{errors}")))?;
-    let plan = Plan::new(&scenarios, &library, info.seed).map_err(CommandError::invalid)?;
-    warn_once(plan.warnings());
-    let run = Arc::new(RunInfo {
-        id: new_run_id(),
-        directory: directory.join("runs"),
-        ..info.clone()
-    });
-    let options = RunOptions::new(None, suite.limits());
-    let mut ignore_events = |_: &RunEvent| {};
-    Ok(gherkin::rehearse(
-        suite,
-        &plan,
-        &run,
-        options,
-        interrupt,
-        &mut ignore_events,
-    ))
-}
-
 /// Writes the full report to the run directory and returns a shorter one for the terminal.
 fn write_report(
     summary: &Summary<'_>,
     exploration: &Exploration,
-    rerun_time: Duration,
     request: &Request,
     sql: SqlDetail,
 ) -> Result<String, CommandError> {
-    let results = |sql| format!("\n{}{}\n", summary.tables(sql), summary.failures(sql));
-    let mut text = summary.overview(exploration.tested, exploration.duration);
-    let _ = writeln!(
-        text,
-        "time: baseline {:.2} s, tests {:.2} s, counterexamples {:.2} s",
-        exploration.baseline_time.as_secs_f64(),
-        exploration.duration.as_secs_f64(),
-        rerun_time.as_secs_f64(),
-    );
-    text += &summary.limitations();
+    let results = |sql| {
+        format!(
+            "\n{}{}\n{}time: control runs {:.2} s, tests {:.2} s\n",
+            summary.tables(sql),
+            summary.failures(sql),
+            summary.overview(exploration.tested, exploration.duration, sql),
+            exploration.control_time.as_secs_f64(),
+            exploration.duration.as_secs_f64(),
+        )
+    };
     let full_report = format!(
-        "{}{text}\n{}",
+        "{}\n{}",
         results(SqlDetail::Full),
         summary.describe_merges()
     );
-    let full_report = save_report(
-        &request.directory,
-        full_report.trim_start(),
-        &summary.reruns,
-    )
-    .map_err(CommandError::harness_error)?;
-    let _ = writeln!(text, "full report: {}", full_report.display());
+    let full_report = save_report(&request.directory, full_report.trim_start())
+        .map_err(CommandError::harness_error)?;
+    let mut text = results(sql);
+    let _ = writeln!(text, "full text: {}", full_report.display());
     let _ = writeln!(text, "results: {}", request.directory.display());
-    Ok(results(sql) + &text)
+    Ok(text)
 }
 
 fn describe_progress(progress: &Progress<'_>) -> String {
     match progress {
         Progress::Planned {
             plan,
-            in_shard,
+            selected,
             done,
             duration,
-            excluded,
         } => {
-            let mut text = String::new();
-            for line in excluded {
-                let _ = writeln!(text, "{line}");
-            }
-            let _ = write!(
-                text,
-                "baseline finished in {:.2} s: {} crash points, {} tests",
+            let mut text = format!(
+                "control runs finished in {:.2} s and found {}: {}",
                 duration.as_secs_f64(),
-                plan.order.len(),
-                plan.points.len(),
+                plural(plan.points(), "crash point"),
+                plural(plan.tests.len(), "test"),
             );
-            if in_shard < &plan.points.len() {
-                let _ = write!(text, ", {in_shard} in this shard");
+            if *selected < plan.tests.len() {
+                let _ = write!(text, ", {selected} in this shard");
             }
             if *done > 0 {
                 let _ = write!(
@@ -270,14 +272,39 @@ fn describe_progress(progress: &Progress<'_>) -> String {
             total,
             remaining,
         } => format!(
-            "[{done:>3}/{total}] {:<12}  {}: {}  {:.2} s, about {} s left\n",
+            "[{done:>3}/{total}] {:<12}  {}  {:.2} s, about {} s left\n",
             outcome.mark,
-            outcome.point.fault,
-            describe_location(outcome),
+            outcome.test,
             outcome.duration.as_secs_f64(),
             remaining.as_secs(),
         ),
+        Progress::Inspecting(inspection) => {
+            let mut text = String::new();
+            for difference in &inspection.differences {
+                let _ = writeln!(text, "{difference}");
+            }
+            text
+        }
     }
+}
+
+/// Lists the addresses of a running deployment. They include the passwords that the harness
+/// generated for this run, but not those of external servers.
+fn describe_addresses(inspection: &Inspection, manifest: &Manifest) -> String {
+    let mut text = "the test is over, and its deployment is still running:\n".to_owned();
+    for (name, address) in &inspection.addresses {
+        let owner = name.split('.').next();
+        let is_external = manifest.dependencies.iter().any(|(name, dependency)| {
+            Some(name.as_str()) == owner && matches!(dependency.provide, Provide::External { .. })
+        });
+        let address = if is_external {
+            printable(address)
+        } else {
+            rehearsal_core::escape::terminal(address).into_owned()
+        };
+        let _ = writeln!(text, "  {name}: {address}");
+    }
+    text + "press Ctrl-C to stop it\n"
 }
 
 /// Returns the command that resumes an interrupted run.
@@ -286,26 +313,20 @@ fn resume_command(arguments: &ExploreArguments, request: &Request) -> String {
         "--resume".to_owned(),
         request.directory.display().to_string(),
     ];
-    if let Some(shard) = request.shard {
-        args.extend([
-            "--shard".to_owned(),
-            format!("{}/{}", shard.number, shard.of),
-        ]);
-    }
     args.extend(arguments.system.to_args());
     command_line("explore", &args)
 }
 
-/// Applies `--check` and `--accept`, and returns the exit status.
+/// Applies `--check` and `--accept`, and returns the exit status. `exit` is the status without
+/// `--check`. With `--check`, each of the `required` tests must have a result.
 fn conclude(
     gate: &AcceptedFiles<TestCategory>,
     scope: &ScopeArguments,
     report: &Summary<'_>,
-    shard: Option<Shard>,
+    (mut exit, required): (Exit, &[&TestCase]),
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     let found = gate::to_accepted(report.outcomes);
-    let mut exit = report.exit(shard);
     if let Some(accepted) = &gate.accepted {
         let selected = scope.select(accepted)?;
         if selected.results.len() < accepted.results.len() {
@@ -316,7 +337,7 @@ fn conclude(
                 accepted.results.len()
             ));
         }
-        let regressions = gate::regressions(&selected, &found, report.plan, shard);
+        let regressions = gate::regressions(&selected, &found, report.plan, required);
         exit = report_regressions(&regressions, console);
     }
     if let Some(file) = &gate.output {
@@ -326,34 +347,49 @@ fn conclude(
     Ok(exit)
 }
 
-/// Combines the results of all shards and prints the report.
+/// Combines the results of all shards, prints them, and writes the reports of a new run.
 pub(super) fn merge(
-    runs: &[&Path],
+    (shards, problems): (&Shards, Vec<Evidence>),
+    system: &SystemArguments,
     gate: &AcceptedFiles<TestCategory>,
+    options: ReportOptions,
     sql: SqlDetail,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
-    let merged = crate::explore::merge(runs).map_err(CommandError::invalid)?;
-    let report = Summary {
+    check_for_exploration(&options.requests)?;
+    let runs = shards.directories();
+    let scope = ScopeArguments::read(runs[0])?;
+    let info = system.new_run(shards.system(), scope.seed);
+    let merged = crate::explore::merge(&runs, &info.directory).map_err(CommandError::invalid)?;
+    let summary = Summary {
         plan: &merged.plan,
         outcomes: &merged.outcomes,
-        reruns: merged.reruns,
+        arguments: [scope.to_args(), system.to_args()].concat(),
     };
     let duration = merged.outcomes.iter().map(|outcome| outcome.duration).sum();
     console.print(&format!(
-        "{}{}\n{}{}",
-        report.tables(sql),
-        report.failures(sql),
-        report.overview(merged.outcomes.len(), duration),
-        report.limitations()
+        "{}{}\n{}",
+        summary.tables(sql),
+        summary.failures(sql),
+        summary.overview(merged.outcomes.len(), duration, sql),
     ));
-    conclude(
+    let (manifest, tests) = (system.manifest.path(), Some((&summary, None)));
+    let results = to_results(&info, &manifest, tests, problems, duration);
+    let written = write_reports(&results, options, console);
+    // The tests of an incomplete shard are not regressions, and without a plan nothing is known.
+    let required = match shards.gaps().is_empty() {
+        true => merged.plan.for_shard(None),
+        false if merged.plan.tests.is_empty() => return Ok(results.result.exit.max(written)),
+        false => Vec::new(),
+    };
+    let exit = conclude(
         gate,
-        &ScopeArguments::read(runs[0])?,
-        &report,
-        None,
+        &scope,
+        &summary,
+        (summary.exit(None), &required),
         console,
-    )
+    )?;
+    Ok(exit.max(written))
 }
 
 /// Returns the text that is printed at the start of a run, which lists the options in effect.
@@ -363,32 +399,15 @@ fn describe_request(request: &Request, manifest: &Manifest) -> String {
         .iter()
         .map(|fault| fault.name())
         .collect();
-    let mut text = format!(
-        "exploring {}: {} message{}, target {}, fault {}, {} in parallel, seed {}\n",
+    let messages = request
+        .messages
+        .map(|count| plural(count, "message") + ", ");
+    format!(
+        "exploring {}: {}fault {}, {} in parallel, seed {}\n",
         manifest.name,
-        request.messages,
-        if request.messages == 1 { "" } else { "s" },
-        request.target,
+        messages.unwrap_or_default(),
         fault_names.join(", "),
         request.jobs,
         request.seed,
-    );
-    if manifest.terminal.is_empty() {
-        text += "the manifest has no `terminal` states, so only durable state is compared\n";
-    }
-    text
-}
-
-/// Describes where a test injected its fault. If the test injected a second fault, describes that
-/// fault too.
-fn describe_location(outcome: &Outcome) -> String {
-    let mut location = outcome.point.group.crash_point.to_string();
-    if let Some(then) = &outcome.point.then {
-        let _ = write!(
-            location,
-            ", then {}: {}",
-            then.fault, then.group.crash_point
-        );
-    }
-    location
+    )
 }

@@ -1,29 +1,32 @@
 //! `rehearse merge`: combines the shards of `run`, `explore` or `mutate`.
 
 use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
-use rehearsal_core::private_dir::create_output_dir;
-use rehearsal_gherkin::report;
-use rehearsal_gherkin::report::{RecordedResults, RerunCommand};
-use rehearsal_gherkin::{Exit, RunResult, ScenarioId};
+use rehearsal_gherkin::report::{RecordedResults, ReportOptions};
+use rehearsal_gherkin::{Evidence, Exit, RunResult, ScenarioId, ScenarioOutcome};
 
 use super::known_failures::KnownFailures;
 use super::options::{AcceptArguments, SystemArguments};
+use super::output::{ReportArgument, route, write_reports};
 use super::{CommandError, Console, VerboseArgument, explore, mutate};
-use crate::accepted::FileError;
-use crate::shards::{Command, Shards};
+use crate::shards::{Command, Shards, copy_files};
 
 #[derive(Clone, Debug, Args)]
 #[command(mut_arg("driver", |driver| driver.hide(true)))]
 pub(super) struct MergeArguments {
     /// Results of each shard: a path, or the name of a subdirectory of the reports directory
+    ///
+    /// If a shard is missing or did not finish, the results of the others are still shown. The exit
+    /// code is then 1 if they contain a failure, and 4 otherwise.
     #[arg(value_name = "RUN", required = true)]
     runs: Vec<PathBuf>,
     #[command(flatten)]
     system: SystemArguments,
+    #[command(flatten)]
+    report: ReportArgument,
     #[command(flatten)]
     verbose: VerboseArgument,
     #[command(flatten)]
@@ -39,103 +42,116 @@ pub(super) fn merge(
     arguments: &MergeArguments,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
-    let MergeArguments { system, gate, .. } = arguments;
+    let system = &arguments.system;
     let runs = arguments.runs.iter().map(|run| system.run_directory(run));
     let shards = Shards::read(&runs.collect::<Vec<_>>()).map_err(CommandError::invalid)?;
-    match (shards.check_complete(), shards.command()) {
-        (Ok(()), _) => {}
-        // For `explore`, a missing shard is only a warning. The merged summary shows that shard's
-        // tests as not tested, and the exit status is not 0.
-        (Err(missing), Command::Explore) => console.print(&format!(
-            "{}\n",
-            rehearsal_core::warning::format(&missing.to_string())
-        )),
-        (Err(missing), _) => return Err(CommandError::invalid(missing)),
-    }
+    let requests = arguments.report.requests(&system.reports())?;
     let (runs, results_page) = (shards.directories(), arguments.results_page.as_deref());
-    match shards.command() {
-        Command::Run | Command::Explore if results_page.is_some() => {
-            Err(CommandError::invalid(miette::miette!(
-                "`--results-page` can only be used when merging the results of `mutate`"
-            )))
-        }
-        Command::Run => merge_runs(&runs, system, gate, console),
-        Command::Explore => explore::merge(
-            &runs,
-            &gate.open(&system.manifest)?,
-            arguments.verbose.sql(),
-            console,
-        ),
-        Command::Mutate => mutate::merge(&runs, system, gate, results_page, console),
+    let is_mutate = shards.command() == Command::Mutate;
+    if results_page.is_some() && !is_mutate {
+        return Err(CommandError::invalid(miette::miette!(
+            "`--results-page` can only be used when merging the results of `mutate`"
+        )));
     }
+    if !requests.is_empty() && is_mutate {
+        return Err(CommandError::invalid(miette::miette!(
+            "`--report` cannot be used when merging the results of `mutate`"
+        )));
+    }
+    let (options, _) = route(requests, system, console);
+    let (gaps, mut gate) = (shards.gaps(), arguments.gate.clone());
+    let is_not_saved = !gaps.is_empty() && gate.accept.take().is_some();
+    // A shard that was killed while it started has no summary.
+    let summaries = runs.iter().filter(|run| run.join("summary.json").exists());
+    let recorded: Result<Vec<_>, _> = summaries.map(|run| RecordedResults::read(run)).collect();
+    let recorded = recorded.map_err(CommandError::invalid)?;
+    let mut problems = Vec::new();
+    for evidence in recorded
+        .iter()
+        .flat_map(|it| &it.result.evidence)
+        .chain(&gaps)
+    {
+        if evidence.verdict != Exit::Interrupted && !problems.contains(evidence) {
+            problems.push(evidence.clone());
+        }
+    }
+    let all = (&shards, problems.clone());
+    let mut exit = match shards.command() {
+        Command::Run => merge_runs(all, &recorded, system, &gate, options, console)?,
+        Command::Explore => {
+            let (gate, sql) = (gate.open(&system.manifest)?, arguments.verbose.sql());
+            explore::merge(all, system, &gate, options, sql, console)?
+        }
+        Command::Mutate => mutate::merge(&shards, system, &gate, results_page, console)?,
+    };
+    for problem in problems {
+        console.print(&format!("{}: {}\n", problem.verdict, problem.message));
+        exit = exit.max(problem.verdict);
+    }
+    if is_not_saved {
+        console.print("`--accept` saved nothing, because the results are incomplete\n");
+    }
+    Ok(exit)
 }
 
 /// Combines the shards of `rehearse run`, and writes the reports into a new run directory.
 fn merge_runs(
-    runs: &[&Path],
+    (shards, problems): (&Shards, Vec<Evidence>),
+    recorded: &[RecordedResults],
     system: &SystemArguments,
     gate: &AcceptArguments,
+    options: ReportOptions,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     let known_failures = KnownFailures::open(gate, &system.manifest)?;
-    let shards: Result<Vec<_>, _> = runs.iter().map(|run| RecordedResults::read(run)).collect();
-    let shards = shards.map_err(CommandError::invalid)?;
-    let run = system.new_run(&shards[0].run.system, shards[0].run.seed);
-    let to_write_error =
-        |error| CommandError::harness_error(FileError::new("write to", &run.directory, error));
-    create_output_dir(&run.directory).map_err(to_write_error)?;
-    let results = || shards.iter().map(|shard| &shard.result);
+    let seed = recorded.first().map_or(0, |shard| shard.run.seed);
+    let run = system.new_run(shards.system(), seed);
+    let results = || recorded.iter().map(|shard| &shard.result);
+    let verdicts = problems.iter().map(|problem| problem.verdict);
     let mut result = RunResult {
-        exit: results().map(|it| it.exit).fold(Exit::Passed, Exit::max),
-        evidence: results().flat_map(|it| it.evidence.clone()).collect(),
+        exit: verdicts.fold(Exit::Passed, Exit::max),
+        evidence: problems,
         scenarios: Vec::new(),
         duration: results().map(|it| it.duration).max().unwrap_or_default(),
         warnings: results().flat_map(|it| it.warnings.clone()).collect(),
         directory: run.directory.clone(),
+        coverage: None,
     };
     result.warnings.sort();
     result.warnings.dedup();
-    let mut text = String::new();
-    for shard in &shards {
-        for (info, outcome) in &shard.result.scenarios {
-            let mut info = Arc::clone(info);
-            Arc::make_mut(&mut info).id = ScenarioId(result.scenarios.len());
-            // The reports look for each scenario's directory inside the new run directory, so
-            // create a symlink to the shard's copy.
-            if let Some(dir) = shard.scenario_directory(outcome)
-                && let (Some(name), Ok(target)) = (dir.file_name(), dir.canonicalize())
-                && !run.directory.join(name).exists()
-            {
-                std::os::unix::fs::symlink(target, run.directory.join(name))
-                    .map_err(to_write_error)?;
-            }
-            if outcome.ran && outcome.verdict != Exit::Passed {
-                let (verdict, location) = (outcome.verdict, info.location());
-                let _ = writeln!(text, "{verdict}  {location}");
-            }
-            result.scenarios.push((info, Arc::clone(outcome)));
+    let mut entries = Vec::new();
+    for shard in recorded {
+        let scenarios = shard.result.scenarios.iter().zip(&shard.rerun);
+        entries.extend(scenarios.map(|((info, outcome), rerun)| (info, outcome, rerun, shard)));
+    }
+    entries.sort_by_key(|(info, ..)| (info.repetition, info.path.clone(), info.line));
+    let (mut text, mut rerun) = (String::new(), Vec::new());
+    for (info, outcome, command, shard) in entries {
+        let mut info = Arc::clone(info);
+        Arc::make_mut(&mut info).id = ScenarioId(result.scenarios.len());
+        let mut outcome = ScenarioOutcome::clone(outcome);
+        let history = outcome.history.as_deref();
+        outcome.history = copy_files(history, &shard.run.directory, &run.directory)
+            .map_err(CommandError::harness_error)?;
+        if outcome.verdict == Exit::Interrupted {
+            // The scenario has no result, which the problems of its shard already say.
+            outcome.ran = false;
+        } else if outcome.verdict != Exit::Passed {
+            let _ = writeln!(
+                text,
+                "{}  {}  {}",
+                outcome.verdict,
+                info.location(),
+                info.name
+            );
+            result.exit = result.exit.max(outcome.verdict);
         }
+        result.scenarios.push((info, Arc::new(outcome)));
+        rerun.push(command.clone());
     }
-    let _ = writeln!(
-        text,
-        "{} of {} scenarios passed\nreports: {}",
-        result.count(Exit::Passed),
-        result.scenarios.len(),
-        run.directory.display()
-    );
-    let merged = RecordedResults {
-        run: Arc::new(run),
-        result: Arc::new(result),
-        rerun: shards.into_iter().flat_map(|shard| shard.rerun).collect(),
-    };
-    let rerun_command = RerunCommand::Recorded(Arc::new(merged.rerun.clone()));
-    let mut reports = report::standard_reports(&merged.run.directory, &rerun_command, true);
-    merged.replay(&mut reports);
-    console.print(&text);
-    let mut exit = known_failures.apply(&merged.result, console)?;
-    for error in reports.errors() {
-        console.report(&miette::miette!("{error}"));
-        exit = exit.max(Exit::HarnessError);
-    }
-    Ok(exit)
+    let (passed, all) = (result.count(Exit::Passed), result.scenarios.len());
+    console.print(&format!("{text}{passed} of {all} scenarios passed\n"));
+    let merged = RecordedResults::new(run, result, rerun);
+    let written = write_reports(&merged, options, console);
+    Ok(known_failures.apply(&merged.result, console)?.max(written))
 }

@@ -8,6 +8,7 @@ mod application;
 mod check;
 mod clean;
 mod console;
+mod demo;
 mod environment;
 mod examples;
 mod explain;
@@ -21,6 +22,7 @@ mod merge;
 mod mutate;
 mod number;
 mod options;
+mod output;
 mod profile;
 mod record;
 mod renamed;
@@ -137,7 +139,7 @@ pub trait Application {
 #[derive(Debug, Parser)]
 #[command(
     name = "rehearse",
-    version,
+    version = concat!(env!("CARGO_PKG_VERSION"), " (", env!("REHEARSAL_BUILT_FROM"), ")"),
     args_conflicts_with_subcommands = true,
     disable_help_subcommand = true
 )]
@@ -159,6 +161,11 @@ enum Command {
     /// Find every crash point, inject a fault at each one and check the result
     #[command(after_long_help = examples::EXPLORE)]
     Explore(explore::ExploreArguments),
+    /// Write a small Python worker that has a bug, and find the bug with `explore`
+    ///
+    /// The demo needs only `python3`. Like `explore`, it exits with code 1 when it finds the bug.
+    #[command(after_long_help = examples::DEMO)]
+    Demo(demo::DemoArguments),
     /// Create a manifest from a Compose file or from command-line options
     #[command(after_long_help = examples::INIT)]
     Init(init::InitArguments),
@@ -417,6 +424,7 @@ pub fn main<A: Application>(
     let result = match arguments.command.unwrap_or(Command::Run(arguments.run)) {
         Command::Run(arguments) => run::run(application, &arguments, console),
         Command::Explore(arguments) => explore::explore(application, &arguments, console),
+        Command::Demo(arguments) => demo::demo(application, &arguments, console),
         Command::Init(arguments) => init::init(application, &arguments, console),
         Command::Record(arguments) => record::record(application, &arguments, console),
         Command::Mutate(arguments) => mutate::mutate(application, &arguments, console),

@@ -12,8 +12,10 @@ use clap::{Args, ValueEnum};
 use rehearsal::internal::deprecation::warn_once;
 use rehearsal::internal::suite::Suite;
 use rehearsal_gherkin::report::terminal::results::plural;
+use rehearsal_gherkin::report::update_latest;
 use rehearsal_gherkin::{
-    Exit, PathFilter, Plan, Project as _, RunOptions, Scenario, Selection, SelectionError, Shard,
+    Exit, PathFilter, Plan, Project as _, RunInfo, RunOptions, Scenario, Selection, SelectionError,
+    Shard,
 };
 
 use super::options::{
@@ -21,13 +23,13 @@ use super::options::{
     report_regressions,
 };
 use super::{Application, CommandError, Console, FEATURES, ManifestArgument};
-use crate::accepted::write_file;
+use crate::accepted::{FileError, write_file};
 use crate::mutate::gate::{self, AcceptedMutants};
 use crate::mutate::{
     MutantKind, MutateError, Progress, Request, Results, Summary, fingerprint,
     manifest_fingerprint, mutate as run, static_mutants, unused, update_page,
 };
-use crate::shards::{Command, ShardFile};
+use crate::shards::{Command, ShardFile, Shards};
 
 /// The values of `--only`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -94,6 +96,11 @@ pub(super) struct MutateArguments {
     /// Split the mutants into N shards and test only shard K (see `rehearse merge`)
     #[arg(long, value_name = "K/N")]
     shard: Option<Shard>,
+    /// Reuse the results of the interrupted run in the directory RUN, and test only the rest
+    ///
+    /// Pass the same selection and options as for that run.
+    #[arg(long, value_name = "RUN", conflicts_with = "current")]
+    resume: Option<PathBuf>,
     #[command(flatten)]
     gate: AcceptArguments,
     /// Test only mutants whose saved result is missing or out of date (requires --accept)
@@ -245,6 +252,65 @@ fn parse_idle_timeout(text: &str) -> Result<Duration, String> {
     parsed.ok_or_else(|| "expected a positive duration with a unit, such as `15s`".to_owned())
 }
 
+/// Saves the progress of a run, so that it can be resumed or merged if it is killed.
+struct Journal {
+    directory: PathBuf,
+    shard: ShardFile,
+    /// The scenarios and name filters, on which all shards must agree.
+    selection: Vec<String>,
+    results: Results,
+}
+
+impl Journal {
+    /// Creates the run's directory with the results that `--resume` provides.
+    fn start(
+        arguments: &MutateArguments,
+        info: &RunInfo,
+        scenarios: &[Arc<Scenario>],
+    ) -> Result<Self, CommandError> {
+        let mut shard = ShardFile::new(Command::Mutate, &info.system, arguments.shard);
+        let mut selection: Vec<String> = scenarios.iter().map(|it| fingerprint(it)).collect();
+        selection.extend(arguments.mutant.iter().cloned());
+        let mut results = Results::default();
+        if let Some(earlier) = &arguments.resume {
+            let earlier = arguments.system.run_directory(earlier);
+            shard = shard.resuming(&earlier).map_err(CommandError::invalid)?;
+            results = Results::read(&earlier).map_err(CommandError::invalid)?;
+            results.retain_reusable(&selection);
+        }
+        results.system.clone_from(&info.system);
+        let (directory, reports) = (info.directory.clone(), arguments.system.reports());
+        let written = results.save(&directory).and_then(|()| {
+            shard.write(&directory)?;
+            update_latest(&reports, info.id.as_str())
+                .map_err(|error| FileError::new("write to", &reports, error))
+        });
+        written.map_err(CommandError::harness_error)?;
+        Ok(Self {
+            directory,
+            shard,
+            selection,
+            results,
+        })
+    }
+
+    fn record(&mut self, progress: &Progress<'_>) -> Result<(), FileError> {
+        match progress {
+            Progress::Planned(keys) => {
+                let work = self.selection.iter().chain(*keys).cloned();
+                self.shard.clone().with_work(work).write(&self.directory)
+            }
+            Progress::Settled(result) => {
+                let mutants = &mut self.results.mutants;
+                mutants.retain(|mutant| mutant.key() != result.key());
+                mutants.push((*result).clone());
+                self.results.save(&self.directory)
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
 pub(super) fn mutate<A: Application>(
     application: &A,
     arguments: &MutateArguments,
@@ -273,7 +339,9 @@ pub(super) fn mutate<A: Application>(
         let list = accepted_file::<MutantKind>(list, manifest);
         return check_current(arguments, &suite, &scenarios, &list, console);
     }
-    let request = build_request(arguments, updater.load_output()?);
+    let mut request = build_request(arguments, updater.load_output()?);
+    let mut journal = Journal::start(arguments, &info, &scenarios)?;
+    request.done.clone_from(&journal.results.mutants);
     console.print(&format!(
         "mutation testing {}: {}, {} in parallel, seed {}\n",
         suite.manifest().name,
@@ -282,7 +350,12 @@ pub(super) fn mutate<A: Application>(
         info.seed,
     ));
     let interrupt = console.interrupt.clone();
-    let mut on_progress = |progress: Progress<'_>| console.print(&describe_progress(&progress));
+    let mut on_progress = |progress: Progress<'_>| {
+        if let Err(error) = journal.record(&progress) {
+            console.report(&miette::miette!("{error}"));
+        }
+        console.print(&describe_progress(&progress));
+    };
     let mutation_run = run(
         &suite,
         &scenarios,
@@ -304,17 +377,13 @@ pub(super) fn mutate<A: Application>(
         mutants: mutation_run.results,
         not_applicable: mutation_run.not_applicable,
         duration: mutation_run.duration,
+        incomplete: Vec::new(),
     };
     report(&results, &info.directory, console)?;
-    let work = scenarios.iter().map(|scenario| fingerprint(scenario));
-    let work = work.chain(mutation_run.all_keys.iter().chain(&request.names).cloned());
-    let shard = ShardFile::new(Command::Mutate, &info.system, arguments.shard, work);
-    shard
-        .write(&info.directory)
-        .map_err(CommandError::harness_error)?;
     if mutation_run.interrupted {
         return Ok(Exit::Interrupted);
     }
+    ShardFile::finish(&info.directory).map_err(CommandError::harness_error)?;
     let is_full_suite = arguments.is_full_suite();
     let is_partial = arguments.shard.is_some() || !arguments.mutant.is_empty() || arguments.stale;
     let coverage = Coverage {
@@ -330,21 +399,25 @@ pub(super) fn mutate<A: Application>(
 
 /// Combines the results of all shards and prints the report.
 pub(super) fn merge(
-    runs: &[&Path],
+    shards: &Shards,
     system: &SystemArguments,
     gate: &AcceptArguments,
     results_page: Option<&Path>,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
-    let results = Results::merge(runs).map_err(CommandError::invalid)?;
+    let mut results = Results::merge(&shards.directories()).map_err(CommandError::invalid)?;
+    results.incomplete = shards.gaps().into_iter().map(|gap| gap.message).collect();
     let updater =
         AcceptedResultsUpdater::new(gate, &system.manifest, results_page, &results.system)?;
-    let directory = system
-        .reports()
-        .join(rehearsal_gherkin::new_run_id().as_str());
-    report(&results, &directory, console)?;
+    let (reports, id) = (system.reports(), rehearsal_gherkin::new_run_id());
+    report(&results, &reports.join(id.as_str()), console)?;
+    update_latest(&reports, id.as_str()).map_err(|error| {
+        CommandError::harness_error(FileError::new("write to", &reports, error))
+    })?;
+    let is_complete = results.incomplete.is_empty();
     let has_results = |kind: &MutantKind| results.mutants.iter().any(|one| one.kind == *kind);
-    let complete_kinds = MutantKind::ALL.into_iter().filter(has_results).collect();
+    let complete_kinds = MutantKind::ALL.into_iter().filter(has_results);
+    let complete_kinds = complete_kinds.filter(|_| is_complete).collect();
     updater.apply(
         &results,
         &Coverage {
@@ -399,6 +472,7 @@ fn build_request(arguments: &MutateArguments, accepted: Option<AcceptedMutants>)
         shard: arguments.shard,
         try_other_scenarios: !arguments.targeted_only,
         skip_current: accepted.filter(|_| arguments.stale),
+        done: Vec::new(),
     }
 }
 
@@ -437,6 +511,7 @@ fn describe_progress(progress: &Progress<'_>) -> String {
             mutant.name,
             scenario.location()
         ),
+        Progress::Planned(_) | Progress::Settled(_) => String::new(),
     }
 }
 

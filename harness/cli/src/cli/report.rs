@@ -19,8 +19,8 @@ pub(super) struct ReportArguments {
     run: PathBuf,
     /// Write only this report (can be repeated)
     ///
-    /// KIND is html, junit, json, markdown, messages (Cucumber Messages) or rerun (a list of the
-    /// scenarios that did not pass). Use `-` as FILE to write to stdout.
+    /// KIND is html, junit, json or markdown. For scenarios, it can also be messages (Cucumber
+    /// Messages) or rerun (a list of those that did not pass). Use `-` as FILE to write to stdout.
     #[arg(long, value_name = "KIND=FILE")]
     report: Vec<String>,
 }
@@ -29,8 +29,11 @@ pub(super) fn report(
     arguments: &ReportArguments,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
-    let requests = super::run::parse_report_requests(&arguments.report)?;
+    let requests = super::output::parse_report_requests(&arguments.report)?;
     let recorded = RecordedResults::read(&arguments.run).map_err(CommandError::invalid)?;
+    if recorded.result.is_exploration() {
+        super::output::check_for_exploration(&requests)?;
+    }
     let rerun_command = RerunCommand::Recorded(Arc::new(recorded.rerun.clone()));
     let out = std::mem::replace(&mut console.out, Box::new(std::io::sink()));
     let out = Stream::new(out);

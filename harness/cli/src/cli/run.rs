@@ -1,20 +1,24 @@
 //! `rehearse run`, the default command.
 
+use std::collections::HashMap;
 use std::num::NonZeroUsize;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
 use rehearsal_gherkin::report::{
-    Keep, ReportOptions, ReportRequest, Reports, Rerun, RerunCommand, Stream, Terminal,
-    TerminalOptions, describe_errors,
+    RecordedResults, ReportRequest, Reports, Rerun, RerunCommand, Terminal, TerminalOptions,
 };
-use rehearsal_gherkin::{Exit, Plan, Project, RunInfo, RunOptions, Scenario, rehearse};
+use rehearsal_gherkin::{
+    Exit, Plan, Project, RunInfo, RunOptions, Scenario, ScenarioInfo, ScenarioOutcome, rehearse,
+};
 
 use super::known_failures::KnownFailures;
 use super::options::{AcceptArguments, SystemArguments};
+use super::output::{KeepArgument, ReportArgument, check_writable, report_errors, route};
 use super::selection::{Picked, SelectionArguments, report_empty_rerun_list};
 use super::{Application, CommandError, Console, REPORTS, list};
+use crate::shards::{ShardFile, copy_files};
 
 const DEFAULT_SEED: u64 = 1;
 
@@ -52,18 +56,15 @@ pub(super) struct RunArguments {
     /// Run each scenario N times and report flaky ones
     #[arg(long, value_name = "N", value_parser = super::number::parse_positive, default_value = "1")]
     repeat: NonZeroUsize,
-    /// Write an additional report (can be repeated)
+    #[command(flatten)]
+    report: ReportArgument,
+    #[command(flatten)]
+    keep: KeepArgument,
+    /// Reuse the results of the interrupted run in the directory RUN, and run only the rest
     ///
-    /// KIND is html, junit, json, markdown, messages (Cucumber Messages) or rerun (a list of the
-    /// scenarios that did not pass). Use `-` as FILE to write to stdout.
-    #[arg(long, value_name = "KIND=FILE")]
-    report: Vec<String>,
-    /// Set how many files are kept for passing scenarios
-    ///
-    /// `all` keeps every file. `failed` keeps the timeline and a compressed history. `none` keeps
-    /// only the timeline. A failing scenario always keeps every file.
-    #[arg(long, value_name = "WHICH", default_value = "failed")]
-    keep: Keep,
+    /// Pass the same selection and options as for that run.
+    #[arg(long, value_name = "RUN")]
+    resume: Option<PathBuf>,
     /// Wait for visibility timeouts and similar delays in real time instead of skipping them
     #[arg(long)]
     real_time: bool,
@@ -86,79 +87,13 @@ pub(super) struct RunArguments {
     gate: AcceptArguments,
 }
 
-/// Parses the values of `--report`.
-pub(super) fn parse_report_requests(texts: &[String]) -> Result<Vec<ReportRequest>, CommandError> {
-    let parse_report_requests = texts.iter().map(|text| text.parse::<ReportRequest>());
-    parse_report_requests
-        .collect::<Result<Vec<_>, _>>()
-        .map_err(|error| CommandError::invalid(miette::miette!("{error}")))
-}
-
-/// Returns an error if two reports have the same path, if a report's path is a directory, or if
-/// `reports` exists but is not a directory.
-fn check_report_paths(
-    report_requests: &[ReportRequest],
-    reports: &Path,
-) -> Result<(), CommandError> {
-    for (index, request) in report_requests.iter().enumerate() {
-        if report_requests[..index]
-            .iter()
-            .any(|other| other.path == request.path)
-        {
-            return Err(CommandError::invalid(miette::miette!(
-                help = "use a different path for each report",
-                "two reports would be written to `{}`",
-                request
-                    .path
-                    .as_ref()
-                    .map_or("-".into(), |path| path.display().to_string())
-            )));
-        }
-    }
-    if let Some(path) = report_requests
-        .iter()
-        .filter_map(|request| request.path.as_ref())
-        .find(|path| path.is_dir())
-    {
-        return Err(CommandError::invalid(miette::miette!(
-            help = "pass a file path to `--report`",
-            "cannot write a report to `{}`: it is a directory",
-            path.display()
-        )));
-    }
-    if reports.exists() && !reports.is_dir() {
-        return Err(CommandError::invalid(miette::miette!(
-            help = "pass an existing directory, or a path where one can be created",
-            "invalid value `{}` for `--reports`: not a directory",
-            reports.display()
-        )));
-    }
-    Ok(())
-}
-
-/// Checks that the reports directory is writable, so that a long run does not fail at the very end.
-fn check_writable(reports: &Path) -> Result<(), CommandError> {
-    let result = std::fs::create_dir_all(reports).and_then(|()| {
-        let mut probe = tempfile::tempfile_in(reports)?;
-        std::io::Write::write_all(&mut probe, b"write test")
-    });
-    result.map_err(|error| {
-        CommandError::harness_error(miette::miette!(
-            help = "check the permissions and free space, or choose another directory with `--reports DIR`",
-            "cannot write to the reports directory `{}`: {error}",
-            reports.display()
-        ))
-    })
-}
-
 pub(super) fn run<A: Application>(
     application: &A,
     arguments: &RunArguments,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
-    let report_requests = parse_report_requests(&arguments.report)?;
     let reports_directory = arguments.system.reports();
-    check_report_paths(&report_requests, &reports_directory)?;
+    let report_requests = arguments.report.requests(&reports_directory)?;
     let known_failures = KnownFailures::open(&arguments.gate, &arguments.system.manifest)?;
     let (scenarios, is_full_suite) = match arguments.selection.pick(&arguments.system.manifest)? {
         Picked::Scenarios(scenarios, is_full_suite) => (scenarios, is_full_suite),
@@ -179,11 +114,11 @@ pub(super) fn run<A: Application>(
         real_time: arguments.real_time,
         ..arguments.system.new_run(&project.system(), arguments.seed)
     });
-    let shard = arguments
+    let mut shard = arguments
         .selection
         .shard(&arguments.system.manifest, &run.system)?;
     let scenarios = runnable(&project, &run, scenarios, console)?;
-    let plan = Plan::new(&scenarios, &library, arguments.seed)
+    let mut plan = Plan::new(&scenarios, &library, arguments.seed)
         .map_err(CommandError::invalid)?
         .repeated(arguments.repeat);
     // The compiled step patterns use megabytes of memory and are no longer needed.
@@ -196,11 +131,14 @@ pub(super) fn run<A: Application>(
         let _ = writeln!(console.err, "{}", rehearsal_core::warning::format(warning));
     }
     check_writable(&reports_directory)?;
-    if let Some(shard) = shard {
-        shard
-            .write(&run.directory)
-            .map_err(CommandError::harness_error)?;
+    if let Some(earlier) = &arguments.resume {
+        let earlier = arguments.system.run_directory(earlier);
+        shard = shard.resuming(&earlier).map_err(CommandError::invalid)?;
+        reuse_results(&earlier, &run, &mut plan)?;
     }
+    shard
+        .write(&run.directory)
+        .map_err(CommandError::harness_error)?;
     let mut reports = reports(arguments, &run, (report_requests, is_full_suite), console);
     let interrupt = console.interrupt.clone();
     let result = rehearse(
@@ -211,15 +149,33 @@ pub(super) fn run<A: Application>(
         &interrupt,
         &mut reports,
     );
-    let mut exit = known_failures.apply(&result, console)?;
-    if !reports.errors().is_empty() {
-        exit = exit.max(Exit::HarnessError);
+    if result.exit != Exit::Interrupted && result.skipped() == 0 && reports.errors().is_empty() {
+        ShardFile::finish(&run.directory).map_err(CommandError::harness_error)?;
     }
-    for message in describe_errors(reports.errors()) {
-        let help = "choose another location with `--reports DIR` or `--report KIND=FILE`";
-        console.report(&miette::miette!(help = help, "{message}"));
+    let exit = known_failures.apply(&result, console)?;
+    Ok(exit.max(report_errors(&reports, console)))
+}
+
+/// Adds the results of the run `earlier` to `plan`, and copies their files. A scenario that was
+/// interrupted or had a harness error runs again.
+fn reuse_results<W>(earlier: &Path, run: &RunInfo, plan: &mut Plan<W>) -> Result<(), CommandError> {
+    let recorded = RecordedResults::read(earlier).map_err(CommandError::invalid)?;
+    let key = |info: &ScenarioInfo| (info.location(), info.name.clone(), info.seed);
+    let ids: HashMap<_, _> = plan.infos().map(|info| (key(info), info.id)).collect();
+    for (info, outcome) in &recorded.result.scenarios {
+        if let Some(id) = ids.get(&key(info))
+            && matches!(
+                outcome.verdict,
+                Exit::Passed | Exit::Failed | Exit::Inconclusive
+            )
+        {
+            let mut outcome = ScenarioOutcome::clone(outcome);
+            outcome.history = copy_files(outcome.history.as_deref(), earlier, &run.directory)
+                .map_err(CommandError::harness_error)?;
+            plan.reuse(*id, outcome);
+        }
     }
-    Ok(exit)
+    Ok(())
 }
 
 /// Returns the scenarios that can run in this configuration, and prints the skipped ones.
@@ -268,29 +224,8 @@ fn reports(
         quiet: arguments.quiet,
         rerun: rerun.clone(),
     };
-    let out = std::mem::replace(&mut console.out, Box::new(std::io::sink()));
-    let out = Stream::new(out);
-    // If a report is written to stdout, print progress to stderr, so that stdout contains only the
-    // report.
-    let has_stdout_report = report_requests.iter().any(|request| request.path.is_none());
-    let report_options = ReportOptions {
-        reports: arguments.system.reports(),
-        rerun,
-        keep: arguments.keep,
-        ci: console.ci.clone(),
-        requests: report_requests,
-        out: out.clone(),
-    };
-    let progress = if has_stdout_report {
-        let err = std::mem::replace(&mut console.err, Box::new(std::io::sink()));
-        Stream::new(err)
-    } else {
-        out
-    };
-    console.out = Box::new(progress.clone());
-    if has_stdout_report {
-        console.err = Box::new(progress.clone());
-    }
+    let (mut report_options, progress) = route(report_requests, &arguments.system, console);
+    (report_options.rerun, report_options.keep) = (rerun, arguments.keep.keep);
     // Add the terminal report last. It prints the paths of the other reports, so those files must
     // already exist.
     report_options

@@ -72,21 +72,17 @@ impl SelectionArguments {
         self.pick(manifest)
     }
 
-    /// If `--shard` was given, returns the description of the shard that `rehearse merge` will
-    /// read.
+    /// Describes the selected shard for `rehearse merge` and `--resume`.
     pub(super) fn shard(
         &self,
         manifest: &ManifestArgument,
         system: &str,
-    ) -> Result<Option<ShardFile>, CommandError> {
+    ) -> Result<ShardFile, CommandError> {
         let mut selection = self.selection(&manifest.sibling(FEATURES))?;
-        let Some(shard) = selection.shard.take() else {
-            return Ok(None);
-        };
+        let shard = ShardFile::new(Command::Run, system, selection.shard.take());
         selection.order = Order::Defined;
         let all = selection.select().map_err(to_command_error)?;
-        let all = all.iter().map(|scenario| fingerprint(scenario));
-        Ok(Some(ShardFile::new(Command::Run, system, Some(shard), all)))
+        Ok(shard.with_work(all.iter().map(|scenario| fingerprint(scenario))))
     }
 
     fn selection(&self, default_dir: &Path) -> Result<Selection, CommandError> {

@@ -1,380 +1,232 @@
-//! The baseline: the durable state that a system produces without faults. Durable state means table
-//! rows, external writes and queue messages.
-//!
-//! Two rehearsals without faults are compared to find out which state is deterministic. If a
-//! column's values differ between the two runs, tests only check that the column has a value. If a
-//! table or queue differs in size, tests ignore it. They also ignore a service whose writes differ.
+//! Everything that the control runs revealed: what to leave out of the comparison, and the state in
+//! which each workload must end.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use rehearsal::internal::durability::Mask;
-use rehearsal::internal::durability::{rows, values, writes};
-use rehearsal_core::ids::MessageName;
-use rehearsal_engine::rehearsal::{DurableState, SurveyedCall};
-use rehearsal_manifest::{Explore, Manifest, nearest};
+use regex::Regex;
+use rehearsal_engine::rehearsal::AnsweredCall;
+use rehearsal_manifest::protocol::postgres::{PgConfig, TableQueue};
+use rehearsal_manifest::{Manifest, nearest};
 
-use super::call_patterns::WriteCounts;
-use super::difference::{Difference, Store};
+use super::compare::{Comparison, DifferenceKind, Expected, Filter, State};
+use super::control::{Controls, FaultFree, Serial, longest_pause, run_serial};
+use super::deployment::Context;
+use super::request::ExploreError;
 
-/// The durable state that every test should end with, and the settings that determine which parts
-/// are compared.
-#[derive(Clone, Debug)]
+/// With more messages than this, only some of their orders are run.
+const MAX_PERMUTED: u32 = 3;
+
 pub(super) struct Baseline {
-    durable: DurableState,
-    /// The columns to compare in each table.
-    columns: BTreeMap<String, Mask>,
-    excluded: BTreeSet<Store>,
-    ignored: BTreeSet<String>,
-    /// Tables that are compared in full, including rows that contain no message ID.
-    whole_tables: BTreeSet<String>,
-    /// How many times the first baseline run made each write.
-    pub(super) write_counts: WriteCounts,
-    /// Tables that cannot be compared, because they are written both for messages and for other
-    /// reasons, such as heartbeats.
-    pub(super) mixed_tables: BTreeSet<String>,
-    /// Whether the durable state changed after the system first appeared idle.
-    pub(super) has_late_writes: bool,
-    /// After deleting a message, a worker counts as idle once it has only polled for this long.
-    /// `None` uses the default duration.
-    pub(super) idle_after: Option<Duration>,
+    pub(super) filter: Arc<Filter>,
+    /// The parts of queue tables and queue libraries that are not compared.
+    pub(super) queue_bookkeeping: BTreeSet<String>,
+    /// The workloads, keyed by their number of messages.
+    pub(super) workloads: BTreeMap<u32, Workload>,
+}
+
+/// The fault-free behavior for one number of messages.
+pub(super) struct Workload {
+    messages: u32,
+    pub(super) runs: Vec<FaultFree>,
+    /// The longest time that the system was silent in the middle of its work.
+    pub(super) longest_pause: Duration,
+    expected: Expected,
+    /// The states that are correct according to further control runs.
+    refined: OnceLock<Vec<Expected>>,
 }
 
 impl Baseline {
-    /// Builds the baseline from two rehearsals without faults.
-    pub(super) fn new(
-        explore: &Explore,
-        first: DurableState,
-        second: &DurableState,
-        whole_tables: BTreeSet<String>,
-    ) -> Self {
-        let mut baseline = Self {
-            durable: DurableState::default(),
-            columns: BTreeMap::new(),
-            excluded: BTreeSet::new(),
-            ignored: explore.ignore.iter().cloned().collect(),
-            whole_tables,
-            write_counts: WriteCounts::default(),
-            mixed_tables: BTreeSet::new(),
-            has_late_writes: false,
-            idle_after: None,
+    pub(super) fn new(context: &Context, controls: Controls) -> Result<Self, ExploreError> {
+        let manifest = context.manifest();
+        let first = controls.fault_free.values().flatten().next();
+        let first = first.expect("there is at least one workload");
+        let (unknown, known) = Filter::unknown(&manifest.explore.ignore, &first.state);
+        let is_queue = |name: &str| {
+            manifest
+                .queues()
+                .any(|(of, it)| name == format!("{of}/{it}"))
         };
-        for table in first.tables.union(&second.tables) {
-            let whole = baseline.compares_whole_table(table);
-            let (one, other) = (rows(&first, table, whole), rows(second, table, whole));
-            if one.len() != other.len() {
-                baseline.excluded.insert(Store::Table(table.clone()));
-                continue;
-            }
-            // Normally, only rows that contain a message ID determine which columns to compare. If
-            // there are no such rows, use all rows, because `for_trial` may later decide to compare
-            // the whole table.
-            let row_values = |durable| values(&rows(durable, table, whole || one.is_empty()));
-            let is_compared =
-                |column: &str| !baseline.ignored.contains(&format!("{table}.{column}"));
-            let mask = Mask::common(&row_values(&first), &row_values(second), &is_compared);
-            baseline.columns.insert(table.clone(), mask);
-        }
-        let services: BTreeSet<String> = first
-            .writes
-            .iter()
-            .chain(&second.writes)
-            .map(|write| write.service.to_string())
-            .collect();
-        for service in services {
-            if writes(&first, &service, &[]) != writes(second, &service, &[]) {
-                baseline.excluded.insert(Store::Service(service));
-            }
-        }
-        for queue in first.queues.keys() {
-            if first.queues.get(queue) != second.queues.get(queue) {
-                baseline.excluded.insert(Store::Queue(queue.clone()));
-            }
-        }
-        baseline.durable = first;
-        baseline
-    }
-
-    pub(super) fn compares_whole_table(&self, table: &str) -> bool {
-        self.whole_tables.contains(table)
-    }
-
-    /// Returns a copy of the baseline, adjusted for one test. The test may have written to a table
-    /// that the baseline run never wrote to. If none of that table's rows contains a message ID,
-    /// the copy compares the whole table.
-    pub(super) fn for_trial(&self, durable: &DurableState, calls: &[SurveyedCall]) -> Self {
-        let written = WriteCounts::from_calls(calls.iter().filter(|call| call.has_id));
-        let extra_tables = durable.tables.iter().filter(|table| {
-            written.writes_to(table)
-                && !self.write_counts.writes_to(table)
-                && rows(durable, table, false).is_empty()
-        });
-        let mut baseline = self.clone();
-        baseline.whole_tables.extend(extra_tables.cloned());
-        baseline
-    }
-
-    /// Finds writes that a test made more often than the baseline run did. A repeated write is a
-    /// failure even if its message ended in a terminal state that `explore.allowed` lists.
-    pub(super) fn repetitions(
-        &self,
-        actual: &DurableState,
-        calls: &[SurveyedCall],
-    ) -> Vec<Difference> {
-        let written = WriteCounts::from_calls(calls.iter());
-        let mut differences = self.differences(actual, &[]);
-        differences.retain(|difference| match &difference.store {
-            Store::Table(table) if self.compares_whole_table(table) => {
-                written.repeats(&self.write_counts, table)
-            }
-            store => self
-                .expected(store)
-                .iter()
-                .any(|line| difference.unexpected.contains(line)),
-        });
-        differences
-    }
-
-    /// Returns whether the baseline contains no data to compare. In that case, a comparison cannot
-    /// detect a lost message.
-    pub(super) fn is_empty(&self) -> bool {
-        let empty = DurableState {
-            queues: self
-                .durable
-                .queues
-                .keys()
-                .map(|queue| (queue.clone(), 0))
-                .collect(),
-            ..DurableState::default()
-        };
-        self.differences(&empty, &[]).is_empty()
-    }
-
-    /// Returns the entries of `explore.ignore` that match no table, column, queue or service. Each
-    /// is paired with the most similar valid name, if there is one.
-    pub(super) fn unknown_ignores(&self, manifest: &Manifest) -> Vec<(String, Option<String>)> {
-        let mut known: BTreeSet<String> = self.durable.tables.clone();
-        known.extend(self.durable.queues.keys().cloned());
-        known.extend(manifest.dependencies.keys().map(ToString::to_string));
-        for row in self.durable.rows.iter().chain(&self.durable.other_rows) {
-            let columns = row.columns.keys();
-            known.extend(columns.map(|column| format!("{}.{column}", row.table)));
-        }
-        // Column names are learned from rows. If a table has no row with a message ID, its columns
-        // may be unknown, so accept any column name for that table.
-        let tables_with_rows: BTreeSet<&String> =
-            self.durable.rows.iter().map(|row| &row.table).collect();
-        let unknown = self.ignored.iter().filter(|name| {
-            let may_be_column = name.split_once('.').is_some_and(|(table, _)| {
-                self.durable.tables.contains(table) && !tables_with_rows.contains(&table.to_owned())
+        if let Some(name) = unknown.into_iter().find(|name| !is_queue(name)) {
+            return Err(ExploreError::UnknownIgnore {
+                name: name.clone(),
+                nearest: nearest(name, known.iter().map(String::as_str)),
             });
-            !known.contains(*name) && !may_be_column
-        });
-        unknown
-            .map(|name| {
-                (
-                    name.clone(),
-                    nearest(name, known.iter().map(String::as_str)),
-                )
-            })
-            .collect()
+        }
+        let queue_bookkeeping = queue_bookkeeping(manifest, &first.calls);
+        let ignore = manifest.explore.ignore.iter().chain(&queue_bookkeeping);
+        let ignore: Vec<String> = ignore.cloned().collect();
+        let filter = Filter::new(&ignore, &controls.idle, &controls.restarted, &first.state);
+        let filter = Arc::new(filter);
+        let mut workloads = BTreeMap::new();
+        for (messages, runs) in controls.fault_free {
+            let expected = expected(&filter, &runs.iter().collect::<Vec<_>>())?;
+            if !expected.has_effect() && manifest.terminal.is_empty() {
+                return Err(ExploreError::NothingToCompare);
+            }
+            let workload = Workload {
+                messages,
+                longest_pause: longest_pause(&runs[0].calls, &context.routine.borrow()),
+                runs,
+                expected,
+                refined: OnceLock::new(),
+            };
+            workloads.insert(messages, workload);
+        }
+        Ok(Self {
+            filter,
+            queue_bookkeeping,
+            workloads,
+        })
+    }
+}
+
+impl Workload {
+    /// Returns the states that are known to be correct.
+    pub(super) fn expected(&self) -> &[Expected] {
+        let refined = self.refined.get().map(Vec::as_slice);
+        refined.unwrap_or(std::slice::from_ref(&self.expected))
     }
 
-    /// Describes the state that was excluded from the comparison automatically.
-    pub(super) fn excluded(&self) -> Vec<String> {
-        self.excluded
-            .iter()
-            .map(|store| {
-                format!("not comparing {store}: the two baseline runs gave different results")
-            })
-            .chain(self.mixed_tables.difference(&self.ignored).map(|table| {
-                format!(
-                    "not comparing table {table}: its rows contain no message ID, and it is also \
-                 written at startup or while idle"
-                )
-            }))
-            .collect()
+    /// Compares `state` with the closest correct state.
+    pub(super) fn compare(&self, state: &State) -> Comparison {
+        let comparisons = self.expected().iter().map(|it| it.compare(state));
+        let closest = comparisons.min_by_key(|it| it.differences.len());
+        closest.expect("there is an expected state")
     }
 
-    /// Compares `actual` with the baseline, ignoring all data that belongs to a message in
-    /// `excused`.
-    pub(super) fn differences(
+    /// Returns whether further control runs could explain the differences in `comparison`. Two runs
+    /// can agree on a varying value by chance, and they cover only one order of the messages.
+    pub(super) fn could_explain(&self, comparison: &Comparison) -> bool {
+        let has = |kind| comparison.differences.iter().any(|it| it.kind == kind);
+        !comparison.differences.is_empty()
+            && !comparison.is_untouched
+            && (self.messages > 1
+                || has(DifferenceKind::Changed)
+                || has(DifferenceKind::Missing) && has(DifferenceKind::Unexpected))
+    }
+
+    /// Runs further controls, unless another test has already done so. Their results then apply to
+    /// all tests.
+    pub(super) fn refine(
         &self,
-        actual: &DurableState,
-        excused: &[MessageName],
-    ) -> Vec<Difference> {
-        let mut differences = Vec::new();
-        for table in self.durable.tables.union(&actual.tables) {
-            let store = Store::Table(table.clone());
-            if self.excluded.contains(&store) || self.ignored.contains(table) {
-                continue;
-            }
-            let expected = self.lines(&self.durable, table, excused);
-            let found = self.lines(actual, table, excused);
-            differences.extend(Difference::between(store, &expected, &found));
-        }
-        let services: BTreeSet<String> = self
-            .durable
-            .writes
-            .iter()
-            .chain(&actual.writes)
-            .map(|write| write.service.to_string())
-            .collect();
-        for service in services {
-            let store = Store::Service(service.clone());
-            if self.excluded.contains(&store) || self.ignored.contains(&service) {
-                continue;
-            }
-            let expected = writes(&self.durable, &service, excused);
-            let found = writes(actual, &service, excused);
-            differences.extend(Difference::between(store, &expected, &found));
-        }
-        for (queue, found) in &actual.queues {
-            let store = Store::Queue(queue.clone());
-            if self.excluded.contains(&store) || self.ignored.contains(queue) || !excused.is_empty()
-            {
-                continue;
-            }
-            let expected = self.durable.queues.get(queue).copied().unwrap_or_default();
-            let queue_messages =
-                |count: i64| vec!["a message".to_owned(); usize::try_from(count).unwrap_or(0)];
-            differences.extend(Difference::between(
-                store,
-                &queue_messages(expected),
-                &queue_messages(*found),
-            ));
-        }
-        differences
+        context: &Context,
+        filter: &Arc<Filter>,
+        slot: &rehearsal_gherkin::Slot,
+    ) {
+        self.refined.get_or_init(|| {
+            let refined = slot.block_on(self.run_more_controls(context, filter));
+            // If the controls fail, the differences stay unexplained and are reported.
+            let refined = refined.ok().and_then(Result::ok);
+            refined.unwrap_or_else(|| vec![self.expected.clone()])
+        });
     }
 
-    /// Returns what the baseline holds for a table, service or queue, as lines of text.
-    pub(super) fn expected(&self, store: &Store) -> Vec<String> {
-        match store {
-            Store::Table(table) => self.lines(&self.durable, table, &[]),
-            Store::Service(service) => writes(&self.durable, service, &[]),
-            Store::Queue(queue) => {
-                let count = self.durable.queues.get(queue).copied().unwrap_or_default();
-                vec![count.to_string()]
-            }
+    async fn run_more_controls(
+        &self,
+        context: &Context,
+        filter: &Arc<Filter>,
+    ) -> Result<Vec<Expected>, ExploreError> {
+        let observe = context.manifest().limits.observe;
+        let serial = |order: &Vec<u32>, variant| Serial {
+            order: order.clone(),
+            has_extra: variant == 2,
+            variant,
+            observe: observe.min(2 * self.longest_pause + observe / 4),
+        };
+        let mut orders = orders(self.messages);
+        let first = orders.remove(0);
+        let more = run_serial(context, &[serial(&first, 2), serial(&first, 3)]).await?;
+        let runs: Vec<&FaultFree> = more.iter().chain(&self.runs).collect();
+        let mut all = vec![expected(filter, &runs)?];
+        let runs: Vec<Serial> = orders.iter().map(|order| serial(order, 2)).collect();
+        let runs = orders.iter().zip(run_serial(context, &runs).await?);
+        // An order that ends in another state needs a second run to show what varies.
+        let runs = runs.filter(|(_, run)| !all[0].compare(&run.state).differences.is_empty());
+        let (again, runs): (Vec<_>, Vec<_>) = runs.map(|(it, run)| (serial(it, 3), run)).unzip();
+        for (run, again) in runs.iter().zip(run_serial(context, &again).await?) {
+            all.push(expected(filter, &[run, &again])?);
+        }
+        Ok(all)
+    }
+}
+
+fn expected(filter: &Arc<Filter>, runs: &[&FaultFree]) -> Result<Expected, ExploreError> {
+    let states: Vec<&State> = runs.iter().map(|run| &run.state).collect();
+    Expected::new(filter, &states, runs[0].later.as_ref()).map_err(ExploreError::Unstable)
+}
+
+/// Returns orders in which `count` messages can be processed, starting with the natural one.
+fn orders(count: u32) -> Vec<Vec<u32>> {
+    let rotations =
+        |order: Vec<u32>| (0..order.len()).map(move |by| [&order[by..], &order[..by]].concat());
+    let mut orders: Vec<Vec<u32>> = rotations((1..=count).collect()).collect();
+    if count == MAX_PERMUTED {
+        orders.extend(rotations((1..=count).rev().collect()));
+    }
+    orders.truncate(6);
+    orders
+}
+
+/// Returns the bookkeeping of the tables that serve as queues. That is what a library's profile
+/// lists, and the columns that only the claim of a job writes.
+fn queue_bookkeeping(manifest: &Manifest, calls: &[AnsweredCall]) -> BTreeSet<String> {
+    let databases = manifest.dependencies.iter();
+    let databases = databases.filter_map(|(name, it)| Some((name, it.config.get::<PgConfig>()?)));
+    let databases: Vec<_> = databases.collect();
+    let mut addresses = BTreeSet::new();
+    for (name, config) in &databases {
+        let prefix = match databases.len() {
+            1 => String::new(),
+            _ => format!("{name}:"),
+        };
+        for queue in config.queues.values() {
+            let columns = |is_claim: bool| -> BTreeSet<String> {
+                let calls = calls.iter().filter(|call| (call.received > 0) == is_claim);
+                let texts = calls.map(|call| call.call.normalized.to_string());
+                texts.flat_map(|sql| updated_columns(&sql, queue)).collect()
+            };
+            let claimed = &columns(true) - &columns(false);
+            let claimed = claimed.iter().filter(|it| !queue.waiting.contains(*it));
+            let claimed = claimed.map(|column| format!("{}.{column}", queue.table));
+            let all = claimed.chain(queue.bookkeeping.iter().cloned());
+            addresses.extend(all.map(|address| format!("{prefix}{address}")));
         }
     }
+    addresses
+}
 
-    /// Formats the rows of `table` in `durable` as lines of text, so that they can be compared.
-    fn lines(&self, durable: &DurableState, table: &str, excused: &[MessageName]) -> Vec<String> {
-        // If the table is empty in the baseline, every row is unexpected, so show all column
-        // values.
-        let whole = self.compares_whole_table(table);
-        let has_baseline_rows = !rows(&self.durable, table, whole).is_empty();
-        let compared = self.columns.get(table).filter(|_| has_baseline_rows);
-        // A row without a message ID might belong to an excused message, so skip such rows if any
-        // message is excused.
-        let mut rows = rows(durable, table, whole && excused.is_empty());
-        rows.retain(|row| !excused.iter().any(|message| row.messages.contains(message)));
-        compared.unwrap_or(&Mask::Exact).lines(&values(&rows))
-    }
+/// Returns the columns of a queue's table that normalized SQL assigns to.
+fn updated_columns(sql: &str, queue: &TableQueue) -> Vec<String> {
+    let table = regex::escape(queue.table.rsplit('.').next().unwrap_or_default());
+    let update = format!(r"update (?:\w+\.)?{table}\b[^;]*? set (.*?)(?: where | from |;|$)");
+    let update = Regex::new(&update).expect("the table name is escaped");
+    let column = Regex::new(r"(?:^|, )(\w+) =").expect("the regex is valid");
+    let assignments = update.captures_iter(sql).filter_map(|it| it.get(1));
+    let columns = assignments.flat_map(|it| column.captures_iter(it.as_str()));
+    columns.map(|it| it[1].to_owned()).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rehearsal_engine::rehearsal::{Row, Write};
 
-    fn durable(rows: &[(&str, &[(&str, &str)])], writes: usize) -> DurableState {
-        let rows: Vec<Row> = rows
-            .iter()
-            .map(|(table, columns)| Row {
-                table: (*table).to_owned(),
-                columns: columns
-                    .iter()
-                    .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
-                    .collect(),
-                messages: BTreeSet::from(["M1".into()]),
-            })
-            .collect();
-        let write = Write {
-            service: "partner".into(),
-            request: "POST /labels".to_owned(),
-            message: Some("M1".into()),
+    #[test]
+    fn lists_every_order_of_few_messages() {
+        let distinct = |count| orders(count).into_iter().collect::<BTreeSet<_>>().len();
+        assert_eq!([1, 2, 3, 10].map(distinct), [1, 2, 6, 6]);
+        assert_eq!(orders(3)[0], [1, 2, 3]);
+    }
+
+    #[test]
+    fn finds_updated_columns() {
+        let queue = TableQueue {
+            table: "jobs".to_owned(),
+            ..TableQueue::default()
         };
-        DurableState {
-            tables: rows.iter().map(|row| row.table.clone()).collect(),
-            rows,
-            other_rows: Vec::new(),
-            writes: vec![write; writes],
-            queues: BTreeMap::from([("queue/jobs".to_owned(), 0)]),
-        }
-    }
-
-    fn baseline(ignore: &[&str]) -> Baseline {
-        let explore = Explore {
-            allowed: Vec::new(),
-            ignore: ignore.iter().map(|name| (*name).to_owned()).collect(),
-        };
-        let first = durable(&[("jobs", &[("id", "1"), ("at", "5"), ("tries", "1")])], 1);
-        let second = durable(&[("jobs", &[("id", "1"), ("at", "6"), ("tries", "1")])], 1);
-        Baseline::new(&explore, first, &second, BTreeSet::new())
-    }
-
-    #[test]
-    fn ignores_nondeterministic_columns() {
-        let actual = durable(&[("jobs", &[("id", "1"), ("at", "9"), ("tries", "1")])], 1);
-        assert!(baseline(&[]).differences(&actual, &[]).is_empty());
-    }
-
-    #[test]
-    fn compares_deterministic_state() {
-        let actual = durable(&[("jobs", &[("id", "1"), ("at", "9"), ("tries", "2")])], 2);
-        let descriptions: Vec<String> = baseline(&[])
-            .differences(&actual, &[])
-            .iter()
-            .map(ToString::to_string)
-            .collect();
-        assert_eq!(
-            descriptions,
-            [
-                r#"table jobs: missing {"at":"<any>","id":1,"tries":1} unexpected {"at":"<any>","id":1,"tries":2}"#,
-                "writes to partner: unexpected POST /labels of M1",
-            ]
-        );
-    }
-
-    #[test]
-    fn repetitions_include_duplicates_but_not_missing_rows() {
-        let row: (&str, &[(&str, &str)]) = ("jobs", &[("id", "1"), ("at", "9"), ("tries", "1")]);
-        assert!(baseline(&[]).repetitions(&durable(&[], 0), &[]).is_empty());
-        assert_eq!(
-            baseline(&[])
-                .repetitions(&durable(&[row, row], 1), &[])
-                .len(),
-            1
-        );
-    }
-
-    #[test]
-    fn is_empty_when_everything_is_ignored() {
-        assert!(!baseline(&["jobs"]).is_empty());
-        assert!(!baseline(&["partner"]).is_empty());
-        assert!(baseline(&["jobs", "partner"]).is_empty());
-    }
-
-    #[test]
-    fn skips_ignored_state_and_excused_messages() {
-        let actual = durable(&[("jobs", &[("id", "1"), ("at", "9"), ("tries", "2")])], 2);
-        let ignoring = baseline(&["jobs.tries", "partner"]);
-        assert!(ignoring.differences(&actual, &[]).is_empty());
-        assert!(
-            baseline(&[])
-                .differences(&actual, &["M1".into()])
-                .is_empty()
-        );
-    }
-
-    #[test]
-    fn excludes_table_with_varying_row_count() {
-        let row: (&str, &[(&str, &str)]) = ("log", &[("id", "1")]);
-        let (once, twice) = (durable(&[row], 0), durable(&[row, row], 0));
-        let baseline = Baseline::new(&Explore::default(), once, &twice, BTreeSet::new());
-        assert!(baseline.differences(&durable(&[], 0), &[]).is_empty());
-        insta::assert_snapshot!(baseline.excluded()[0]);
+        let sql = "commit of update jobs set tries = tries + ?, state = ? where id = ?; \
+                   update accounts set balance = ?";
+        assert_eq!(updated_columns(sql, &queue), ["tries", "state"]);
     }
 }

@@ -1,133 +1,75 @@
-//! Runs `rehearse explore`: first two baseline rehearsals without faults, then one rehearsal per
-//! test. A test injects a fault at one crash point.
+//! Runs `rehearse explore`: first the control runs, then one rehearsal per test.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::fs;
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant};
 
-use rehearsal_core::ids::{MessageName, RoleName};
 use rehearsal_engine::rehearsal::{Environment, RehearsalError};
-use rehearsal_gherkin::{Interrupt, Shard};
+use rehearsal_gherkin::report::Keep;
+use rehearsal_gherkin::{Interrupt, Scheduler, Slot};
+use tokio::sync::watch;
 
-use super::explorer::Explorer;
-use super::fault_kind::FaultKind;
+use super::baseline::Baseline;
+use super::control::run_controls;
+use super::coverage::Coverage;
+use super::deployment::Context;
 use super::mark::Mark;
-use super::point::{Plan, TestCase};
+use super::plan::{Plan, Traces, order_pairs, second_faults};
+use super::point::{Phase, TestCase};
+use super::request::{ExploreError, Request};
 use super::results::{Journal, Outcome};
-use crate::accepted::FileError;
+use super::trace::Trace;
+use super::trial::{Inspection, Trial, TrialResult};
 
-/// The options of an exploration.
-#[derive(Clone, Debug)]
-pub struct Request {
-    /// The run ID.
-    pub run: String,
-    /// The number of messages that each rehearsal submits.
-    pub messages: u32,
-    /// Faults are injected while this message is being processed.
-    pub target: MessageName,
-    /// The processes to test. Empty means all.
-    pub processes: Vec<RoleName>,
-    /// The faults to inject at each crash point.
-    pub fault_kinds: Vec<FaultKind>,
-    /// Whether to test equivalent crash points separately.
-    pub unmerged: bool,
-    /// Whether to inject a fault every time its crash point is reached.
-    pub every: bool,
-    /// The maximum number of fault pairs to test. `None` disables pairs.
-    pub pairs: Option<usize>,
-    /// A time limit, measured from the end of the baseline. No new test starts after it has passed.
-    pub until: Option<Duration>,
-    /// The number of rehearsals to run in parallel.
-    pub jobs: NonZeroUsize,
-    pub shard: Option<Shard>,
-    pub seed: u64,
-    /// The directory for results and histories.
-    pub directory: PathBuf,
-    /// The outcomes from the run that is being resumed, keyed by [`TestCase::key`].
-    pub done: BTreeMap<String, Outcome>,
-}
-
-/// The reason that an exploration produced no results.
-#[derive(Debug, thiserror::Error)]
-pub enum ExploreError {
-    /// A rehearsal could not be run.
-    #[error(transparent)]
-    Rehearsal(#[from] RehearsalError),
-    /// The results could not be saved.
-    #[error(transparent)]
-    Results(#[from] FileError),
-    /// The baseline itself did not pass.
-    #[error("even without faults, the system {}: {}", .mark.describe_baseline(), .reasons.join("; "))]
-    BaselineFailed { mark: Mark, reasons: Vec<String> },
-    /// `explore.ignore` contains an unknown name.
-    #[error("`explore.ignore` contains `{name}`, which is not a known table, column, queue or service{}", .nearest.as_ref().map(|nearest| format!("; did you mean `{nearest}`?")).unwrap_or_default())]
-    UnknownIgnore {
-        name: String,
-        /// The closest known name.
-        nearest: Option<String>,
-    },
-    /// No state can be compared, so every test would pass regardless of what the system does.
-    #[error(
-        "cannot detect lost messages: the manifest has no terminal state, and the system did not \
-         change any table, service or queue that `explore` checks"
-    )]
-    NothingToCompare,
-    /// There is nothing to test.
-    #[error("found no crash points{}: the selected faults do not apply to any call that the processes made", .target.as_ref().map(|name| format!(" for {name}")).unwrap_or_default())]
-    NoPoints {
-        /// The target message.
-        target: Option<MessageName>,
-    },
-    /// The run was interrupted before it had any results.
-    #[error("interrupted")]
-    Interrupted,
-}
+/// How often a test runs if its fault does not take effect.
+const MAX_ATTEMPTS: u32 = 3;
 
 /// A progress event.
 #[derive(Debug)]
 pub enum Progress<'a> {
-    /// The baseline runs have finished, and the list of tests has been built.
+    /// The control runs have finished, and the list of tests has been built.
     Planned {
         plan: &'a Plan,
-        /// The number of tests in this shard.
-        in_shard: usize,
+        /// The number of tests that this run or shard has to do.
+        selected: usize,
         /// The number of results reused from the run that is being resumed.
         done: usize,
-        /// The duration of the baseline.
+        /// The duration of the control runs.
         duration: Duration,
-        /// One description for each table, service or queue that is excluded from the comparison.
-        excluded: Vec<String>,
     },
     /// A test has finished.
     Tested {
         outcome: &'a Outcome,
         /// The number of finished tests.
         done: usize,
-        /// The number of tests in this shard.
+        /// The number of tests that are known so far.
         total: usize,
         /// The estimated remaining time.
         remaining: Duration,
     },
+    /// A test is over, and its deployment keeps running until the run is interrupted.
+    Inspecting(&'a Inspection),
 }
 
 /// The results of an exploration.
 #[derive(Debug)]
 pub struct Exploration {
     pub plan: Plan,
-    /// The outcomes of the finished tests, in plan order.
+    /// The outcomes of the finished tests, in plan order and with the pairs last.
     pub outcomes: Vec<Outcome>,
-    /// The time taken to run the tests, excluding the baseline.
+    /// The time taken to run the tests, excluding the control runs.
     pub duration: Duration,
-    /// The duration of the baseline.
-    pub baseline_time: Duration,
+    /// The duration of the control runs.
+    pub control_time: Duration,
     /// The number of tests that ran, excluding results reused from an earlier run.
     pub tested: usize,
     pub interrupted: bool,
 }
 
-/// Runs the baseline and then the tests. `environment` must already be running.
+/// Runs the controls and then the tests. `environment` must already be running.
 ///
 /// # Errors
 /// See [`ExploreError`].
@@ -138,117 +80,349 @@ pub fn explore(
     on_progress: &mut dyn FnMut(Progress<'_>),
 ) -> Result<Exploration, ExploreError> {
     let started = Instant::now();
-    let explorer = Explorer::new(environment, request, interrupt);
-    let (baseline, plan) = explorer.run_baseline()?;
-    let shard_points = plan.for_shard(request.shard);
-    let system = &environment.manifest().name;
-    let mut journal = Journal::create(&request.directory, &plan, system, request.shard)?;
-    let mut outcomes: BTreeMap<usize, Outcome> = BTreeMap::new();
-    let mut pending = Vec::new();
-    for (index, point) in shard_points {
-        match request.previous_outcome(&point.key()) {
-            Some(outcome) => {
-                journal.append(outcome)?;
-                outcomes.insert(index, outcome.clone());
-            }
-            None => pending.push((index, point)),
+    let (explorer, mut plan) = Explorer::new(environment, request, interrupt)?;
+    if let Some(id) = &request.point {
+        let first = id.split('-').next().unwrap_or_default();
+        plan.tests.retain(|test| test.id() == first);
+        if plan.tests.is_empty() {
+            return Err(ExploreError::UnknownPoint(id.clone()));
         }
     }
-    let all = outcomes.len() + pending.len();
+    let singles: Vec<TestCase> = plan.for_shard(request.shard).into_iter().cloned().collect();
+    let control_time = started.elapsed();
     on_progress(Progress::Planned {
         plan: &plan,
-        in_shard: all,
-        done: outcomes.len(),
-        duration: started.elapsed(),
-        excluded: baseline.excluded(),
+        selected: singles.len(),
+        done: singles
+            .iter()
+            .filter_map(|it| request.done.get(&it.key()))
+            .count(),
+        duration: control_time,
     });
-    let baseline_time = started.elapsed();
-    let started = Instant::now();
-    let (reused, planned) = (outcomes.len(), pending.len());
-    let deadline = request.until.map(|until| started + until);
-    // Run the single-fault tests first. If one of them fails, every pair that includes its fault
-    // can be skipped.
-    let (singles, pairs): (Vec<_>, Vec<_>) = pending
-        .into_iter()
-        .partition(|(_, point)| point.then.is_none());
-    for points in [singles, pairs] {
-        if interrupt.is_raised() || deadline.is_some_and(|end| Instant::now() >= end) {
-            break;
+    let system = &environment.manifest().name;
+    let mut run = Run {
+        explorer: &explorer,
+        journal: Journal::create(&request.directory, &plan, system, request.shard)?,
+        started: Instant::now(),
+        outcomes: Vec::new(),
+        total: 0,
+        tested: 0,
+        on_progress,
+    };
+    run.test_all(&singles)?;
+    if let Some(max_pairs) = request.pairs {
+        let mut pairs = order_pairs(
+            run.outcomes.iter().flat_map(Outcome::pairs).collect(),
+            request.seed,
+        );
+        if let Some(id) = &request.point {
+            pairs.retain(|pair| pair.id() == *id);
         }
-        let (skipped, points) = skip_pairs_with_failed_fault(points, &outcomes);
-        let tested = explorer.test_points(&points, &baseline, request.jobs, deadline);
-        for (index, outcome) in skipped.into_iter().chain(tested) {
-            journal.append(&outcome)?;
-            let done = outcomes.len() + 1;
-            on_progress(Progress::Tested {
-                outcome: &outcome,
-                done,
-                total: all,
-                remaining: time_left(done - reused, planned, started.elapsed(), request.until),
-            });
-            outcomes.insert(index, outcome);
-        }
+        plan.pairs = pairs.len();
+        pairs.truncate(max_pairs);
+        run.test_all(&pairs)?;
     }
-    let duration = started.elapsed();
-    let interrupted = interrupt.is_raised() && outcomes.len() < all;
-    let mut outcomes: Vec<Outcome> = outcomes.into_values().collect();
-    if !interrupted {
-        explorer.minimize_failures(&mut outcomes)?;
-    }
+    let (context, baseline) = (&explorer.context, &explorer.baseline);
+    plan.coverage.record_comparison(context, baseline);
+    run.journal.save_plan(&plan)?;
     Ok(Exploration {
-        interrupted,
-        tested: outcomes.len() - reused,
-        outcomes,
-        duration,
-        baseline_time,
+        interrupted: interrupt.is_raised() && run.outcomes.len() < run.total,
+        tested: run.tested,
+        duration: run.started.elapsed(),
+        outcomes: run.outcomes,
+        control_time,
         plan,
     })
 }
 
-/// A list of values, each with the index of its test in the plan.
-type Indexed<T> = Vec<(usize, T)>;
-
-/// Skips each pair that includes a fault that did not pass alone. Returns the skipped outcomes and
-/// the remaining tests.
-fn skip_pairs_with_failed_fault<'a>(
-    mut points: Indexed<&'a TestCase>,
-    outcomes: &BTreeMap<usize, Outcome>,
-) -> (Indexed<Outcome>, Indexed<&'a TestCase>) {
-    let failed: BTreeSet<String> = outcomes
-        .values()
-        .filter(|outcome| !matches!(outcome.mark, Mark::Survived | Mark::Unreached))
-        .map(|outcome| outcome.point.key())
-        .collect();
-    let mut skipped = Vec::new();
-    points.retain(|&(index, point)| {
-        let mut parts = point.parts().into_iter();
-        let part = parts.find(|part| point.then.is_some() && failed.contains(&part.key()));
-        skipped.extend(
-            part.iter()
-                .map(|part| (index, Outcome::skipped(point, part))),
-        );
-        part.is_none()
-    });
-    (skipped, points)
-}
-
-/// Estimates how long the remaining tests will take, based on the average so far.
-fn time_left(
+/// The tests of an exploration as they finish.
+struct Run<'a> {
+    explorer: &'a Explorer,
+    journal: Journal,
+    started: Instant,
+    outcomes: Vec<Outcome>,
+    total: usize,
     tested: usize,
-    planned: usize,
-    elapsed: Duration,
-    limit: Option<Duration>,
-) -> Duration {
-    let count = |points: usize| u32::try_from(points).unwrap_or(u32::MAX);
-    let left = (elapsed / count(tested)).saturating_mul(count(planned - tested));
-    limit.map_or(left, |limit| left.min(limit.saturating_sub(elapsed)))
+    on_progress: &'a mut dyn FnMut(Progress<'_>),
 }
 
-impl Request {
-    /// Returns the saved outcome of the test `key`, when resuming a run. Harness errors are left
-    /// out, so that those tests run again.
-    fn previous_outcome(&self, key: &str) -> Option<&Outcome> {
-        let known = self.done.get(key);
-        known.filter(|outcome| outcome.mark != Mark::Error)
+impl Run<'_> {
+    /// Runs `tests` in parallel, and appends their outcomes in the same order.
+    fn test_all(&mut self, tests: &[TestCase]) -> Result<(), ExploreError> {
+        let (explorer, request) = (self.explorer, &self.explorer.context.request);
+        self.total += tests.len();
+        let mut outcomes = BTreeMap::new();
+        let mut pending = Vec::new();
+        for (index, test) in tests.iter().enumerate() {
+            match request.done.get(&test.key()) {
+                Some(outcome) => {
+                    outcomes.insert(index, outcome.clone());
+                }
+                None if request.inspect && request.point == Some(test.id()) => {
+                    let outcome = explorer.inspect(test, self.on_progress);
+                    self.journal.append(&outcome)?;
+                    outcomes.insert(index, outcome);
+                }
+                None => pending.push((index, test.clone())),
+            }
+        }
+        let deadline = request.until.map(|until| self.started + until);
+        for (index, outcome) in explorer.run_tests(pending, deadline, None) {
+            let outcome = outcome.unwrap_or_else(|error| Outcome::error(&tests[index], &error));
+            self.journal.append(&outcome)?;
+            self.tested += 1;
+            let done = self.outcomes.len() + outcomes.len() + 1;
+            let count = |tests: usize| u32::try_from(tests).unwrap_or(u32::MAX);
+            let average = self.started.elapsed() / count(self.tested);
+            let remaining = average.saturating_mul(count(self.total.saturating_sub(done)));
+            (self.on_progress)(Progress::Tested {
+                outcome: &outcome,
+                done,
+                total: self.total,
+                remaining: deadline.map_or(remaining, |end| remaining.min(end - Instant::now())),
+            });
+            outcomes.insert(index, outcome);
+        }
+        self.outcomes.extend(outcomes.into_values());
+        Ok(())
     }
+}
+
+#[derive(Clone)]
+struct Explorer {
+    context: Context,
+    baseline: Arc<Baseline>,
+    traces: Arc<BTreeMap<u32, Traces>>,
+    interrupt: Interrupt,
+}
+
+impl Explorer {
+    /// Runs the controls, and derives the plan from them.
+    fn new(
+        environment: &Arc<Environment>,
+        request: &Request,
+        interrupt: &Interrupt,
+    ) -> Result<(Self, Plan), ExploreError> {
+        let (sender, routine) = watch::channel(Arc::default());
+        let context = Context {
+            environment: Arc::clone(environment),
+            request: Arc::new(request.clone()),
+            routine,
+        };
+        let own = context.clone();
+        let job = move |slot: &Slot| slot.block_on(run_controls(&own, &sender));
+        let controls = run_jobs(vec![job], interrupt)?.remove(0);
+        let controls = controls.map_err(RehearsalError::Thread)??;
+        let mut explorer = Self {
+            baseline: Arc::new(Baseline::new(&context, controls)?),
+            context,
+            traces: Arc::default(),
+            interrupt: interrupt.clone(),
+        };
+        explorer.traces = Arc::new(explorer.find_points()?);
+        let mut coverage = Coverage::default();
+        coverage.record_comparison(&explorer.context, &explorer.baseline);
+        for traces in explorer.traces.values().take(1) {
+            coverage.record_trace(&explorer.context, &traces.first_message, traces.has_files);
+        }
+        let plan = Plan::new(&explorer.context, &explorer.traces, coverage);
+        if plan.tests.is_empty() {
+            let Coverage {
+                unobserved,
+                not_tried,
+                ..
+            } = plan.coverage;
+            return Err(ExploreError::NoPoints([unobserved, not_tried].concat()));
+        }
+        Ok((explorer, plan))
+    }
+
+    /// Returns the crash points of each workload. Several messages make other calls if they arrive
+    /// at once, so they take two more fault-free runs.
+    fn find_points(&self) -> Result<BTreeMap<u32, Traces>, ExploreError> {
+        let routine = Arc::clone(&self.context.routine.borrow());
+        let mut all = BTreeMap::new();
+        for (messages, workload) in &self.baseline.workloads {
+            let trace = |run: usize| {
+                Trace::new(&workload.runs[run].calls, &routine, (Phase::Work, None), 1)
+            };
+            let first_message = trace(0).intersect(&trace(1));
+            let all_messages = match messages {
+                1 => first_message.clone(),
+                _ => self.trace_concurrent(*messages)?,
+            };
+            let traces = Traces {
+                first_message,
+                all_messages,
+                has_files: workload.runs[0].state.has_files(),
+            };
+            all.insert(*messages, traces);
+        }
+        Ok(all)
+    }
+
+    fn trace_concurrent(&self, messages: u32) -> Result<Trace, ExploreError> {
+        let jobs = [1, 2].map(|number| {
+            let explorer = self.clone();
+            let name = format!("fault-free-{messages}-at-once-{number}");
+            move |slot: &Slot| explorer.trial(messages, None, name).run(slot)
+        });
+        let mut traces = Vec::new();
+        for result in run_jobs(jobs.into(), &self.interrupt)? {
+            let result = result?;
+            if result.findings.mark() != Mark::Survived {
+                let mut reasons = vec![format!("{messages} messages were submitted at once")];
+                reasons.extend(result.findings.reasons());
+                reasons.extend(
+                    result
+                        .comparison
+                        .differences
+                        .iter()
+                        .map(ToString::to_string),
+                );
+                return Err(ExploreError::FailsWithoutFaults {
+                    mark: result.findings.mark(),
+                    reasons,
+                    history: result.history,
+                });
+            }
+            traces.push(result.trace);
+        }
+        Ok(traces.remove(0).intersect(&traces[0]))
+    }
+
+    fn trial<'a>(&'a self, messages: u32, test: Option<&'a TestCase>, name: String) -> Trial<'a> {
+        Trial {
+            context: &self.context,
+            baseline: &self.baseline,
+            messages,
+            test,
+            name,
+            inspect: None,
+        }
+    }
+
+    /// Runs tests in parallel and yields each outcome with its index. No new test starts once
+    /// `deadline` has passed or the run is interrupted. Tests that have already started are
+    /// canceled only if [`Interrupt::is_urgent`] is true.
+    fn run_tests(
+        &self,
+        tests: Vec<(usize, TestCase)>,
+        deadline: Option<Instant>,
+        inspect: Option<Sender<Inspection>>,
+    ) -> impl Iterator<Item = (usize, Result<Outcome, RehearsalError>)> {
+        let pending = tests.into_iter().take_while(move |_| {
+            !self.interrupt.is_raised() && deadline.is_none_or(|end| Instant::now() < end)
+        });
+        let jobs = pending.map(move |(index, test)| {
+            let (explorer, inspect) = (self.clone(), inspect.clone());
+            (index, move |slot: &Slot| {
+                explorer.test(&test, inspect.as_ref(), slot)
+            })
+        });
+        let scheduler = Scheduler::new(self.context.request.jobs, 0);
+        let results = scheduler.run(jobs, || self.interrupt.is_urgent());
+        results.map(|(index, result)| (index, result.map_err(RehearsalError::Thread).flatten()))
+    }
+
+    /// Runs one test, and keeps its deployment running until the run is interrupted.
+    fn inspect(&self, test: &TestCase, on_progress: &mut dyn FnMut(Progress<'_>)) -> Outcome {
+        let (sender, inspections) = channel();
+        let result = std::thread::scope(|scope| {
+            let run = || {
+                self.run_tests(vec![(0, test.clone())], None, Some(sender))
+                    .next()
+            };
+            let thread = scope.spawn(run);
+            for inspection in inspections {
+                on_progress(Progress::Inspecting(&inspection));
+            }
+            thread
+                .join()
+                .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        });
+        let interrupted = || {
+            Err(RehearsalError::Thread(
+                std::io::ErrorKind::Interrupted.into(),
+            ))
+        };
+        let result = result.map_or_else(interrupted, |(_, result)| result);
+        result.unwrap_or_else(|error| Outcome::error(test, &error))
+    }
+
+    /// Runs one test, and repeats it if its fault did not take effect.
+    fn test(
+        &self,
+        test: &TestCase,
+        inspect: Option<&Sender<Inspection>>,
+        slot: &Slot,
+    ) -> Result<Outcome, RehearsalError> {
+        let (started, request) = (Instant::now(), &self.context.request);
+        for attempt in 1.. {
+            let name = format!("{}-{attempt}", test.id());
+            let mut trial = self.trial(test.messages, Some(test), name.clone());
+            trial.inspect = inspect.map(|sender| (sender.clone(), self.interrupt.clone()));
+            let result = trial.run(slot)?;
+            let mark = result.findings.mark();
+            let is_missed = mark == Mark::Unreached && !result.is_reached;
+            let is_last = attempt == MAX_ATTEMPTS || inspect.is_some() || test.then.is_some();
+            if !is_missed || is_last {
+                let mut outcome = self.outcome(test, result);
+                (outcome.attempts, outcome.duration) = (attempt, started.elapsed());
+                // With one message, every run must make the same calls.
+                if is_missed && test.messages == 1 && test.then.is_none() {
+                    outcome.mark = Mark::Inconclusive;
+                }
+                return Ok(outcome);
+            }
+            if request.keep != Keep::All {
+                let _ = fs::remove_dir_all(request.directory.join(name));
+            }
+        }
+        unreachable!("the last attempt returns")
+    }
+
+    fn outcome(&self, test: &TestCase, result: TrialResult) -> Outcome {
+        let mark = result.findings.mark();
+        let has_pairs = self.context.request.pairs.is_some()
+            && mark == Mark::Survived
+            && test.then.is_none()
+            && test
+                .site
+                .crash_point()
+                .is_some_and(|it| it.phase == Phase::Work);
+        let traces = &self.traces[&test.messages];
+        Outcome {
+            test: test.clone(),
+            mark,
+            reasons: result.findings.reasons(),
+            differences: result.comparison.differences,
+            notes: result.notes,
+            attempts: 1,
+            duration: Duration::ZERO,
+            history: Some(result.history),
+            excerpt: result.excerpt,
+            second_faults: if has_pairs {
+                second_faults(&self.context, test, &result.trace, traces)
+            } else {
+                Vec::new()
+            },
+        }
+    }
+}
+
+/// Runs all `jobs` at once and returns their results in order.
+fn run_jobs<T: Send + 'static>(
+    jobs: Vec<impl FnOnce(&Slot) -> T + Send + 'static>,
+    interrupt: &Interrupt,
+) -> Result<Vec<T>, ExploreError> {
+    let count = jobs.len();
+    let scheduler = Scheduler::new(NonZeroUsize::new(count).unwrap_or(NonZeroUsize::MIN), 0);
+    let results = scheduler.run(jobs.into_iter().enumerate(), || interrupt.is_raised());
+    let results: BTreeMap<_, _> = results.collect();
+    if results.len() < count {
+        return Err(ExploreError::Interrupted);
+    }
+    let results = results.into_values().collect::<Result<_, _>>();
+    Ok(results.map_err(RehearsalError::Thread)?)
 }

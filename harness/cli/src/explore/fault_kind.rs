@@ -2,12 +2,7 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::time::Duration;
 
-use nix::sys::signal::Signal;
-use rehearsal_core::call::Side;
-use rehearsal_engine::fault::Effect;
-use rehearsal_manifest::protocol::Protocol;
 use serde::{Deserialize, Serialize};
 
 /// A value of `--fault`.
@@ -24,31 +19,37 @@ pub enum FaultKind {
     LostReply,
     /// The dependency returns a transient error.
     Rejected,
+    /// The dependency returns a transient error for the call and every retry, until the caller
+    /// gives up.
+    Unavailable,
+    /// The call and every retry take effect but get no reply, until the caller gives up.
+    Unanswered,
     /// The dependency receives the call twice.
     Duplicated,
     /// The queue redelivers the message while the process is still working on it.
     Redelivered,
-    /// The call is delayed until another instance has received the message.
+    /// The call is delayed while another instance processes the message.
     Delayed,
-    /// The process is suspended until another instance has received the message.
+    /// The process is suspended while another instance processes the message.
     Paused,
+    /// The dependency crashes and restarts.
+    Restart,
 }
 
-/// How long the `Delayed` and `Paused` faults last. These faults first make the visibility timeout
-/// expire, so another instance can process the message during this time.
-const STALL_DURATION: Duration = Duration::from_millis(1500);
-
 impl FaultKind {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 12] = [
         Self::Kill,
         Self::Terminate,
         Self::LostRequest,
         Self::LostReply,
         Self::Rejected,
+        Self::Unavailable,
+        Self::Unanswered,
         Self::Duplicated,
         Self::Redelivered,
         Self::Delayed,
         Self::Paused,
+        Self::Restart,
     ];
 
     /// Returns the name used on the command line.
@@ -59,6 +60,9 @@ impl FaultKind {
             Self::LostRequest => "lost-request",
             Self::LostReply => "lost-reply",
             Self::Rejected => "rejected",
+            Self::Unavailable => "unavailable",
+            Self::Unanswered => "unanswered",
+            Self::Restart => "restart",
             Self::Duplicated => "duplicated",
             Self::Redelivered => "redelivered",
             Self::Delayed => "delayed",
@@ -72,67 +76,20 @@ impl FaultKind {
         matches!(self, Self::Kill | Self::Terminate)
     }
 
-    /// Returns whether the fault is injected before a call or after it. `None` means that the fault
-    /// is tested on both sides.
-    pub fn side(self) -> Option<Side> {
-        match self {
-            Self::Kill | Self::Terminate => None,
-            Self::LostReply => Some(Side::After),
-            Self::LostRequest
-            | Self::Rejected
-            | Self::Duplicated
-            | Self::Redelivered
-            | Self::Delayed
-            | Self::Paused => Some(Side::Before),
-        }
-    }
-
-    /// Returns whether the fault can be injected into calls of this protocol.
-    pub fn supports(self, protocol: &'static dyn Protocol) -> bool {
-        self != Self::Duplicated || protocol.check_duplication(None).is_ok()
-    }
-
-    /// Returns whether the fault redelivers an in-flight message to another instance.
-    pub fn redelivers(self) -> bool {
+    /// Returns whether the fault holds one instance while another one gets its message.
+    pub fn overlaps(self) -> bool {
         matches!(self, Self::Redelivered | Self::Delayed | Self::Paused)
     }
 
-    pub(super) fn effects(self, protocol: &'static dyn Protocol) -> Vec<Effect> {
-        vec![match self {
-            Self::Kill => Effect::Signal(Signal::SIGKILL),
-            Self::Terminate => Effect::Signal(Signal::SIGTERM),
-            Self::LostRequest => Effect::LoseRequest,
-            Self::LostReply => Effect::LoseReply,
-            Self::Rejected => Effect::ErrorReply(protocol.terms().transient_error.to_owned()),
-            Self::Duplicated => Effect::Duplicate,
-            Self::Redelivered => Effect::Redeliver,
-            Self::Delayed => return vec![Effect::Redeliver, Effect::Delay(STALL_DURATION)],
-            Self::Paused => return vec![Effect::Redeliver, Effect::Pause(STALL_DURATION)],
-        }]
+    /// Returns whether the fault also hits every retry of its call.
+    pub fn hits_retries(self) -> bool {
+        matches!(self, Self::Unavailable | Self::Unanswered)
     }
 
-    /// Returns the part of a Gherkin step that describes the fault, such as `is killed before`.
-    /// `Delayed` and `Paused` need two steps, so they return two strings.
-    pub(super) fn step_fragments(self, side: Side, protocol: &'static dyn Protocol) -> Vec<String> {
-        let preposition = match side {
-            Side::Before => "before",
-            Side::After => "after",
-        };
-        let expire_visibility = || "exceeds the visibility timeout before".to_owned();
-        let time = format!("{}ms", STALL_DURATION.as_millis());
-        vec![match self {
-            Self::Kill => format!("is killed {preposition}"),
-            Self::Terminate => format!("gets SIGTERM {preposition}"),
-            Self::LostRequest => "loses its request at".to_owned(),
-            Self::LostReply => "loses the reply at".to_owned(),
-            Self::Rejected => format!("gets error {} at", protocol.terms().transient_error),
-            Self::Duplicated => "sends a duplicate request at".to_owned(),
-            Self::Redelivered => expire_visibility(),
-            Self::Delayed => return vec![expire_visibility(), format!("is delayed by {time} at")],
-            Self::Paused => {
-                return vec![expire_visibility(), format!("is paused for {time} before")];
-            }
-        }]
+    /// Returns whether the fault is over at once. Only such a fault can be repeated every time, or
+    /// be the second of a pair.
+    pub fn can_follow(self) -> bool {
+        !self.overlaps() && !self.hits_retries() && self != Self::Restart
     }
 }
 
@@ -165,33 +122,6 @@ impl FromStr for FaultKind {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn delay_and_pause_redeliver_first() {
-        let sqs = rehearsal_manifest::protocol::sqs::SQS;
-        for fault in [FaultKind::Delayed, FaultKind::Paused] {
-            assert!(fault.redelivers() && !fault.stops_process());
-            let effects = fault.effects(sqs);
-            assert!(
-                matches!(effects.first(), Some(Effect::Redeliver)),
-                "{fault}"
-            );
-            assert_eq!(effects.len(), fault.step_fragments(Side::Before, sqs).len());
-        }
-        let paused = FaultKind::Paused.effects(sqs);
-        assert!(
-            matches!(paused.last(), Some(Effect::Pause(duration)) if *duration == STALL_DURATION)
-        );
-        let step_fragments = FaultKind::Paused.step_fragments(Side::Before, sqs);
-        assert_eq!(
-            step_fragments.last().map(String::as_str),
-            Some("is paused for 1500ms before")
-        );
-        let delayed = FaultKind::Delayed.effects(sqs);
-        assert!(
-            matches!(delayed.last(), Some(Effect::Delay(duration)) if *duration == STALL_DURATION)
-        );
-    }
 
     #[test]
     fn parses_fault_names() {

@@ -4,12 +4,13 @@
 use std::collections::BTreeSet;
 
 use rehearsal_core::ids::RoleName;
-use rehearsal_gherkin::{Exit, Shard};
+use rehearsal_gherkin::Exit;
 use serde::{Deserialize, Serialize};
 
 use super::fault_kind::FaultKind;
 use super::mark::Mark;
-use super::point::{Plan, TestCase};
+use super::plan::Plan;
+use super::point::TestCase;
 use super::results::Outcome;
 use crate::accepted::{Accepted, Entry, EntryKind, Regression};
 
@@ -17,7 +18,9 @@ use crate::accepted::{Accepted, Entry, EntryKind, Regression};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct TestCategory {
     fault: FaultKind,
-    process: RoleName,
+    /// The process, or `None` if a dependency is restarted between its calls.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    process: Option<RoleName>,
     /// Whether the test injects a pair of faults. Pairs are sampled at random, so a later run may
     /// not test the same pair.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -28,7 +31,7 @@ impl TestCategory {
     fn from_point(point: &TestCase) -> Self {
         Self {
             fault: point.fault,
-            process: point.group.crash_point.process.clone(),
+            process: point.site.crash_point().map(|it| it.process.clone()),
             pair: point.then.is_some(),
         }
     }
@@ -36,7 +39,8 @@ impl TestCategory {
     /// Returns whether the test matches both `faults` and `processes`. An empty `processes` list
     /// matches every process.
     pub fn is_selected(&self, faults: &[FaultKind], processes: &[RoleName]) -> bool {
-        faults.contains(&self.fault) && (processes.is_empty() || processes.contains(&self.process))
+        let is_other = |process: &RoleName| !processes.is_empty() && !processes.contains(process);
+        faults.contains(&self.fault) && !self.process.as_ref().is_some_and(is_other)
     }
 }
 
@@ -60,26 +64,26 @@ impl EntryKind for TestCategory {
 pub fn to_accepted(outcomes: &[Outcome]) -> Accepted<TestCategory> {
     let listed = outcomes
         .iter()
-        .filter(|outcome| outcome.point.then.is_none() || outcome.mark.is_failure());
-    let entry = |it: &Outcome| Entry::new(TestCategory::from_point(&it.point), it.mark);
-    listed.map(|it| (it.point.key(), entry(it))).collect()
+        .filter(|outcome| outcome.test.then.is_none() || outcome.mark.is_failure());
+    let entry = |it: &Outcome| Entry::new(TestCategory::from_point(&it.test), it.mark);
+    listed.map(|it| (it.test.key(), entry(it))).collect()
 }
 
 /// Lists the regressions:
 ///
 /// - A result is worse than the accepted one.
 /// - An accepted test is no longer in the plan.
-/// - This shard did not run one of its tests.
+/// - One of the `required` tests did not run.
 pub fn regressions(
     accepted: &Accepted<TestCategory>,
     current: &Accepted<TestCategory>,
     plan: &Plan,
-    shard: Option<Shard>,
+    required: &[&TestCase],
 ) -> Vec<Regression> {
-    let planned: BTreeSet<String> = plan.points.iter().map(TestCase::key).collect();
+    let planned: BTreeSet<String> = plan.tests.iter().map(TestCase::key).collect();
     let mut all = accepted.regressions(current, |name, kind| !kind.pair && !planned.contains(name));
-    for (_, point) in plan.for_shard(shard) {
-        if point.then.is_none() && !current.results.contains_key(&point.key()) {
+    for point in required {
+        if !current.results.contains_key(&point.key()) {
             all.push(accepted.regression(Exit::Failed, &point.key(), "not tested"));
         }
     }
@@ -89,24 +93,27 @@ pub fn regressions(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::explore::{CrashPoint, CrashPointGroup};
-    use rehearsal_core::call::Side;
+    use crate::explore::{CrashPoint, Phase, Site};
+    use rehearsal_core::normalized::{NormalizedCall, Signature};
+    use rehearsal_gherkin::Shard;
 
     fn point(call: &str) -> TestCase {
         let crash_point = CrashPoint {
             process: "worker".into(),
-            side: Side::Before,
-            call: call.to_owned(),
+            call: NormalizedCall {
+                dependency: "database".into(),
+                signature: Signature::Statements(call.to_owned()),
+            },
+            reply: None,
             nth: 1,
-            message: Some("M1".into()),
+            phase: Phase::Work,
         };
         TestCase {
-            group: CrashPointGroup {
-                crash_point,
-                merged: Vec::new(),
-                is_idle: false,
-            },
             fault: FaultKind::Kill,
+            location: crash_point.location(&[]),
+            site: Site::Call(crash_point),
+            merged: Vec::new(),
+            messages: 1,
             every: false,
             then: None,
         }
@@ -120,7 +127,7 @@ mod tests {
     }
 
     fn exits(accepted: &[(&TestCase, Mark)], current: &[(&TestCase, Mark)]) -> Vec<Exit> {
-        let all = regressions(&list(accepted), &list(current), &Plan::default(), None);
+        let all = regressions(&list(accepted), &list(current), &Plan::default(), &[]);
         all.iter().map(|regression| regression.exit).collect()
     }
 
@@ -161,13 +168,16 @@ mod tests {
     #[test]
     fn untested_point_regresses_only_in_its_shard() {
         let plan = Plan {
-            points: vec![point("a")],
+            tests: vec![point("a")],
             ..Plan::default()
         };
-        let (accepted, nothing) = (list(&[(&plan.points[0], Mark::Survived)]), list(&[]));
-        let shard = |number| Some(Shard { number, of: 2 });
-        assert_eq!(regressions(&accepted, &nothing, &plan, shard(2)), []);
-        assert_eq!(regressions(&accepted, &nothing, &plan, shard(1)).len(), 1);
-        assert_eq!(regressions(&nothing, &nothing, &plan, None).len(), 1);
+        let (accepted, nothing) = (list(&[(&plan.tests[0], Mark::Survived)]), list(&[]));
+        let shard = |number| plan.for_shard(Some(Shard { number, of: 2 }));
+        assert_eq!(regressions(&accepted, &nothing, &plan, &shard(2)), []);
+        assert_eq!(regressions(&accepted, &nothing, &plan, &shard(1)).len(), 1);
+        assert_eq!(
+            regressions(&nothing, &nothing, &plan, &plan.for_shard(None)).len(),
+            1
+        );
     }
 }

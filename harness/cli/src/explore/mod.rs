@@ -1,38 +1,47 @@
-//! Crash-tests a system without requiring the user to write stages or scenarios. First, the system
-//! runs twice without faults. These *baseline* runs show which crash points exist and what the
-//! correct result is. Each fault is then injected at each crash point in a separate rehearsal,
-//! called a *test*. The result of a test, such as `survived` or `lost`, is called its *mark*.
+//! Crash-tests a system without stages, scenarios or message IDs.
+//!
+//! An exploration submits one known workload to a fresh deployment, so everything that differs from
+//! an idle deployment was caused by that workload.
 //!
 //! ```text
-//! two baseline runs ─▶ crash points, merged ─▶ one test per crash point and fault
-//!         │                                              │
-//!         └────────── compare the durable state ─────────┴─▶ marks ─▶ summary
-//!                                                              └─▶ counterexamples
+//! control runs ─▶ routine (what an idle system does) ─▶ crash points ─▶ one test per point and fault
+//!       │                                                                        │
+//!       └───────▶ expected state ──────────────── compare ◀──────────────────────┘
+//!                                                    └─▶ mark ─▶ summary and reports
 //! ```
+//!
+//! A *test* injects a fault at one crash point in its own rehearsal. Its result, such as `survived`
+//! or `lost`, is called its *mark*.
 
 mod baseline;
-mod call_patterns;
-mod counterexample;
-mod difference;
+mod compare;
+mod control;
+mod coverage;
+mod deployment;
 mod driver;
-mod explorer;
 mod fault_kind;
 pub mod gate;
+mod inject;
 mod mark;
-mod pairs;
+mod plan;
 mod point;
+mod report;
+mod request;
 mod results;
+mod routine;
 mod summary;
+mod trace;
 mod trial;
 
-pub use counterexample::{
-    Expected, Rerun, RerunResult, collect_reruns, write as write_counterexamples,
-};
-pub use difference::Difference;
-pub use driver::{Exploration, ExploreError, Progress, Request, explore};
+pub use compare::{Change, Difference, DifferenceKind, Direction};
+pub use coverage::Coverage;
+pub use driver::{Exploration, Progress, explore};
 pub use fault_kind::FaultKind;
 pub use mark::Mark;
-pub use point::{CrashPoint, CrashPointGroup, Plan, TestCase};
-pub use results::{Outcome, merge, read_outcomes, save_report};
-pub use summary::Summary;
-pub(crate) use trial::{Trial, TrialConfig, rehearse_both};
+pub use plan::Plan;
+pub use point::{CrashPoint, Phase, Site, TestCase};
+pub use report::to_results;
+pub use request::{ExploreError, Request};
+pub use results::{Outcome, merge, resume, save_report};
+pub use summary::{Summary, ignore_hint};
+pub use trial::Inspection;

@@ -1,65 +1,67 @@
-//! Crash points and the test plan. Each call has two crash points: before it and after it.
-//!
-//! When a process crashes, only the data that it has committed survives. Two crash points with no
-//! commit between them are therefore equivalent, and are merged into one test. For example,
-//! crashing after one call is equivalent to crashing before the next. Crashing before a read is
-//! equivalent to crashing after it.
-
-mod calls;
+//! Crash points, and the tests that inject a fault at them.
 
 use std::fmt;
 
-use rehearsal_core::call::Side;
-use rehearsal_core::ids::{MessageName, RoleName};
-use rehearsal_core::message_filter::MessageFilter;
-use rehearsal_engine::fault::{Fault, Point as FaultPoint, Times};
-use rehearsal_gherkin::Shard;
-use rehearsal_manifest::Manifest;
-use rehearsal_manifest::protocol::{CallPattern, Protocol};
+use rehearsal_core::call::ReplyKind;
+use rehearsal_core::ids::{DependencyName, RoleName};
+use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_core::text::hex;
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 
-use self::calls::{
-    for_nonfatal_faults, in_flight_groups, merged_groups, process_calls, unmerged_groups,
-};
-use super::call_patterns::QueueCalls;
 use super::fault_kind::FaultKind;
-use super::pairs;
-use super::trial::Trial;
 
-/// The moment just before or after a call, identified in a way that is stable across rehearsals.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// The moment just before or after a call. Its identity contains no message ID or other literal,
+/// so it is the same in every rehearsal and on every machine.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CrashPoint {
     /// The process that makes the call.
     pub process: RoleName,
-    pub side: Side,
-    /// A pattern that matches the normalized call.
-    pub call: String,
-    /// If the process makes several calls that match `call`, this selects one of them. The first is
-    /// 1.
+    pub call: NormalizedCall,
+    /// The kind of reply after which the point lies, or `None` if it lies before the call.
+    pub reply: Option<ReplyKind>,
+    /// The number of the occurrence, counted from 1 since the start of the `phase`.
     pub nth: u32,
-    /// The message that the call belongs to, or `None` if the call contains no message ID.
-    pub message: Option<MessageName>,
+    pub phase: Phase,
 }
 
-/// A group of equivalent crash points.
+/// The part of a rehearsal in which a crash point lies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Phase {
+    Startup,
+    /// After startup and before the workload.
+    Idle,
+    /// From the submission of the first message on.
+    Work,
+    /// After the first fault of a pair.
+    Recovery,
+}
+
+/// The place at which a fault is injected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CrashPointGroup {
-    /// The crash point that is tested.
-    pub crash_point: CrashPoint,
-    /// The other crash points in the group.
-    pub merged: Vec<CrashPoint>,
-    /// Whether the call processes no message. Examples are polls, background calls and startup
-    /// calls.
-    #[serde(default)]
-    pub is_idle: bool,
+#[serde(rename_all = "kebab-case")]
+pub enum Site {
+    Call(CrashPoint),
+    /// A dependency, before any message is submitted.
+    BeforeWorkload(DependencyName),
+    /// A dependency, after all work is done.
+    AfterWorkload(DependencyName),
 }
 
-/// One test: a fault to inject at a crash point.
+/// One test: a fault to inject at one site.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TestCase {
-    pub group: CrashPointGroup,
     pub fault: FaultKind,
-    /// Whether to inject the fault every time the message reaches the crash point.
+    pub site: Site,
+    /// The site as the user sees it, without its process, such as `after "DeleteMessage"`.
+    pub location: String,
+    /// The locations of the equivalent crash points that this test covers too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub merged: Vec<String>,
+    /// The number of messages to submit.
+    pub messages: u32,
+    /// Whether to inject the fault every time the crash point is reached.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub every: bool,
     /// The second fault of a pair.
@@ -67,238 +69,108 @@ pub struct TestCase {
     pub then: Option<Box<TestCase>>,
 }
 
-/// All tests of an exploration, ordered by process and call.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Plan {
-    pub points: Vec<TestCase>,
-    /// All crash points, in call order.
-    #[serde(default)]
-    pub order: Vec<CrashPoint>,
-    /// The number of possible fault pairs. The pairs that were chosen for testing are at the end of
-    /// `points`.
-    #[serde(default)]
-    pub pairs: usize,
-}
-
 impl CrashPoint {
-    fn fault_point(&self) -> FaultPoint {
-        FaultPoint::Call {
-            role: self.process.clone(),
-            instance: None,
-            side: self.side,
-            pattern: CallPattern::parse(&self.call).expect("a normalized call is a valid pattern"),
-        }
-    }
-
-    /// Describes the crash point without its process, such as `after "DeleteMessage" of M1`.
-    pub fn location(&self) -> String {
-        let side = match self.side {
-            Side::Before => "before",
-            Side::After => "after",
+    /// Describes the point as briefly as possible while telling it apart from all of `others`.
+    pub(super) fn location(&self, others: &[Self]) -> String {
+        let others = || others.iter().filter(|it| it.process == self.process);
+        let is_unique = |name: &String| {
+            others().all(|other| other.call == self.call || !other.call.names().contains(name))
         };
-        let target = self
-            .message
-            .as_ref()
-            .map_or_else(|| "any message".to_owned(), ToString::to_string);
-        format!("{side} \"{}\" of {target}{}", self.call, self.call_number())
-    }
-
-    fn call_number(&self) -> String {
-        match self.nth {
+        let name = self.call.names().into_iter().find(is_unique);
+        let name = name.map_or_else(
+            || format!("\"{}\" on {}", self.call, self.call.dependency),
+            |name| format!("\"{name}\""),
+        );
+        let has_reply = |kind| others().any(|it| it.call == self.call && it.reply == Some(kind));
+        let reply = match self.reply {
+            Some(ReplyKind::Empty)
+                if has_reply(ReplyKind::Data) || has_reply(ReplyKind::Messages) =>
+            {
+                " with an empty reply"
+            }
+            Some(ReplyKind::Data) if has_reply(ReplyKind::Messages) => " with no message",
+            _ => "",
+        };
+        let side = if self.reply.is_some() {
+            "after"
+        } else {
+            "before"
+        };
+        let nth = match self.nth {
             1 => String::new(),
             nth => format!(" (call {nth})"),
-        }
+        };
+        let phase = match self.phase {
+            Phase::Startup => " at startup",
+            Phase::Idle => " while idle",
+            Phase::Work | Phase::Recovery => "",
+        };
+        format!("{side} {name}{reply}{nth}{phase}")
     }
 }
 
-impl fmt::Display for CrashPoint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.process, self.location())
+impl Site {
+    pub fn crash_point(&self) -> Option<&CrashPoint> {
+        match self {
+            Self::Call(point) => Some(point),
+            Self::BeforeWorkload(_) | Self::AfterWorkload(_) => None,
+        }
+    }
+
+    /// Returns the dependency that is called or restarted.
+    pub(super) fn dependency(&self) -> &DependencyName {
+        match self {
+            Self::Call(point) => &point.call.dependency,
+            Self::BeforeWorkload(name) | Self::AfterWorkload(name) => name,
+        }
+    }
+
+    /// Returns the name of the process, or of the dependency if the site is not a call.
+    pub fn owner(&self) -> &str {
+        let process = self.crash_point().map(|point| point.process.as_str());
+        process.unwrap_or(self.dependency().as_str())
     }
 }
 
 impl TestCase {
-    /// Returns the name that identifies this test in saved results. It consists of the fault, the
-    /// process and the crash point.
+    /// Returns the name that identifies this test in saved results.
     pub fn key(&self) -> String {
-        let every = if self.every { " every time" } else { "" };
-        let own = format!("{} {}{every}", self.fault, self.group.crash_point);
-        match &self.then {
-            None => own,
-            Some(then) => format!("{own}, and {}", then.key()),
-        }
+        self.to_string()
+    }
+
+    /// Returns a short form of [`Self::key`] for `--point`. The ID of a pair starts with the ID of
+    /// its first fault.
+    pub fn id(&self) -> String {
+        let ids = self.parts().into_iter();
+        let ids = ids.map(|part| hex(&Sha256::digest(part.key())[..4]));
+        ids.collect::<Vec<_>>().join("-")
     }
 
     /// Splits a pair into two single-fault tests. A single-fault test is returned unchanged.
     pub fn parts(&self) -> Vec<Self> {
-        let single = |point: &Self| Self {
+        let single = |test: &Self| Self {
             then: None,
-            ..point.clone()
+            ..test.clone()
         };
-        std::iter::once(self)
-            .chain(self.then.as_deref())
-            .map(single)
-            .collect()
+        let parts = std::iter::once(self).chain(self.then.as_deref());
+        parts.map(single).collect()
     }
 
-    /// Returns the faults to inject. The second fault of a pair is optional, because its crash
-    /// point may never be reached.
-    pub(super) fn faults(&self) -> Vec<Fault> {
-        let mut faults = self.own_faults(false);
-        if let Some(then) = &self.then {
-            faults.extend(then.own_faults(true));
-        }
-        faults
-    }
-
-    fn own_faults(&self, is_optional: bool) -> Vec<Fault> {
-        let crash_point = &self.group.crash_point;
-        let effects = self.fault.effects(self.protocol()).into_iter();
-        effects
-            .map(|effect| {
-                Fault::new(
-                    effect,
-                    crash_point.fault_point(),
-                    match &crash_point.message {
-                        Some(message) => MessageFilter::Only(vec![message.clone()]),
-                        None => MessageFilter::Any,
-                    },
-                    match crash_point.nth {
-                        _ if self.every => Times::Every,
-                        1 => Times::First(1),
-                        nth => Times::Nth(nth),
-                    },
-                )
-                .with_optional(is_optional)
-            })
-            .collect()
-    }
-
-    pub fn protocol(&self) -> &'static dyn Protocol {
-        CallPattern::parse(&self.group.crash_point.call)
-            .expect("a normalized call is a valid pattern")
-            .protocol()
+    /// Returns whether the system may respond to the fault by giving up on a message.
+    pub(super) fn is_persistent(&self) -> bool {
+        self.every || self.fault.hits_retries()
     }
 }
 
-/// The options that determine the test plan.
-pub(super) struct PlanOptions<'a> {
-    pub(super) target: &'a MessageName,
-    pub(super) processes: &'a [RoleName],
-    pub(super) fault_kinds: &'a [FaultKind],
-    /// Whether to test equivalent crash points separately.
-    pub(super) unmerged: bool,
-    /// Whether to inject a fault every time its crash point is reached.
-    pub(super) every: bool,
-    /// The maximum number of fault pairs to test, and the seed for choosing them at random. `None`
-    /// disables pairs.
-    pub(super) pairs: Option<(usize, u64)>,
-}
-
-impl Plan {
-    /// Builds the plan from the calls of a baseline run.
-    pub(super) fn new(manifest: &Manifest, trial: &Trial, options: &PlanOptions<'_>) -> Self {
-        let mut plan = Self::default();
-        let queue_calls = QueueCalls::from_trial(trial);
-        for (role, process) in &manifest.processes {
-            if !options.processes.is_empty() && !options.processes.contains(role) {
-                continue;
-            }
-            // When faults are injected every time, skip a process that accepts submissions and
-            // consumes no queue. Such a process would crash on every submission, so the system
-            // would never accept the message and could not lose it.
-            let only_accepts =
-                manifest.messages.submit.role() == Some(role) && process.consumes.is_empty();
-            if options.every
-                && only_accepts
-                && options.processes.is_empty()
-                && manifest.processes.len() > 1
-            {
-                continue;
-            }
-            let calls = process_calls(role, &trial.calls, options.target);
-            let can_redeliver = process.consumes.iter().all(|(dependency, queue)| {
-                manifest.dependencies[dependency]
-                    .config
-                    .has_visibility(queue)
-            });
-            plan.order.extend(
-                unmerged_groups(&calls)
-                    .into_iter()
-                    .map(|group| group.crash_point),
-            );
-            for fault in options.fault_kinds {
-                let groups = match (fault.stops_process(), options.unmerged) {
-                    _ if fault.redelivers() && !can_redeliver => Vec::new(),
-                    _ if fault.redelivers() => in_flight_groups(&calls, &queue_calls),
-                    (true, false) => merged_groups(&calls),
-                    (true, true) => unmerged_groups(&calls),
-                    (false, _) => for_nonfatal_faults(&calls),
-                };
-                let suitable = groups.into_iter().filter(|group| {
-                    let side = group.crash_point.side;
-                    let pattern = CallPattern::parse(&group.crash_point.call);
-                    if *fault == FaultKind::Duplicated
-                        && pattern.is_ok_and(|it| it.check_duplication().is_err())
-                    {
-                        return false;
-                    }
-                    // If the fault is injected every time, use only crash points that belong to a
-                    // specific message. A fault that hit every message would stop the system from
-                    // doing any work.
-                    fault.side().is_none_or(|only| only == side)
-                        && (!options.every || group.crash_point.message.is_some())
-                });
-                let points = suitable.map(|group| TestCase {
-                    group,
-                    fault: *fault,
-                    every: options.every,
-                    then: None,
-                });
-                plan.points
-                    .extend(points.filter(|point| fault.supports(point.protocol())));
-            }
+impl fmt::Display for TestCase {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {} {}", self.fault, self.site.owner(), self.location)?;
+        if self.every {
+            f.write_str(", every time")?;
         }
-        if let Some((max_pairs, seed)) = options.pairs {
-            let all = pairs::all_pairs(&plan.points);
-            plan.pairs = all.len();
-            plan.points.extend(pairs::sample(all, max_pairs, seed));
+        match &self.then {
+            Some(then) => write!(f, ", then {then}"),
+            None => Ok(()),
         }
-        plan
-    }
-
-    /// Returns the index of `crash_point` in `order`. A repeated call, such as a poll, may be
-    /// listed there only once. In that case, returns the index of its first occurrence.
-    pub(super) fn position(&self, crash_point: &CrashPoint) -> Option<usize> {
-        let find = |crash_point: &CrashPoint| self.order.iter().position(|one| one == crash_point);
-        find(crash_point).or_else(|| {
-            find(&CrashPoint {
-                nth: 1,
-                ..crash_point.clone()
-            })
-        })
-    }
-
-    /// Returns the tests of one shard, each with its index in the plan. Tests are sorted by name
-    /// before they are divided among the shards. The plan's own order cannot be used, because it
-    /// depends on the timing of background calls and so differs between machines.
-    pub fn for_shard(&self, shard: Option<Shard>) -> Vec<(usize, &TestCase)> {
-        let mut points: Vec<(usize, &TestCase)> = self.points.iter().enumerate().collect();
-        if let Some(shard) = shard {
-            points.sort_by_cached_key(|(_, point)| (point.then.is_some(), point.key()));
-            let assigned = points.into_iter().skip(shard.number - 1).step_by(shard.of);
-            points = assigned.collect();
-            points.sort_by_key(|(index, _)| *index);
-        }
-        points
-    }
-
-    /// Counts the crash points that the single-fault tests cover, including merged ones.
-    pub fn covered(points: &[&TestCase]) -> usize {
-        let single = points.iter().filter(|point| point.then.is_none());
-        single.map(|point| 1 + point.group.merged.len()).sum()
     }
 }
-
-#[cfg(test)]
-mod tests;

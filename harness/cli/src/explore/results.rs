@@ -8,46 +8,45 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rehearsal_checker::check::{FindingKind, Rule};
-use rehearsal_core::ids::MessageName;
 use rehearsal_core::redact::{printable, redactor};
+use rehearsal_engine::rehearsal::RehearsalError;
 use rehearsal_gherkin::Shard;
 use serde::{Deserialize, Serialize};
 
-use super::counterexample::{Expected, Rerun};
+use super::compare::Difference;
 use super::mark::Mark;
-use super::point::{Plan, TestCase};
-use crate::accepted::{FileError, read_json, write_file, write_redacted_json};
-use crate::shards::{Command, ShardFile};
+use super::plan::Plan;
+use super::point::TestCase;
+use crate::accepted::{FileError, read_json, replace_json, write_file};
+use crate::shards::{Command, ShardFile, copy_files};
 
 const PLAN: &str = "plan.json";
-const COUNTEREXAMPLES: &str = "counterexamples.json";
 const REPORT: &str = "report.txt";
 const POINTS: &str = "points.jsonl";
 
 /// The result of one test.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Outcome {
-    pub point: TestCase,
-    /// The number of submitted messages. Zero if the test did not run.
-    #[serde(default)]
-    pub messages: u32,
-    /// The target message, if the failure was reproduced with that message alone.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub only_message: Option<MessageName>,
+    pub test: TestCase,
     pub mark: Mark,
-    /// The rule violations and state differences that explain the result.
+    /// The unfinished work, rule violations and errors that explain the result.
     pub reasons: Vec<String>,
-    /// The number of times that the test ran. A test is retried if its fault is not confirmed.
+    /// The differences from the fault-free runs.
+    pub differences: Vec<Difference>,
+    /// Facts that limit what a pass means, but do not fail the test.
+    pub notes: Vec<String>,
+    /// The number of times that the test ran. A test is retried if its fault is not triggered.
     pub attempts: u32,
     /// The duration of all attempts.
     pub duration: Duration,
-    /// The path of the history file. Histories of passing tests are not kept.
+    /// The path of the history file, if the deployment started.
     pub history: Option<PathBuf>,
     /// The history lines that explain the result.
-    #[serde(default)]
     pub excerpt: Vec<String>,
-    /// The expected contents of each table, service or queue that differs from the baseline.
-    pub expected: Vec<Expected>,
+    /// The faults that can follow this one, if pairs were requested. The flag of each tells whether
+    /// only recovery makes its call.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) second_faults: Vec<(bool, TestCase)>,
 }
 
 impl Outcome {
@@ -62,29 +61,36 @@ impl Outcome {
         })
     }
 
-    /// Creates the outcome of a skipped pair of faults. `part` is the fault that already fails
-    /// alone.
-    pub(super) fn skipped(point: &TestCase, part: &TestCase) -> Self {
-        Self {
-            mark: Mark::Unreached,
-            reasons: vec![format!("skipped: {} already fails on its own", part.key())],
-            ..Self::error(point, "", 0, Duration::ZERO)
-        }
+    /// Returns the pairs that start with this test's fault. See `second_faults` for the flag.
+    pub(super) fn pairs(&self) -> impl Iterator<Item = (bool, TestCase)> {
+        self.second_faults.iter().map(|(is_recovery_only, then)| {
+            let pair = TestCase {
+                then: Some(Box::new(then.clone())),
+                ..self.test.clone()
+            };
+            (*is_recovery_only, pair)
+        })
+    }
+
+    /// Copies the files of this test from the run directory `from` to the run directory `to`.
+    fn copy_to(&mut self, from: &Path, to: &Path) -> Result<(), FileError> {
+        self.history = copy_files(self.history.as_deref(), from, to)?;
+        Ok(())
     }
 
     /// Creates the outcome of a test that hit a harness error.
-    pub(super) fn error(point: &TestCase, reason: &str, attempts: u32, duration: Duration) -> Self {
+    pub(super) fn error(test: &TestCase, error: &RehearsalError) -> Self {
         Self {
-            point: point.clone(),
-            messages: 0,
-            only_message: None,
+            test: test.clone(),
             mark: Mark::Error,
-            reasons: vec![reason.to_owned()],
-            attempts,
-            duration,
+            reasons: vec![error.to_string()],
+            differences: Vec::new(),
+            notes: Vec::new(),
+            attempts: 1,
+            duration: Duration::ZERO,
             history: None,
             excerpt: Vec::new(),
-            expected: Vec::new(),
+            second_faults: Vec::new(),
         }
     }
 }
@@ -96,23 +102,32 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    /// Writes the plan and starts an empty journal.
+    /// Writes the plan and opens the journal.
     pub(super) fn create(
         directory: &Path,
         plan: &Plan,
         system: &str,
         shard: Option<Shard>,
     ) -> Result<Self, FileError> {
-        write_redacted_json(&directory.join(PLAN), plan)?;
+        replace_json(&directory.join(PLAN), plan)?;
         // `rehearse merge` checks that all shards planned the same tests, so this list must be
-        // identical in every shard. Leave out the fault pairs, because each shard may choose
-        // different ones. Sort the names, because the order of the plan can vary.
-        let single = plan.points.iter().filter(|point| point.then.is_none());
-        let keys: BTreeSet<String> = single.map(TestCase::key).collect();
-        ShardFile::new(Command::Explore, system, shard, keys).write(directory)?;
+        // identical in every shard. Sort the names, because the order of the plan can vary.
+        let keys: BTreeSet<String> = plan.tests.iter().map(TestCase::key).collect();
+        let shard = ShardFile::new(Command::Explore, system, shard);
+        shard.with_work(keys).write(directory)?;
+        Self::open(directory)
+    }
+
+    fn open(directory: &Path) -> Result<Self, FileError> {
         let path = directory.join(POINTS);
-        let file = File::create(&path).map_err(|error| FileError::new("write", &path, error))?;
+        let file = File::options().create(true).append(true).open(&path);
+        let file = file.map_err(|error| FileError::new("write", &path, error))?;
         Ok(Self { path, file })
+    }
+
+    /// Replaces the plan that was written at the start.
+    pub(super) fn save_plan(&self, plan: &Plan) -> Result<(), FileError> {
+        replace_json(&self.path.with_file_name(PLAN), plan)
     }
 
     pub(super) fn append(&mut self, outcome: &Outcome) -> Result<(), FileError> {
@@ -123,32 +138,52 @@ impl Journal {
     }
 }
 
-/// Saves the report and the counterexample results, and returns the report's path.
+/// Saves the text report and returns its path.
 ///
 /// # Errors
 /// If a file cannot be written.
-pub fn save_report(
-    directory: &Path,
-    report: &str,
-    reruns: &BTreeMap<String, Rerun>,
-) -> Result<PathBuf, FileError> {
-    write_redacted_json(&directory.join(COUNTEREXAMPLES), reruns)?;
+pub fn save_report(directory: &Path, report: &str) -> Result<PathBuf, FileError> {
     let path = directory.join(REPORT);
     write_file(&path, &printable(report))?;
     Ok(path)
 }
 
-/// Reads the outcomes of a run, keyed by [`TestCase::key`]. Ignores the last line of the file if it
-/// is incomplete.
+/// Copies the results of the run `from` into the new run `to`, and returns them. Harness errors are
+/// left out, so that those tests run again.
 ///
 /// # Errors
-/// If the results are missing or invalid.
-pub fn read_outcomes(directory: &Path) -> Result<BTreeMap<String, Outcome>, FileError> {
+/// If the results are invalid or cannot be copied.
+pub fn resume(from: &Path, to: &Path) -> Result<BTreeMap<String, Outcome>, FileError> {
+    let mut outcomes = read_outcomes(from)?;
+    outcomes.retain(|_, outcome| outcome.mark != Mark::Error);
+    if let Some(plan) = read_plan(from)? {
+        replace_json(&to.join(PLAN), &plan)?;
+    }
+    let mut journal = Journal::open(to)?;
+    for outcome in outcomes.values_mut() {
+        outcome.copy_to(from, to)?;
+        journal.append(outcome)?;
+    }
+    Ok(outcomes)
+}
+
+/// Reads the plan of a run. A run that ended during its control runs has none.
+fn read_plan(directory: &Path) -> Result<Option<Plan>, FileError> {
+    let path = directory.join(PLAN);
+    path.exists().then(|| read_json(&path)).transpose()
+}
+
+/// Reads the outcomes of a run, keyed by [`TestCase::key`]. Ignores the last line of the file if it
+/// is incomplete. A run that ended during its control runs has no outcomes.
+fn read_outcomes(directory: &Path) -> Result<BTreeMap<String, Outcome>, FileError> {
     let path = directory.join(POINTS);
+    if !path.exists() {
+        return Ok(BTreeMap::new());
+    }
     let text = fs::read_to_string(&path).map_err(|error| FileError::new("read", &path, error))?;
     let complete_lines = text.rfind('\n').map_or("", |end| &text[..end]);
     let outcomes = serde_json::Deserializer::from_str(complete_lines).into_iter::<Outcome>();
-    let outcomes = outcomes.map(|outcome| outcome.map(|it| (it.point.key(), it)));
+    let outcomes = outcomes.map(|outcome| outcome.map(|it| (it.test.key(), it)));
     let outcomes: Result<_, _> = outcomes.collect();
     outcomes.map_err(|error| FileError::new("read", &path, error))
 }
@@ -159,42 +194,37 @@ pub struct Merged {
     pub plan: Plan,
     /// The outcomes, in plan order.
     pub outcomes: Vec<Outcome>,
-    /// The counterexample of each failed test, keyed by [`TestCase::key`].
-    pub reruns: BTreeMap<String, Rerun>,
 }
 
-/// Combines the results in these run directories.
+/// Combines the results in these run directories, and copies their files to `directory`.
 ///
 /// # Errors
 /// If a results file cannot be read.
-pub fn merge(runs: &[&Path]) -> Result<Merged, FileError> {
+pub fn merge(runs: &[&Path], directory: &Path) -> Result<Merged, FileError> {
     let mut merged = Merged::default();
     let mut found: BTreeMap<String, Outcome> = BTreeMap::new();
-    for run in runs {
-        // Two shards may have sampled the same pair of faults. Keep the worse outcome.
-        for (key, outcome) in read_outcomes(run)? {
-            if found.get(&key).is_none_or(|it| it.mark < outcome.mark) {
-                found.insert(key, outcome);
-            }
+    let mut pairs = 0;
+    for run in runs.iter().rev() {
+        for (key, mut outcome) in read_outcomes(run)? {
+            outcome.copy_to(run, directory)?;
+            found.insert(key, outcome);
         }
-        // The counterexamples file is missing if the run was killed before it finished.
-        if run.join(COUNTEREXAMPLES).exists() {
-            let reruns: BTreeMap<String, Rerun> = read_json(&run.join(COUNTEREXAMPLES))?;
-            merged.reruns.extend(reruns);
+        if let Some(plan) = read_plan(run)? {
+            // Each shard tests the pairs that start with its own faults.
+            pairs += plan.pairs;
+            merged.plan = plan;
         }
     }
-    if let Some(first) = runs.first() {
-        merged.plan = read_json(&first.join(PLAN))?;
-    }
-    for point in &merged.plan.points {
+    merged.plan.pairs = pairs;
+    for test in &merged.plan.tests {
         // Shards may have grouped equivalent crash points differently. For consistency, describe
         // each test as the first shard's plan does.
-        if let Some(outcome) = found.remove(&point.key()) {
-            let point = point.clone();
-            merged.outcomes.push(Outcome { point, ..outcome });
+        if let Some(outcome) = found.remove(&test.key()) {
+            let test = test.clone();
+            merged.outcomes.push(Outcome { test, ..outcome });
         }
     }
-    // Add the fault pairs that are not in the first shard's plan.
-    merged.outcomes.extend(found.into_values());
+    let pairs = found.into_values().filter(|it| it.test.then.is_some());
+    merged.outcomes.extend(pairs);
     Ok(merged)
 }

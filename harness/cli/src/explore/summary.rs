@@ -1,86 +1,97 @@
 //! Formats the results of `rehearse explore`: one table per process, followed by the failures and
 //! their causes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use comfy_table::Table;
 use comfy_table::presets::UTF8_FULL_CONDENSED;
 use rehearsal_core::excerpt::LEGEND;
-use rehearsal_core::ids::RoleName;
 use rehearsal_core::normalized::SqlDetail;
+use rehearsal_core::text::plural;
 use rehearsal_gherkin::report::{command_line, explain_hints};
 use rehearsal_gherkin::{Exit, Shard};
 
-use super::counterexample::{Rerun, RerunResult};
 use super::fault_kind::FaultKind;
 use super::mark::Mark;
-use super::point::{Plan, TestCase};
+use super::plan::Plan;
+use super::point::TestCase;
 use super::results::Outcome;
 
 /// The number of characters after which the description of a crash point is shortened in a table.
 const MAX_WIDTH: usize = 72;
+/// The number of differences that are printed for one failure.
+const MAX_DIFFERENCES: usize = 10;
 
 /// The results of an exploration, ready to be printed.
 pub struct Summary<'a> {
     pub plan: &'a Plan,
     /// The outcomes, in plan order.
     pub outcomes: &'a [Outcome],
-    /// The result of rerunning each counterexample, keyed by [`TestCase::key`].
-    pub reruns: BTreeMap<String, Rerun>,
+    /// The arguments of `rehearse explore` that select the system and the options of this run,
+    /// except for the faults.
+    pub arguments: Vec<String>,
 }
 
 impl Summary<'_> {
-    /// Returns the exit status. If some tests in the shard did not finish, a run that would
-    /// otherwise pass is inconclusive.
+    /// Returns the exit status. A run that would otherwise pass is inconclusive if some tests in
+    /// the shard did not finish, or if no test had its fault.
     pub fn exit(&self, shard: Option<Shard>) -> Exit {
         let exits = self.outcomes.iter().map(|outcome| outcome.mark.exit());
         let worst = exits.max().unwrap_or(Exit::Passed);
-        // Only a random sample of the fault pairs is ever tested, so an untested pair does not make
-        // the run inconclusive.
-        let points = self.plan.for_shard(shard);
-        let planned = points.iter().filter(|(_, point)| point.then.is_none());
-        let tested = self.outcomes.iter().filter(|one| one.point.then.is_none());
-        if self.plan.points.is_empty() || tested.count() < planned.count() {
+        // Only a sample of the fault pairs is ever tested, so an untested pair does not count.
+        let is_unfinished = self.singles().count() < self.plan.for_shard(shard).len();
+        let is_empty = shard.is_none() && self.singles().all(|it| it.mark == Mark::Unreached);
+        if is_unfinished || is_empty {
             return worst.max(Exit::Inconclusive);
         }
         worst
     }
 
-    /// Returns the tests that inject a single fault.
-    fn single_fault_points(&self) -> impl Iterator<Item = &TestCase> {
-        let points = self.plan.points.iter();
-        points.filter(|point| point.then.is_none())
+    /// Returns the outcomes of the tests that inject a single fault.
+    fn singles(&self) -> impl Iterator<Item = &Outcome> {
+        self.outcomes.iter().filter(|it| it.test.then.is_none())
+    }
+
+    /// Returns the command that runs one test again.
+    pub fn rerun_command(&self, test: &TestCase) -> String {
+        let faults: BTreeSet<FaultKind> = test.parts().iter().map(|part| part.fault).collect();
+        let faults: Vec<&str> = faults.into_iter().map(FaultKind::name).collect();
+        let mut arguments = vec!["--point".to_owned(), test.id()];
+        if faults != [FaultKind::Kill.name()] {
+            arguments.extend(["--fault".to_owned(), faults.join(",")]);
+        }
+        arguments.extend(self.arguments.iter().cloned());
+        command_line("explore", &arguments)
     }
 
     /// Renders one table per process, with its crash points in call order.
     pub fn tables(&self, sql: SqlDetail) -> String {
+        let marks = self.singles().map(|it| (it.test.key(), it.mark));
+        let marks: BTreeMap<String, Mark> = marks.collect();
+        let owners = self.plan.tests.iter().map(|test| test.site.owner());
         let mut text = String::new();
-        let mut roles: Vec<&RoleName> = Vec::new();
-        for point in &self.plan.points {
-            let role = &point.group.crash_point.process;
-            if !roles.contains(&role) {
-                roles.push(role);
-            }
-        }
-        let fault_kinds: Vec<FaultKind> = FaultKind::ALL
-            .into_iter()
-            .filter(|fault| self.plan.points.iter().any(|point| point.fault == *fault))
-            .collect();
-        for role in roles {
+        for owner in owners.collect::<indexmap::IndexSet<_>>() {
+            let tests = || self.plan.tests.iter().filter(|it| it.site.owner() == owner);
+            let faults: BTreeSet<FaultKind> = tests().map(|test| test.fault).collect();
             let mut table = Table::new();
             table.load_style(UTF8_FULL_CONDENSED);
-            let heading = std::iter::once(role.to_string())
-                .chain(fault_kinds.iter().map(ToString::to_string));
-            table.set_header(heading);
-            for (location, marks) in self.rows(role) {
-                let cells = fault_kinds
-                    .iter()
-                    .map(|fault| marks.get(fault).cloned().unwrap_or_else(|| "·".to_owned()));
+            let heading = faults.iter().map(|fault| fault.name());
+            table.set_header(std::iter::once(owner).chain(heading));
+            let locations = tests().map(|test| &test.location);
+            for location in locations.collect::<indexmap::IndexSet<_>>() {
+                let cells = faults.iter().map(|fault| {
+                    let cell = tests().find(|it| it.location == *location && it.fault == *fault);
+                    match cell.map(|test| marks.get(&test.key())) {
+                        None => "·".to_owned(),
+                        Some(None) => "not tested".to_owned(),
+                        Some(Some(mark)) => format_mark(*mark),
+                    }
+                });
                 let location = match sql {
-                    SqlDetail::Short => truncate(&sql.format_text(&location)),
-                    SqlDetail::Full => location,
+                    SqlDetail::Short => truncate(&sql.format_text(location)),
+                    SqlDetail::Full => location.clone(),
                 };
                 table.add_row(std::iter::once(location).chain(cells));
             }
@@ -89,55 +100,16 @@ impl Summary<'_> {
         text
     }
 
-    /// Returns one row per crash point of `role`, in call order. Each row holds the result for each
-    /// kind of fault.
-    fn rows(&self, role: &RoleName) -> Vec<(String, BTreeMap<FaultKind, String>)> {
-        let mut rows: Vec<(String, BTreeMap<FaultKind, String>)> = Vec::new();
-        let found: BTreeMap<String, &Outcome> = self
-            .outcomes
-            .iter()
-            .map(|outcome| (outcome.point.key(), outcome))
-            .collect();
-        let own = self
-            .single_fault_points()
-            .filter(|point| point.group.crash_point.process == *role);
-        let mut points: Vec<&TestCase> = own.collect();
-        points.sort_by_cached_key(|point| self.plan.position(&point.group.crash_point));
-        for point in points {
-            let location = point.group.crash_point.location();
-            let mark = found.get(&point.key()).map_or_else(
-                || "not tested".to_owned(),
-                |outcome| format_mark(outcome.mark),
-            );
-            match rows.iter_mut().find(|(known, _)| *known == location) {
-                Some((_, marks)) => _ = marks.insert(point.fault, mark),
-                None => rows.push((location, BTreeMap::from([(point.fault, mark)]))),
-            }
-        }
-        rows
-    }
-
-    /// For each test, lists the equivalent crash points that were merged into it, and explains why
-    /// they are equivalent.
+    /// For each test, lists the equivalent crash points that were merged into it.
     pub fn describe_merges(&self) -> String {
         let mut text = String::new();
-        for point in self
-            .single_fault_points()
-            .filter(|point| !point.group.merged.is_empty())
-        {
-            let reason = if point.group.is_idle {
-                "the call does not process a message"
-            } else {
-                "nothing is committed between them"
-            };
+        for test in self.plan.tests.iter().filter(|it| !it.merged.is_empty()) {
             let _ = writeln!(
                 text,
-                "{} also covers these crash points, because {reason}:",
-                point.key()
+                "{test} also covers these crash points, because nothing durable changes between \
+                 them:\n    {}",
+                test.merged.join("\n    ")
             );
-            for crash_point in &point.group.merged {
-                let _ = writeln!(text, "    {}", crash_point.location());
-            }
         }
         if text.is_empty() {
             text += "no crash points were merged\n";
@@ -145,75 +117,31 @@ impl Summary<'_> {
         text
     }
 
-    /// Describes the failures, grouped by cause, with their counterexamples.
+    /// Describes the failures, grouped by cause.
     pub fn failures(&self, sql: SqlDetail) -> String {
         let mut text = String::new();
         for group in self.groups() {
-            let Some(first) = group.first() else { continue };
-            let _ = writeln!(text, "\n{} {}", symbol(first.mark), first.mark.label());
-            for outcome in &group {
-                for (index, part) in outcome.point.parts().iter().enumerate() {
-                    let (fault, crash_point) = (part.fault, &part.group.crash_point);
-                    let prefix = if index == 0 { "" } else { "then " };
-                    let every = if part.every { ", every time" } else { "" };
-                    let _ = writeln!(text, "    {prefix}{fault}: {crash_point}{every}");
-                }
-            }
-            for reason in &first.reasons {
-                let _ = writeln!(text, "    {}", reason.replace('\n', "\n    "));
-            }
-            if let Some(hint) = first.mark.hint() {
-                let _ = writeln!(text, "    hint: {hint}");
-            }
-            for hint in explain_hints(first.ids()) {
-                let _ = writeln!(text, "    {hint}");
-            }
-            if !first.excerpt.is_empty() {
-                let _ = writeln!(
-                    text,
-                    "    {LEGEND}\n      {}",
-                    first.excerpt.join("\n      ")
-                );
-            }
-            if let Some(history) = &first.history {
-                let _ = writeln!(text, "    history: {}", history.display());
-            }
-            for outcome in &group {
-                let Some(rerun) = self.reruns.get(&outcome.point.key()) else {
-                    continue;
-                };
-                let rerun_result = match rerun.result {
-                    RerunResult::Confirmed => "failed again",
-                    RerunResult::Flaky => "flaky: passed on rerun",
-                    RerunResult::Inconclusive => "inconclusive on rerun",
-                };
-                let _ = writeln!(
-                    text,
-                    "    rerun:   {} ({rerun_result})",
-                    command_line(&rerun.feature.to_string_lossy(), &rerun.arguments)
-                );
-                if let (RerunResult::Flaky, Some(history)) = (rerun.result, &rerun.history) {
-                    let _ = writeln!(text, "    history of the rerun: {}", history.display());
-                }
-            }
+            let first = group[0];
+            let mut lines: Vec<String> = group.iter().map(|it| it.test.key()).collect();
+            lines.extend(explain(first));
+            lines.push(format!("rerun:   {}", self.rerun_command(&first.test)));
+            let lines = lines.join("\n").replace('\n', "\n    ");
+            let _ = writeln!(text, "\n{}\n    {lines}", format_mark(first.mark));
         }
         sql.format_text(&text)
     }
 
-    /// Groups the outcomes that did not pass. Outcomes with the same process, result and reasons
-    /// are assumed to have the same cause.
+    /// Groups the outcomes that did not pass. Outcomes with the same process, result and
+    /// differences are assumed to have the same cause.
     fn groups(&self) -> Vec<Vec<&Outcome>> {
         let mut groups: Vec<Vec<&Outcome>> = Vec::new();
         let outcomes = self.outcomes.iter();
-        let passing = [Mark::Survived, Mark::Unreached];
-        for outcome in outcomes.filter(|outcome| !passing.contains(&outcome.mark)) {
+        for outcome in outcomes.filter(|outcome| outcome.mark.exit() != Exit::Passed) {
             let same = |group: &&mut Vec<&Outcome>| {
-                group.first().is_some_and(|first| {
-                    first.mark == outcome.mark
-                        && first.reasons == outcome.reasons
-                        && first.point.group.crash_point.process
-                            == outcome.point.group.crash_point.process
-                })
+                group[0].mark == outcome.mark
+                    && group[0].reasons == outcome.reasons
+                    && group[0].differences == outcome.differences
+                    && group[0].test.site.owner() == outcome.test.site.owner()
             };
             match groups.iter_mut().find(same) {
                 Some(group) => group.push(outcome),
@@ -223,42 +151,34 @@ impl Summary<'_> {
         groups
     }
 
-    /// Describes how many of the fault pairs were tested.
-    fn pairs(&self) -> String {
-        if self.plan.pairs == 0 {
-            return String::new();
-        }
-        let tested = self.outcomes.iter().filter(|one| one.point.then.is_some());
-        let tested = tested.count();
-        format!(
-            "fault pairs: {tested} of {} tested ({} %)\n",
-            self.plan.pairs,
-            percent(tested, self.plan.pairs),
-        )
-    }
-
-    /// Lists the kinds of bug that this exploration cannot find.
-    pub fn limitations(&self) -> String {
-        let max_faults = self
-            .plan
-            .points
-            .iter()
-            .map(|point| point.parts().len())
-            .max();
-        let faults = match max_faults {
-            Some(2) => "more than two faults at once",
-            _ => "two faults at once (`--depth 2`)",
+    /// Returns what was compared, what was left out and what was not tried, each with a label.
+    pub fn facts(&self, in_full: bool) -> Vec<(&'static str, String)> {
+        let mut facts = self.plan.coverage.facts(in_full);
+        let mut group = |label, lines: &dyn Fn(&Outcome) -> &[String]| {
+            let mut tests: indexmap::IndexMap<&String, Vec<&TestCase>> = indexmap::IndexMap::new();
+            for outcome in self.outcomes {
+                for line in lines(outcome) {
+                    tests.entry(line).or_default().push(&outcome.test);
+                }
+            }
+            facts.extend(tests.into_iter().map(|(line, tests)| match tests.len() {
+                1 => (label, format!("{line} ({})", tests[0])),
+                count => (
+                    label,
+                    format!("{line} ({} and {} more)", tests[0], count - 1),
+                ),
+            }));
         };
-        format!(
-            "not tested: error paths that the baseline does not reach, {faults}, partial calls, \
-            effects that bypass the proxies, the contents of external writes, and state kept only in Redis\n\
-            crash points are merged assuming that reads have no side effects (disable with `--unmerged`); \
-            see docs/concepts/limitations.md\n"
-        )
+        group("not tried", &|it| match it.mark {
+            Mark::Unreached => &it.reasons,
+            _ => &[],
+        });
+        group("note", &|it| &it.notes);
+        facts
     }
 
-    /// Summarizes the results, coverage and speed.
-    pub fn overview(&self, tested: usize, duration: Duration) -> String {
+    /// Summarizes the results, the coverage and the speed. `tested` tests ran in `duration`.
+    pub fn overview(&self, tested: usize, duration: Duration, sql: SqlDetail) -> String {
         let count = |mark: Mark| self.outcomes.iter().filter(|one| one.mark == mark).count();
         let marks = [
             Mark::Survived,
@@ -275,32 +195,91 @@ impl Summary<'_> {
             .filter(|mark| *mark == Mark::Survived || count(*mark) > 0)
             .map(|mark| format!("{} {}", count(mark), mark.label()))
             .collect();
-        let conclusive: Vec<&Outcome> = self
-            .outcomes
-            .iter()
-            .filter(|outcome| outcome.point.then.is_none())
-            .filter(|outcome| !matches!(outcome.mark, Mark::Inconclusive | Mark::Error))
-            .collect();
-        let all: Vec<&TestCase> = self.single_fault_points().collect();
-        let covered: Vec<&TestCase> = conclusive.iter().map(|outcome| &outcome.point).collect();
-        let per_minute = tests_per_minute(tested, duration);
-        let pairs = self.pairs();
-        format!(
-            "{} tests: {}\n{pairs}coverage {} % ({} of {} crash points{}) · {:.2} s · \
-             {per_minute} tests per minute\n",
-            self.plan.points.len(),
-            counts.join(", "),
-            percent(Plan::covered(&covered), Plan::covered(&all)),
-            Plan::covered(&covered),
-            Plan::covered(&all),
-            if Plan::covered(&all) > all.len() {
-                format!(", merged into {} tests", all.len())
-            } else {
-                String::new()
-            },
+        let pairs = self.outcomes.len() - self.singles().count();
+        let tests = plural(self.plan.tests.len() + pairs, "test");
+        let mut text = format!("{tests}: {}\n", counts.join(", "));
+        if self.plan.pairs > 0 {
+            let _ = writeln!(text, "fault pairs: {pairs} of {} tested", self.plan.pairs);
+        }
+        let _ = writeln!(
+            text,
+            "coverage {} · {:.2} s · {} tests per minute",
+            self.coverage(),
             duration.as_secs_f64(),
-        )
+            tests_per_minute(tested, duration),
+        );
+        for (label, fact) in self.facts(sql == SqlDetail::Full) {
+            let _ = writeln!(text, "{label}: {}", sql.format_text(&fact));
+        }
+        text
     }
+
+    /// Says how many crash points were tested. Gives a percentage only if nothing else is missing.
+    pub fn coverage(&self) -> String {
+        let points = |test: &TestCase| 1 + test.merged.len();
+        let all = self.plan.points();
+        let conclusive = self.singles();
+        let conclusive = conclusive.filter(|it| it.mark == Mark::Survived || it.mark.is_failure());
+        let covered: usize = conclusive.map(|it| points(&it.test)).sum();
+        let merged = match self.plan.tests.len() {
+            tests if tests < all => format!(", merged into {}", plural(tests, "test")),
+            _ => String::new(),
+        };
+        let extent = if self.plan.coverage.is_complete() {
+            format!("{} %", percent(covered, all))
+        } else {
+            "incomplete".to_owned()
+        };
+        format!("{extent} ({covered} of {all} crash points{merged})")
+    }
+}
+
+/// Returns the lines that say why a test did not pass.
+pub(super) fn problems(outcome: &Outcome) -> Vec<String> {
+    let mut lines = outcome.reasons.clone();
+    let differences = || outcome.differences.iter();
+    lines.extend(differences().take(MAX_DIFFERENCES).map(ToString::to_string));
+    if let more @ 1.. = outcome.differences.len().saturating_sub(MAX_DIFFERENCES) {
+        lines.push(format!("and {}", plural(more, "more difference")));
+    }
+    lines
+}
+
+/// Returns the lines that explain why a test did not pass, and what to do about it.
+fn explain(outcome: &Outcome) -> Vec<String> {
+    let mut lines = problems(outcome);
+    let hint = outcome.mark.hint(outcome.test.fault);
+    lines.extend(hint.map(|hint| format!("hint: {hint}")));
+    lines.extend(ignore_hint(&outcome.differences));
+    lines.extend(explain_hints(outcome.ids()));
+    if !outcome.excerpt.is_empty() {
+        lines.push(format!("{LEGEND}\n  {}", outcome.excerpt.join("\n  ")));
+    }
+    let history = outcome.history.iter();
+    lines.extend(history.map(|path| format!("history: {}", path.display())));
+    lines
+}
+
+/// Returns the manifest lines that accept `differences`, if all of them could be bookkeeping.
+pub fn ignore_hint(differences: &[super::Difference]) -> Option<String> {
+    if differences.is_empty() || differences.iter().any(|it| it.ignore.is_empty()) {
+        return None;
+    }
+    let entries: BTreeSet<&String> = differences.iter().flat_map(|it| &it.ignore).collect();
+    let quote = |entry: &&String| {
+        if entry
+            .chars()
+            .all(|c| c.is_alphanumeric() || "_./".contains(c))
+        {
+            (*entry).clone()
+        } else {
+            serde_json::Value::from(entry.as_str()).to_string()
+        }
+    };
+    Some(format!(
+        "if this is only bookkeeping, add it to the manifest:\n  explore:\n    ignore: [{}]",
+        entries.iter().map(quote).collect::<Vec<_>>().join(", ")
+    ))
 }
 
 fn tests_per_minute(tested: usize, duration: Duration) -> u64 {
@@ -331,8 +310,8 @@ fn symbol(mark: Mark) -> char {
 
 fn truncate(location: &str) -> String {
     match location.char_indices().nth(MAX_WIDTH) {
-        // A location looks like `after "CALL" of M1 (call 2)`. Shorten only the `CALL` part.
-        Some((end, _)) => match location.rfind("\" of ") {
+        // A location looks like `after "CALL" (call 2)`. Shorten only the `CALL` part.
+        Some((end, _)) => match location.rfind('"') {
             Some(quote) if quote > end => format!("{}…{}", &location[..end], &location[quote..]),
             _ => location.to_owned(),
         },

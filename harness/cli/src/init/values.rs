@@ -237,7 +237,7 @@ pub(super) fn external_service_name(variable: &str, host: &str) -> String {
     let name = name.trim_matches('-').to_owned();
     match name.as_str() {
         "" | "root" | "port" | "listen" | "process" | "setting" | "message" | "argument"
-        | "checkpoint" | "client" => format!("{name}service"),
+        | "checkpoint" | "scratch" | "client" => format!("{name}service"),
         _ if name.starts_with(|c: char| c.is_ascii_digit()) => format!("service-{name}"),
         _ => name,
     }

@@ -40,6 +40,8 @@ pub struct Request {
     /// Results saved by an earlier run. If this is set, mutants whose saved result is up to date
     /// are skipped.
     pub skip_current: Option<AcceptedMutants>,
+    /// The results of the run that is being resumed. These mutants are not tested again.
+    pub done: Vec<MutantResult>,
 }
 
 /// The reason that a mutation run produced no results.
@@ -92,6 +94,10 @@ pub enum Progress<'a> {
         /// The progress of this round, as (finished runs, total runs).
         done: (usize, usize),
     },
+    /// The mutants of the whole run are known. These are their keys.
+    Planned(&'a BTreeSet<String>),
+    /// A mutant needs no more runs.
+    Settled(&'a MutantResult),
 }
 
 /// The results of a mutation run.
@@ -143,26 +149,31 @@ pub fn mutate(
     }
     let all_keys = mutants.iter().map(Mutant::key).collect();
     mutants.retain(|mutant| request.names(mutant));
-    if let Some(shard) = request.shard {
-        mutants = for_shard(mutants, shard);
-    }
     if mutants.is_empty() {
         return Err(MutateError::NoMutants);
+    }
+    (runner.on_progress)(Progress::Planned(&all_keys));
+    if let Some(shard) = request.shard {
+        mutants = for_shard(mutants, shard);
     }
     if let Some(list) = &request.skip_current {
         let current = runner.scenarios.iter().map(|it| fingerprint(it)).collect();
         mutants.retain(|mutant| !gate::is_up_to_date(list, mutant, &current));
     }
+    let mut done = request.done.clone();
+    done.retain(|result| mutants.iter().any(|mutant| mutant.key() == result.key()));
+    mutants.retain(|mutant| done.iter().all(|result| result.key() != mutant.key()));
     let results = test_all(&mut runner, &mutants, request.try_other_scenarios)?;
     let is_not_applicable = |(mutant, result): &(&Mutant, MutantResult)| {
         mutant.needs_text && result.mark == Mark::Untested && !result.runs.is_empty()
     };
     let (skipped, results): (Vec<_>, Vec<_>) =
         mutants.iter().zip(results).partition(is_not_applicable);
+    done.extend(results.into_iter().map(|(_, result)| result));
     let passing = runner.baseline.values().flatten().count();
     Ok(MutationRun {
         passing: (passing, runner.baseline.len()),
-        results: results.into_iter().map(|(_, result)| result).collect(),
+        results: done,
         not_applicable: skipped.into_iter().map(|(_, result)| result.name).collect(),
         all_keys,
         duration: started.elapsed(),

@@ -30,6 +30,9 @@ pub(super) fn page(results: &Results) -> String {
          <h1>Mutation test results for {system}</h1><p>{}</p>",
         escape(summary.score().trim())
     );
+    for gap in &results.incomplete {
+        let _ = write!(page, "<p><strong>{}</strong></p>", escape(gap));
+    }
     page += "<p>";
     for mark in Mark::ALL {
         let _ = write!(
@@ -267,6 +270,7 @@ mod tests {
             message: "2 > 1 & <b>".to_owned(),
         });
         let results = Results {
+            incomplete: Vec::new(),
             not_applicable: Vec::new(),
             system: "a<b".to_owned(),
             passing: 2,

@@ -7,9 +7,11 @@ use rehearsal_core::redact::printable;
 use serde::{Deserialize, Serialize};
 
 use super::detection::Detection;
-use super::html;
+use super::fingerprint::fingerprint;
 use super::mutant::{Mark, Mutant, MutantKind};
-use crate::accepted::{FileError, read_json, write_file, write_redacted_json};
+use super::{html, protocol};
+use crate::accepted::{FileError, read_json, replace_json, write_file};
+use crate::shards::ShardFile;
 
 const FILE: &str = "mutants.json";
 const PAGE: &str = "report.html";
@@ -65,6 +67,9 @@ pub struct Results {
     pub not_applicable: Vec<String>,
     /// The manifest entries that no scenario uses, grouped under headings such as `stages`.
     pub unused: Vec<(String, Vec<String>)>,
+    /// The shards that were missing or unfinished when the results were merged.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub incomplete: Vec<String>,
     #[serde(rename = "seconds", with = "seconds")]
     pub duration: Duration,
 }
@@ -76,10 +81,41 @@ impl Results {
     /// # Errors
     /// If a file cannot be written.
     pub fn write(&self, directory: &Path) -> Result<PathBuf, FileError> {
-        let path = directory.join(FILE);
-        write_redacted_json(&path, self)?;
+        self.save(directory)?;
         write_file(&directory.join(PAGE), &printable(&html::page(self)))?;
-        Ok(path)
+        Ok(directory.join(FILE))
+    }
+
+    /// Writes only the JSON file.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn save(&self, directory: &Path) -> Result<(), FileError> {
+        replace_json(&directory.join(FILE), self)
+    }
+
+    /// Reads the results of a run. If the run did not finish, leaves out the mutants that it had not
+    /// finished testing.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub fn read(directory: &Path) -> Result<Self, FileError> {
+        let mut results: Self = read_json(&directory.join(FILE))?;
+        if !ShardFile::is_finished(directory) {
+            let mutants = &mut results.mutants;
+            mutants.retain(|mutant| mutant.is_settled() && mutant.mark != Mark::Untested);
+        }
+        Ok(results)
+    }
+
+    /// Keeps the results that a resumed run can reuse. `scenarios` has the digests of the current
+    /// scenarios.
+    pub fn retain_reusable(&mut self, scenarios: &[String]) {
+        let discovery = fingerprint(&protocol::discovery_scenario());
+        let is_current =
+            |run: &MutantRun| run.fingerprint == discovery || scenarios.contains(&run.fingerprint);
+        self.mutants
+            .retain(|mutant| mutant.mark != Mark::Untested && mutant.runs.iter().all(is_current));
     }
 
     /// Combines the results of several shards. `runs` holds the directory of each shard. The
@@ -90,7 +126,7 @@ impl Results {
     pub fn merge(runs: &[&Path]) -> Result<Self, FileError> {
         let mut merged = Self::default();
         for run in runs {
-            let shard: Self = read_json(&run.join(FILE))?;
+            let shard = Self::read(run)?;
             merged.system = shard.system;
             merged.passing = merged.passing.max(shard.passing);
             merged.scenarios = merged.scenarios.max(shard.scenarios);

@@ -168,7 +168,12 @@ impl Rounds<'_, '_> {
                     self.results[mutant]
                         .mark_untested("this mutation cannot be applied to this call");
                 }
-                self.results[mutant].runs.push(run);
+                let result = &mut self.results[mutant];
+                result.runs.push(run);
+                if result.is_settled() {
+                    result.conclude();
+                    on_progress(Progress::Settled(result));
+                }
             }
         };
         self.runner.run(

@@ -17,8 +17,6 @@ use rehearsal_proxy::intercept::Reply;
 use rehearsal_sqs::proxy::{SqsReply, SqsRequest};
 use serde_json::Value;
 
-use crate::explore::Mark;
-
 /// The calls, IDs and result of one rehearsal without faults.
 pub struct ObservedRun {
     /// The message that each ID belongs to.
@@ -26,9 +24,8 @@ pub struct ObservedRun {
     pub(super) calls: Vec<RecordedCall>,
     /// The messages that each receipt handle belongs to.
     receipts: BTreeMap<String, BTreeSet<MessageName>>,
-    /// The result of checking the rehearsal.
-    pub(super) mark: Mark,
-    pub(super) reasons: Vec<String>,
+    /// The reasons why the rehearsal did not pass.
+    pub(super) problems: Vec<String>,
 }
 
 /// The location of an ID in a call.
@@ -60,15 +57,13 @@ impl ObservedRun {
     pub(super) fn new(
         calls: Vec<RecordedCall>,
         known_ids: KnownIds,
-        mark: Mark,
-        reasons: Vec<String>,
+        problems: Vec<String>,
     ) -> Self {
         let mut observed = Self {
             known_ids,
             calls,
             receipts: BTreeMap::new(),
-            mark,
-            reasons,
+            problems,
         };
         observed.receipts = observed.all_receipts();
         observed

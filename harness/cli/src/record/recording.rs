@@ -2,18 +2,21 @@
 //! a *round*, and consists of two rehearsals without faults.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rehearsal_checker::history::Conclusion;
 use rehearsal_core::ids::MessageName;
-use rehearsal_engine::rehearsal::{Environment, RehearsalError, RehearsalInfo};
-use rehearsal_gherkin::{Interrupt, RunInfo};
+use rehearsal_engine::rehearsal::{
+    Environment, Plan, Rehearsal, RehearsalError, RehearsalInfo, Submission,
+};
+use rehearsal_gherkin::{Interrupt, RunInfo, Scheduler, Slot};
 use rehearsal_manifest::{Editor, Manifest, ManifestError};
 
 use super::edits;
 use super::observed::ObservedRun;
-use crate::explore::{Mark, Trial, TrialConfig, rehearse_both};
 
 const MAX_ROUNDS: u32 = 8;
 /// The idle timeout for the early rounds, when the manifest is still too incomplete to track all
@@ -118,7 +121,7 @@ impl Recording {
                 return Step::Again;
             }
             let first = !std::mem::replace(&mut self.is_correlated, true);
-            let has_failure = runs.iter().any(|run| run.mark != Mark::Survived);
+            let has_failure = runs.iter().any(|run| !run.problems.is_empty());
             if first && has_failure && self.has_reduced_timeout(manifest) {
                 return Step::Again;
             }
@@ -151,7 +154,7 @@ impl Recording {
         runs: &[ObservedRun],
         without_terminal: Editor,
     ) -> Step {
-        if runs.iter().all(|run| run.mark == Mark::Survived) {
+        if runs.iter().all(|run| run.problems.is_empty()) {
             return Step::Done;
         }
         self.editor = without_terminal;
@@ -167,11 +170,10 @@ impl Recording {
     pub fn problems(&self, manifest: &Manifest, runs: &[ObservedRun]) -> Vec<String> {
         let mut problems = edits::problems(&self.editor, manifest, runs, &Self::messages());
         for run in runs {
-            if run.mark != Mark::Survived && problems.is_empty() {
-                let reasons = run.reasons.join("; ");
+            if !run.problems.is_empty() && problems.is_empty() {
+                let reasons = run.problems.join("; ");
                 problems.push(format!(
-                    "even without faults, the system {}: {reasons}",
-                    run.mark.describe_baseline()
+                    "even without faults, the run does not pass: {reasons}"
                 ));
             }
         }
@@ -188,29 +190,73 @@ pub fn record_round(
     run: &RunInfo,
     interrupt: &Interrupt,
 ) -> Result<Option<Vec<ObservedRun>>, RehearsalError> {
-    let config = |number: usize| TrialConfig {
-        info: RehearsalInfo {
-            run: run.id.to_string(),
-            scenario: "baseline".to_owned(),
-            location: format!("recording {}", number + 1),
-            seed: run.seed,
-            real_time: false,
-        },
-        messages: Recording::submitted(environment.manifest()),
-        kinds: Recording::extra_messages(environment.manifest()),
-        should_observe: Box::new(|_, _| false),
-        faults: Vec::new(),
-        sequence_offset: SEQUENCE_OFFSETS[number],
-        directory: run.directory.join(format!("recording-{}", number + 1)),
-        instances: Vec::new(),
-        record_calls: true,
-        idle_after: None,
+    let jobs = [0, 1].map(|number| {
+        let (environment, run) = (Arc::clone(environment), run.clone());
+        move |slot: &Slot| slot.block_on(record_run(&environment, &run, number))
+    });
+    let scheduler = Scheduler::new(NonZeroUsize::MIN.saturating_add(1), 0);
+    let results = scheduler.run(jobs.into_iter().enumerate(), || interrupt.is_raised());
+    let results = results.collect::<BTreeMap<_, _>>().into_values();
+    let runs = results.map(|run| run.flatten().map_err(RehearsalError::Thread)?);
+    let runs = runs.collect::<Result<Vec<_>, _>>()?;
+    Ok((runs.len() == 2).then_some(runs))
+}
+
+async fn record_run(
+    environment: &Arc<Environment>,
+    run: &RunInfo,
+    number: usize,
+) -> Result<ObservedRun, RehearsalError> {
+    let manifest = environment.manifest();
+    let (messages, kinds) = (
+        Recording::submitted(manifest),
+        Recording::extra_messages(manifest),
+    );
+    let first_kind = manifest.messages.kinds.keys().next();
+    let mut plan = Plan::default();
+    for message in &messages {
+        let kind = kinds.get(message).or(first_kind);
+        plan.declare(message, kind.map_or("plain", String::as_str));
+    }
+    plan.enable_survey(SEQUENCE_OFFSETS[number]);
+    plan.enable_recording();
+    let info = RehearsalInfo {
+        run: run.id.to_string(),
+        scenario: "recording".to_owned(),
+        location: format!("recording {}", number + 1),
+        seed: run.seed,
+        real_time: false,
     };
-    let trials = rehearse_both(environment, [config(0), config(1)], interrupt)?;
-    let observe = |trial: Trial| {
-        let (mark, reasons) = Mark::classify(&trial, &[]);
-        let (calls, known) = trial.recording;
-        ObservedRun::new(calls, known, mark, reasons)
-    };
-    Ok(trials.map(|trials| trials.map(observe).into()))
+    let directory = run.directory.join(format!("recording-{}", number + 1));
+    let mut rehearsal = Rehearsal::start(environment, &plan, &info, directory).await?;
+    let problem = submit_and_wait(&mut rehearsal, &messages).await;
+    match &problem {
+        Ok(None) => rehearsal.conclude(Conclusion::Passed, Vec::new()),
+        Ok(Some(problem)) => rehearsal.conclude(Conclusion::Failed, vec![problem.clone()]),
+        Err(error) => rehearsal.conclude(Conclusion::Error, vec![error.to_string()]),
+    }
+    rehearsal.end().await;
+    let check = rehearsal.check();
+    let findings = check.errors.iter().chain(&check.inconclusive);
+    let mut problems: Vec<String> = findings.map(ToString::to_string).collect();
+    let violations = check.violations.iter();
+    problems.extend(violations.map(|it| format!("{}: {}", it.rule, it.text)));
+    problems.extend(problem?);
+    let (calls, known) = rehearsal.recording();
+    Ok(ObservedRun::new(calls, known, problems))
+}
+
+/// Submits all messages and waits until the system is idle. Returns the reason if that fails.
+async fn submit_and_wait(
+    rehearsal: &mut Rehearsal,
+    messages: &[MessageName],
+) -> Result<Option<String>, RehearsalError> {
+    for message in messages {
+        if let Submission::Rejected { reason, .. } = rehearsal.submit(message).await? {
+            return Ok(Some(format!(
+                "the client never received a job ID for {message}: {reason}"
+            )));
+        }
+    }
+    Ok(rehearsal.snapshot().await?.err().map(|it| it.to_string()))
 }

@@ -62,11 +62,8 @@ fn run_directory() -> tempfile::TempDir {
     directory
 }
 
-/// A script that interacts with the page like a user. It stores what it sees in the `data-observed`
-/// attribute, where the test reads it.
+/// A script that interacts with the page like a user.
 const SCRIPT: &str = r##"
-addEventListener("load", async () => {
-  const observed = {};
   document.querySelector("#s0 > summary").click();
   await open(0);
   const shown = (mark) => getComputedStyle(mark).display !== "none";
@@ -95,14 +92,20 @@ addEventListener("load", async () => {
   query.dispatchEvent(new Event("input"));
   observed.found = !document.getElementById("s0").hidden;
   observed.fits = document.documentElement.scrollWidth <= innerWidth;
-  document.documentElement.dataset.observed = btoa(String.fromCharCode(...new TextEncoder().encode(JSON.stringify(observed))));
-});
 "##;
 
-fn run_script(browser: &str, page: &str, width: u32) -> Value {
+/// Runs `script` on the loaded page, and returns what it stored in the object `observed`.
+pub(crate) fn run_script(browser: &str, page: &str, script: &str, width: u32) -> Value {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("report.html");
-    let with_script = page.replace("</body>", &format!("<script>{SCRIPT}</script></body>"));
+    let script = format!(
+        r#"<script>addEventListener("load", async () => {{
+  const observed = {{}};
+  {script}
+  document.documentElement.dataset.observed = btoa(String.fromCharCode(...new TextEncoder().encode(JSON.stringify(observed))));
+}});</script></body>"#
+    );
+    let with_script = page.replace("</body>", &script);
     fs::write(&path, with_script).unwrap();
     // Kill the browser after two minutes in case it hangs.
     let output = Command::new("timeout")
@@ -149,7 +152,7 @@ fn report_is_interactive() {
     assert_eq!(output.exit, Exit::Passed, "{}", output.err);
     let page = fs::read_to_string(directory.path().join("report.html")).unwrap();
     for width in [1280, 390] {
-        let observed = run_script(browser, &page, width);
+        let observed = run_script(browser, &page, SCRIPT, width);
         let strings = |name: &str| -> Vec<String> {
             let list = observed[name].as_array().unwrap();
             list.iter()

@@ -223,6 +223,11 @@ fn installation() {
 }
 
 #[test]
+fn stability() {
+    check_page("docs/reference/stability.md");
+}
+
+#[test]
 fn tutorial() {
     check_page("docs/tutorial.md");
 }

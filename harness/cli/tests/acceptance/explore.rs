@@ -3,16 +3,23 @@
 //! version. The fixed version must survive a crash at every crash point.
 
 use std::fs;
+use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 
-use rehearsal_core::excerpt::LEGEND;
-use serde_json::Value;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use rehearsal_core::excerpt::{LEGEND, TIMELINE_FILE};
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::browser::run_script;
 use crate::mentions::{assert_mentions, mentions};
+use crate::needs;
 use crate::python::{PythonFixture, copy_dir, output_text};
-use crate::summary::{confirmed_counterexamples, has_full_coverage, latest_report, outcomes};
+use crate::summary::{
+    failures, has_full_coverage, latest_json, latest_report, outcomes, rerun_arguments,
+};
 
 const SYSTEMS: PythonFixture = PythonFixture {
     directory: "explore",
@@ -49,13 +56,15 @@ impl System {
         Some(Self { root, path })
     }
 
+    fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_rehearse"));
+        command.args(arguments).current_dir(self.project());
+        command.env("PATH", &self.path);
+        command
+    }
+
     fn rehearse(&self, arguments: &[&str]) -> Output {
-        Command::new(env!("CARGO_BIN_EXE_rehearse"))
-            .args(arguments)
-            .current_dir(self.project())
-            .env("PATH", &self.path)
-            .output()
-            .unwrap()
+        self.command(arguments).output().unwrap()
     }
 
     fn project(&self) -> PathBuf {
@@ -63,50 +72,27 @@ impl System {
     }
 }
 
-/// Returns the crash points whose result is `mark`, each as `before CALL` or `after CALL`.
-fn crash_points_with(outcomes: &[Value], mark: &str) -> Vec<String> {
-    let matching = outcomes.iter().filter(|outcome| outcome["mark"] == mark);
-    let mut crash_points: Vec<String> = matching
-        .map(|outcome| {
-            let crash_point = &outcome["point"]["group"]["crash_point"];
-            format!(
-                "{} {}",
-                crash_point["side"].as_str().unwrap(),
-                crash_point["call"].as_str().unwrap()
-            )
-        })
-        .collect();
-    crash_points.sort();
-    crash_points
+fn assert_finds_bug(fixture: &str, mark: &str, location: &str) {
+    assert_finds_bugs(fixture, &[(mark, location)]);
 }
 
-fn assert_finds_bug(fixture: &str, mark: &str, expected: &str) {
+fn assert_finds_bugs(fixture: &str, expected: &[(&str, &str)]) {
     let Some(system) = System::new(fixture, "broken") else {
         return;
     };
     let output = system.rehearse(&["explore"]);
     let printed = output_text(&output);
     assert_eq!(output.status.code(), Some(1), "{printed}");
-    let outcomes = outcomes(&system.project());
-    assert_eq!(crash_points_with(&outcomes, mark), [expected], "{printed}");
-    assert_eq!(
-        crash_points_with(&outcomes, "survived").len(),
-        outcomes.len() - 1,
-        "{printed}"
-    );
-    let confirmed = confirmed_counterexamples(&system.project());
-    assert_eq!(confirmed.len(), 1, "{printed}");
+    let failures = failures(&system.project());
+    let found: Vec<(&str, &str)> = failures.iter().map(|it| (&*it.0, &*it.1)).collect();
+    assert_eq!(found, expected, "{printed}");
     assert!(printed.contains(LEGEND), "{printed}");
     assert!(printed.contains("/report.txt"), "{printed}");
-    let mut groups = outcomes.iter().map(|outcome| &outcome["point"]["group"]);
-    let merged = groups.find(|group| group["is_idle"] == false && group["merged"][0].is_object());
-    let crash_point = &merged.expect(&printed)["merged"][0];
-    let (side, call) = (
-        crash_point["side"].as_str().unwrap(),
-        crash_point["call"].as_str().unwrap(),
-    );
+    let outcomes = outcomes(&system.project());
+    let mut tests = outcomes.iter().map(|outcome| &outcome["test"]);
+    let merged = tests.find_map(|test| test["merged"][0].as_str());
     let report = latest_report(&system.project(), "report.txt");
-    assert!(report.contains(&format!("{side} \"{call}\"")), "{report}");
+    assert!(report.contains(merged.expect(&printed)), "{report}");
     assert!(has_full_coverage(&printed), "{printed}");
 }
 
@@ -117,19 +103,18 @@ fn assert_survives(fixture: &str) {
     let output = system.rehearse(&["explore"]);
     let printed = output_text(&output);
     assert_eq!(output.status.code(), Some(0), "{printed}");
-    let outcomes = outcomes(&system.project());
-    assert!(outcomes.len() >= 4, "{printed}");
-    assert_eq!(
-        crash_points_with(&outcomes, "survived").len(),
-        outcomes.len(),
-        "{printed}"
-    );
+    assert!(outcomes(&system.project()).len() >= 4, "{printed}");
+    assert_eq!(failures(&system.project()), [], "{printed}");
     assert!(has_full_coverage(&printed), "{printed}");
 }
 
 #[test]
 fn finds_missing_idempotency_key() {
-    assert_finds_bug("calls-without-a-key", "duplicated", "after POST /labels");
+    assert_finds_bug(
+        "calls-without-a-key",
+        "duplicated",
+        r#"after "POST /labels""#,
+    );
 }
 
 #[test]
@@ -142,7 +127,7 @@ fn finds_outbox_marked_before_send() {
     assert_finds_bug(
         "marks-before-it-sends",
         "lost",
-        "after commit of update outbox",
+        r#"after "commit of update outbox""#,
     );
 }
 
@@ -153,7 +138,12 @@ fn outbox_marked_after_send_survives() {
 
 #[test]
 fn finds_double_debit_without_job_id() {
-    assert_finds_bug("debits-twice", "wrong-state", "after update accounts");
+    let bugs = [
+        ("duplicated", r#"after "update accounts""#),
+        // The retry finds the payment and skips the increment of `workers.done`.
+        ("lost", r#"after "insert into payments""#),
+    ];
+    assert_finds_bugs("debits-twice", &bugs);
 }
 
 #[test]
@@ -169,7 +159,11 @@ fn finds_double_debit_despite_dead_letter() {
 
 #[test]
 fn finds_crash_between_sql_functions() {
-    assert_finds_bug("marks-by-a-function", "lost", "after select is_new (?)");
+    assert_finds_bug(
+        "marks-by-a-function",
+        "lost",
+        r#"after "select is_new (?)""#,
+    );
 }
 
 #[test]
@@ -178,17 +172,134 @@ fn recovery_by_undeclared_timer_survives() {
 }
 
 #[test]
-fn minimizes_counterexample() {
+fn rerun_command_reproduces_failure() {
     let Some(system) = System::new("calls-without-a-key", "broken") else {
         return;
     };
-    let printed = output_text(&system.rehearse(&["explore", "--messages", "3", "--target", "M2"]));
-    let confirmed = confirmed_counterexamples(&system.project());
-    let feature = confirmed.first().expect(&printed)["feature"]
-        .as_str()
-        .unwrap();
-    let feature = fs::read_to_string(system.project().join(feature)).unwrap();
-    assert!(feature.contains("Given the message M2\n"), "{feature}");
+    let printed = output_text(&system.rehearse(&["explore", "--fault", "lost-reply"]));
+    let found = failures(&system.project());
+    let output = system.rehearse(&[&["explore"], &rerun_arguments(&printed)[..]].concat());
+    let printed = output_text(&output);
+    assert_eq!(output.status.code(), Some(1), "{printed}");
+    assert_eq!(outcomes(&system.project()).len(), 1, "{printed}");
+    assert!(found.contains(&failures(&system.project())[0]), "{printed}");
+}
+
+#[test]
+fn writes_the_reports_of_run() {
+    let Some(system) = System::new("acknowledges-first", "broken") else {
+        return;
+    };
+    let job_summary = system.project().join("job.md");
+    let mut command = system.command(&["explore", "--keep", "none", "--report", "junit=out.xml"]);
+    command.env("GITHUB_ACTIONS", "true");
+    let output = command.env("GITHUB_STEP_SUMMARY", &job_summary).output();
+    let output = output.unwrap();
+    let printed = output_text(&output);
+    assert_eq!(output.status.code(), Some(1), "{printed}");
+    let latest = system.project().join("reports/latest");
+    let read = |name: &str| fs::read_to_string(latest.join(name)).unwrap();
+    let summary = latest_json(&system.project(), "summary.json");
+    let tests = summary["scenarios"].as_array().unwrap();
+    assert_eq!(summary["code"], 1);
+    assert_eq!(tests.len(), outcomes(&system.project()).len());
+    let failed: Vec<_> = tests
+        .iter()
+        .filter(|it| it["verdict"] == "failed")
+        .collect();
+    assert_eq!(failed.len(), failures(&system.project()).len());
+    assert_eq!(failed[0]["label"], "lost");
+    assert_eq!(printed.matches("::error file=").count(), failed.len());
+    assert_eq!(read("junit.xml").matches("<failure").count(), failed.len());
+    assert_eq!(read("junit.xml"), read("../../out.xml"));
+    assert_eq!(read("summary.md").trim(), read("../../job.md").trim());
+    for name in ["junit.xml", "summary.md", "report.html"] {
+        let rerun = failed[0]["rerun"].as_str().unwrap();
+        assert_mentions(&read(name), &[rerun, "order_id"]);
+    }
+    for test in tests {
+        let history = system.project().join(test["history"].as_str().unwrap());
+        assert_eq!(history.exists(), test["verdict"] == "failed", "{test}");
+        assert!(history.with_file_name(TIMELINE_FILE).exists(), "{test}");
+    }
+    let markdown = system.rehearse(&["report", "reports/latest", "--report", "markdown=-"]);
+    assert_eq!(output_text(&markdown).trim(), read("summary.md").trim());
+
+    let Some(browser) = needs::chromium() else {
+        return;
+    };
+    let observed = run_script(browser, &read("report.html"), OPEN_FAILED_CELL, 1280);
+    assert_eq!(observed["cells"], tests.len(), "{observed}");
+    assert_eq!(observed["opened"], failed[0]["name"], "{observed}");
+    assert_eq!(observed["exits"], 1, "{observed}");
+    assert_mentions(observed["entries"].as_str().unwrap(), &["ReceiveMessage"]);
+    assert_mentions(observed["coverage"].as_str().unwrap(), &["queue/orders"]);
+}
+
+/// Selects the first failure in the grid of the HTML report.
+const OPEN_FAILED_CELL: &str = r##"
+  observed.cells = document.querySelectorAll("#grid td a").length;
+  observed.coverage = document.getElementById("coverage").innerText;
+  const changed = new Promise((done) => addEventListener("hashchange", done));
+  document.querySelector("#grid .failed").click();
+  await changed;
+  await Promise.all(opened.values());
+  observed.opened = document.querySelector("details[open] .name").textContent;
+  observed.entries = document.querySelector("details[open] .entries").textContent;
+  observed.exits = document.querySelectorAll("details[open] .mark.critical[data-kind=exited]").length;
+"##;
+
+#[test]
+fn reports_a_failure_before_the_tests() {
+    let Some(system) = System::new("acknowledges-first", "fixed") else {
+        return;
+    };
+    fs::write(system.project().join("worker.py"), "raise SystemExit(7)").unwrap();
+    let output = system.rehearse(&["explore", "--report", "json=-"]);
+    assert_eq!(output.status.code(), Some(3), "{}", output_text(&output));
+    let summary: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(summary["evidence"][0]["verdict"], "error", "{summary}");
+    assert!(latest_report(&system.project(), "junit.xml").contains("<error"));
+}
+
+/// Prints the number of parcels, and the status of a request for the queue's attributes.
+const QUERY: &str = r#"
+import json, sys, urllib.request, psycopg
+database, endpoint, queue = sys.argv[1:]
+print(psycopg.connect(database).execute("select count(*) from parcels").fetchone()[0])
+headers = {"X-Amz-Target": "AmazonSQS.GetQueueAttributes", "Content-Type": "application/x-amz-json-1.0"}
+body = json.dumps({"QueueUrl": queue, "AttributeNames": ["All"]}).encode()
+print(urllib.request.urlopen(urllib.request.Request(endpoint, body, headers)).status)
+"#;
+
+#[test]
+fn inspect_prints_usable_addresses() {
+    let Some(system) = System::new("acknowledges-first", "broken") else {
+        return;
+    };
+    let printed = output_text(&system.rehearse(&["explore"]));
+    let arguments = [&["explore", "--inspect"], &rerun_arguments(&printed)[..]].concat();
+    let mut command = system.command(&arguments);
+    let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    let shown = lines.by_ref().map(Result::unwrap);
+    let shown: Vec<String> = shown.take_while(|it| !it.contains("Ctrl-C")).collect();
+    let addresses = ["database.url: ", "queue.url: ", "queue.orders.url: "].map(|name| {
+        let address = shown.iter().find_map(|it| it.trim().strip_prefix(name));
+        address.unwrap_or_default()
+    });
+    let query = || {
+        let mut python = Command::new("python3");
+        python.env("PATH", &system.path).args(["-c", QUERY]);
+        python.args(addresses).output().unwrap()
+    };
+    let during = query();
+    let pid = Pid::from_raw(child.id().try_into().unwrap());
+    kill(pid, Signal::SIGINT).unwrap();
+    lines.for_each(drop);
+    assert_eq!(child.wait().unwrap().code(), Some(1));
+    assert_eq!(output_text(&during).trim(), "0\n200", "{shown:#?}");
+    assert!(!query().status.success());
 }
 
 #[test]
@@ -209,27 +320,27 @@ fn merges_and_resumes_shards() {
         assert_eq!(output.status.code(), Some(0), "{}", output_text(&output));
         assert!(ran_tests(&output), "{}", output_text(&output));
     }
-    let run = |shard: &str| {
-        let runs = system.root.path().join("system").join(shard);
-        let entry = fs::read_dir(runs).unwrap().next().unwrap().unwrap();
-        entry.path().to_str().unwrap().to_owned()
-    };
-    let (first, second) = (run("1/2"), run("2/2"));
-    let half = system.rehearse(&["merge", &first]);
+    let (first, second) = ("1/2/latest", "2/2/latest");
+    let half = system.rehearse(&["merge", first]);
     assert_eq!(half.status.code(), Some(4), "{}", output_text(&half));
     assert!(
         !has_full_coverage(&output_text(&half)),
         "{}",
         output_text(&half)
     );
-    let merged = system.rehearse(&["merge", &first, &second]);
+    let merged = system.rehearse(&["merge", first, second]);
     assert_eq!(merged.status.code(), Some(0), "{}", output_text(&merged));
     assert!(
         has_full_coverage(&output_text(&merged)),
         "{}",
         output_text(&merged)
     );
-    let duplicate = system.rehearse(&["merge", &first, &first, &second]);
+    let summary = latest_json(&system.project(), "summary.json");
+    let page = latest_report(&system.project(), "report.html");
+    let tests = summary["scenarios"].as_array().unwrap().len();
+    assert_eq!(summary["counts"], json!({ "passed": tests }));
+    assert_eq!(page.matches("application/gzip").count(), tests);
+    let duplicate = system.rehearse(&["merge", first, first, second]);
     assert_eq!(
         duplicate.status.code(),
         Some(2),
@@ -237,12 +348,12 @@ fn merges_and_resumes_shards() {
         output_text(&duplicate)
     );
     for flag in ["--accept", "--check"] {
-        let output = system.rehearse(&["merge", &first, &second, flag]);
+        let output = system.rehearse(&["merge", first, second, flag]);
         assert_eq!(output.status.code(), Some(0), "{}", output_text(&output));
     }
-    let other = system.rehearse(&["explore", "--resume", &first, "--fault", "rejected"]);
+    let other = system.rehearse(&["explore", "--resume", first, "--fault", "rejected"]);
     assert_eq!(other.status.code(), Some(2), "{}", output_text(&other));
-    let resumed = system.rehearse(&["explore", "--resume", &first, "--shard", "1/2"]);
+    let resumed = system.rehearse(&["explore", "--resume", first, "--shard", "1/2"]);
     assert!(
         output_text(&resumed).contains("seed 7"),
         "{}",
@@ -293,9 +404,10 @@ fn rejects_invalid_arguments_with_hints() {
     for (arguments, data) in [
         (&["explore", "--fault", "kil"][..], &["kil", "kill"][..]),
         (&["explore", "--process", "workr"], &["workr", "worker"]),
-        (&["explore", "--target", "M2"], &["M2", "M1", "--messages"]),
+        (&["explore", "--point", "0000abcd"], &["0000abcd", "rerun"]),
         (&["explore", "--check", "missing.json"], &["missing.json"]),
         (&["explore", "--resume", "missing"], &["missing"]),
+        (&["explore", "--report", "rerun=-"], &["rerun", "junit"]),
         (&["merge", "missing"], &["missing"]),
     ] {
         let output = system.rehearse(arguments);

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use crate::mentions::{assert_mentions, mentions};
 use crate::python::{PythonFixture, copy_dir, output_text};
 use crate::summary::{
-    assert_evidence, confirmed_counterexamples, counts, has_full_coverage, latest_json, outcomes,
+    assert_evidence, counts, failures, has_full_coverage, latest_json, rerun_arguments,
 };
 use crate::wording::assert_wording;
 
@@ -131,19 +131,15 @@ fn explore_without_stages_finds_set_aside_orders() {
     let output = desk.rehearse(&["explore", "--manifest", manifest, "--process", "packer"]);
     let printed = output_text(&output);
     assert_eq!(output.status.code(), Some(1), "{printed}");
-    let outcomes = outcomes(desk.root.path());
-    let marks = outcomes
-        .iter()
-        .map(|outcome| outcome["mark"].as_str().unwrap());
-    let failures: Vec<&str> = marks.filter(|mark| *mark != "survived").collect();
-    assert_eq!(failures, ["lost", "lost"], "{printed}");
-    assert!(has_full_coverage(&printed), "{printed}");
-    let confirmed = confirmed_counterexamples(desk.root.path());
-    assert_eq!(confirmed.len(), 2, "{printed}");
-    for call in ["insert-into-parcels", "post-parcels"] {
-        let rerun = format!("after-{call}-of-m1.feature --manifest {manifest}");
-        assert!(printed.contains(&rerun), "no `{rerun}` in\n{printed}");
+    let failures = failures(desk.root.path());
+    let marks: Vec<&str> = failures.iter().map(|(mark, _)| mark.as_str()).collect();
+    assert_eq!(marks, ["lost", "lost"], "{printed}");
+    for call in ["insert into parcels", "POST /parcels"] {
+        assert!(failures.iter().any(|it| it.1.contains(call)), "{printed}");
     }
+    assert!(has_full_coverage(&printed), "{printed}");
+    let rerun = rerun_arguments(&printed);
+    assert!(rerun.ends_with(&["--manifest", manifest]), "{printed}");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use crate::mentions::assert_mentions;
 use crate::python::{PythonFixture, copy_dir, output_text};
-use crate::summary::has_full_coverage;
+use crate::summary::{failures, has_full_coverage};
 
 const SYSTEMS: PythonFixture = PythonFixture {
     directory: "explore",
@@ -113,11 +113,13 @@ fn record_only_adds_missing_keys() {
     let explored = system.expect_exit(0, &["explore"]);
     assert!(has_full_coverage(&explored), "{explored}");
     // The manifest was recorded from the fixed variant of the worker. With the same manifest,
-    // `explore` must find the bug in the broken variant, even before it injects a fault.
+    // `explore` must find the bug in the broken variant.
     let broken = written.replace("VARIANT: fixed", "VARIANT: broken");
     fs::write(system.manifest(), broken).unwrap();
     let found = system.expect_exit(1, &["explore"]);
-    assert!(found.contains("early-delete"), "{found}");
+    let lost = ("lost".to_owned(), r#"after "DeleteMessage""#.to_owned());
+    let project = system.root.path().join("system");
+    assert_eq!(failures(&project), [lost], "{found}");
 }
 
 #[test]
@@ -151,7 +153,7 @@ fn init_infers_routes_and_selectors() {
         "{text}{printed}"
     );
     let found = system.expect_exit(1, &["explore"]);
-    assert!(found.contains("after \"POST /labels\" of M1"), "{found}");
+    assert!(found.contains("after \"POST /labels\""), "{found}");
     let rejected = system.expect_exit(2, &arguments);
     assert_mentions(&rejected, &["rehearsal.yaml", "--force"]);
     assert_eq!(system.text(), text);

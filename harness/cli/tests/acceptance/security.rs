@@ -342,6 +342,22 @@ fn assert_no_canary_leaks(project: &Project, path: &OsStr, driver: &str) {
 }
 
 #[test]
+fn explore_masks_secrets_in_differences() {
+    if !needs::redis() {
+        return;
+    }
+    let Some(path) = FIXTURES.path() else { return };
+    let project = Project::new("difference");
+    let mut explore = project.rehearse(&["explore", "--keep", "all"]);
+    let output = explore.env("PATH", path).output().unwrap();
+    let text = output_text(&output);
+    assert_eq!(output.status.code(), Some(1), "{text}");
+    let is_masked_row = |line: &str| line.contains("visible") && line.contains("digest:");
+    assert!(text.lines().any(is_masked_row), "{text}");
+    project.assert_clean(&output);
+}
+
+#[test]
 fn each_embedded_database_has_its_own_password() {
     let project = Project::new("planted");
     let passwords = [(); 2].map(|()| {

@@ -38,13 +38,31 @@ pub(crate) fn outcomes(project: &Path) -> Vec<Value> {
         .collect()
 }
 
-/// Returns the counterexamples that failed again on rerun, from the latest `rehearse explore`.
-pub(crate) fn confirmed_counterexamples(project: &Path) -> Vec<Value> {
-    let all = latest_json(project, "counterexamples.json");
-    let all = all.as_object().unwrap().values();
-    all.filter(|counterexample| counterexample["result"] == "confirmed")
-        .cloned()
-        .collect()
+/// Returns the mark and the location of each test that did not survive in the latest run of
+/// `rehearse explore`, sorted. The location of a pair is `FIRST, then SECOND`.
+pub(crate) fn failures(project: &Path) -> Vec<(String, String)> {
+    let text = |value: &Value| value.as_str().unwrap().to_owned();
+    let mut failures = Vec::new();
+    for outcome in outcomes(project) {
+        let mut location = text(&outcome["test"]["location"]);
+        if let Some(then) = outcome["test"].get("then") {
+            location = format!("{location}, then {}", text(&then["location"]));
+        }
+        if outcome["mark"] != "survived" {
+            failures.push((text(&outcome["mark"]), location));
+        }
+    }
+    failures.sort();
+    failures
+}
+
+/// Returns the arguments of the first `rerun:` command in the output of `explore`, without the
+/// subcommand.
+pub(crate) fn rerun_arguments(output: &str) -> Vec<&str> {
+    let mut lines = output.lines();
+    let command = lines.find_map(|line| line.trim().strip_prefix("rerun:"));
+    let (_, arguments) = command.expect(output).split_once(" explore ").unwrap();
+    arguments.split_whitespace().collect()
 }
 
 /// Returns whether the output of `explore` says that all crash points are covered.

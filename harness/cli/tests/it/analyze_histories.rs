@@ -141,5 +141,5 @@ fn rejects_file_that_is_not_a_history() {
 fn passed_history_says_that_state_was_not_compared() {
     let (output, _) = run_analyze("passed.jsonl");
     let text = String::from_utf8(output.stdout).unwrap();
-    crate::mentions::assert_mentions(&text, &["durable state", "baseline"]);
+    crate::mentions::assert_mentions(&text, &["durable state", "fault-free runs"]);
 }

@@ -289,7 +289,10 @@ fn merged_shards_have_all_scenarios_and_the_worst_verdict() {
         let arguments = [&["merge", "--reports", "DIR/reports"], runs].concat();
         sandbox.rehearse(&arguments).exit
     };
-    assert_eq!(merge(&[&first]), Exit::Invalid);
+    let passing = shard("d", &["--shard", "1/2", "--tags", "@fast"]);
+    assert_eq!(merge(&[&passing]), Exit::Inconclusive);
+    let empty = shard("e", &["--shard", "2/2", "--tags", "@fast"]);
+    assert_eq!(merge(&[&passing, &empty]), Exit::Passed);
     assert_eq!(merge(&[&first, &second, &second]), Exit::Invalid);
     assert_eq!(merge(&[&first, &mismatched]), Exit::Invalid);
     assert_eq!(merge(&[&second, &first]), Exit::Failed);

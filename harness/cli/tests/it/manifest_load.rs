@@ -287,7 +287,7 @@ fn parses_messages_and_stages() {
     };
     let body = render_json(&submit.body, &|_| Some("M3".to_owned())).unwrap();
     assert_eq!(body, json!({ "item": "M3", "tags": [1, true, null, 1.5] }));
-    let Selector::Body(pipeline) = &submit.job else {
+    let Some(Selector::Body(pipeline)) = &submit.job else {
         panic!("{:?}", submit.job)
     };
     assert_eq!(pipeline.to_string(), "$.orders[0].id");

@@ -1,15 +1,63 @@
 //! Normalizes Redis commands, for example to `LPUSH jobs` or `HSET job:{}`.
 
+use std::sync::LazyLock;
+
 use super::path::{self, ID};
 
-/// Replaces each part of a Redis key that looks like an ID with `{}`.
-pub fn without_ids(key: &str) -> String {
-    let parts = key.split(':').map(|part| match part {
-        part if path::is_id(part) => ID,
-        part => part,
+/// The commands that pop from the first of several keys. Clients shuffle these keys for fairness.
+const MULTI_KEY_POPS: [&str; 4] = ["BLPOP", "BRPOP", "BZPOPMIN", "BZPOPMAX"];
+
+/// The name of this machine, in lower case and without its domain.
+static HOST_NAME: LazyLock<String> = LazyLock::new(|| {
+    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let short = name.trim().split('.').next().unwrap_or_default();
+    short.to_lowercase()
+});
+
+/// Normalizes a command. The result does not depend on the IDs in its keys, on the number of
+/// similar keys, or on the name of this machine.
+pub fn normalize(name: &str, keys: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let keys = keys.into_iter();
+    let mut words: Vec<String> = keys
+        .map(|key| without_ids(key.as_ref(), &HOST_NAME))
+        .collect();
+    if MULTI_KEY_POPS.contains(&name) {
+        words.sort();
+    }
+    words.dedup();
+    words.insert(0, name.to_owned());
+    words.join(" ")
+}
+
+/// Replaces each part of a Redis key that looks like an ID or names `host` with `{}`.
+fn without_ids(key: &str, host: &str) -> String {
+    let parts = key.split(':').map(|part| {
+        let is_variable = path::is_id(part) || is_data(part) || names_host(part, host);
+        if is_variable { ID } else { part }
     });
     let key: Vec<&str> = parts.collect();
     key.join(":").replace(char::is_whitespace, "_")
+}
+
+/// Returns whether `part` is an address, binary data, or a random token that has no digits.
+fn is_data(part: &str) -> bool {
+    let is_binary = |c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER;
+    let is_hex = part.len() >= 8 && part.chars().all(|c| c.is_ascii_hexdigit());
+    let upper = part.chars().filter(char::is_ascii_uppercase).count();
+    let lower = part.chars().filter(char::is_ascii_lowercase).count();
+    // A name in camel case has far fewer capital letters than a random token.
+    let is_random = part.len() >= 12 && upper.min(lower) * 4 > part.len();
+    part.contains('@') || part.contains(is_binary) || is_hex || is_random
+}
+
+/// Returns whether `part` contains `host` as a whole word.
+fn names_host(part: &str, host: &str) -> bool {
+    let part = part.to_lowercase();
+    !host.is_empty()
+        && part.match_indices(host).any(|(at, _)| {
+            !part[..at].ends_with(char::is_alphanumeric)
+                && !part[at + host.len()..].starts_with(char::is_alphanumeric)
+        })
 }
 
 /// Returns the name of the last command, such as `LPUSH`, as a short name for the whole list.
@@ -25,8 +73,14 @@ pub fn contains_all(expected: &[String], actual: &[String]) -> bool {
     expected.iter().all(|expected| {
         actual.iter().any(|actual| {
             let (mut expected, mut actual) = (expected.split(' '), actual.split(' '));
-            expected.next() == actual.next()
-                && expected.all(|key| actual.next().is_some_and(|other| keys_match(key, other)))
+            let name = expected.next().unwrap_or_default();
+            if actual.next() != Some(name) {
+                return false;
+            }
+            if MULTI_KEY_POPS.contains(&name) {
+                return expected.all(|key| actual.clone().any(|other| keys_match(key, other)));
+            }
+            expected.all(|key| actual.next().is_some_and(|other| keys_match(key, other)))
         })
     })
 }
@@ -41,4 +95,39 @@ fn keys_match(one: &str, other: &str) -> bool {
             .iter()
             .zip(&other)
             .all(|(one, other)| one == other || *one == ID || *other == ID)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_equal_on_all_hosts() {
+        for (key, normalized) in [
+            ("HOST:4711:9f3a:workers", "{}:{}:{}:workers"),
+            ("resque:worker:HOST.example.com", "resque:worker:{}"),
+            ("beat:worker-HOST", "beat:{}"),
+            ("queue:laptops", "queue:laptops"),
+        ] {
+            for host in ["laptop", "ci-runner", "box7"] {
+                assert_eq!(without_ids(&key.replace("HOST", host), host), normalized);
+            }
+        }
+    }
+
+    #[test]
+    fn masks_data_without_digits() {
+        for part in ["ann@example.com", "deadbeef", "kQzXbTwPaLmRvNcY", "\u{1}x"] {
+            assert_eq!(without_ids(&format!("lock:{part}"), ""), "lock:{}");
+        }
+        assert_eq!(without_ids("q:SendWelcomeEmail", ""), "q:SendWelcomeEmail");
+    }
+
+    #[test]
+    fn ignores_number_of_keys_and_order_of_queues() {
+        assert_eq!(normalize("DEL", ["job:1", "job:2"]), "DEL job:{}");
+        let pop = normalize("BRPOP", ["low", "high"]);
+        assert_eq!(pop, normalize("BRPOP", ["high", "low"]));
+        assert!(contains_all(&["BRPOP low".to_owned()], &[pop]));
+    }
 }

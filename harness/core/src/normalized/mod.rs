@@ -83,30 +83,6 @@ impl NormalizedCall {
         names.dedup();
         names
     }
-
-    /// Returns whether the call inserts into, updates or deletes from `table` in any schema. A
-    /// `database:` or `schema.` prefix on `table` is ignored.
-    pub fn writes_to(&self, table: &str) -> bool {
-        let (Signature::Statements(text) | Signature::Commit(text)) = &self.signature else {
-            return false;
-        };
-        let table = table.rsplit([':', '.']).next().unwrap_or(table);
-        let tokens = tokens(text);
-        let words: Vec<&str> = tokens
-            .iter()
-            .map(String::as_str)
-            .filter(|word| *word != "only")
-            .collect();
-        (0..words.len()).any(|at| match &words[at..] {
-            ["insert" | "merge", "into", target @ ..]
-            | ["delete", "from", target @ ..]
-            | ["update" | "copy", target @ ..] => match target {
-                [_, ".", name, ..] | [name, ..] => name.eq_ignore_ascii_case(table),
-                [] => false,
-            },
-            _ => false,
-        })
-    }
 }
 
 impl fmt::Display for NormalizedCall {
@@ -184,17 +160,5 @@ mod tests {
         ] {
             assert!(!has_call(&tokens(sql)), "{sql}");
         }
-    }
-
-    #[test]
-    fn writes_only_to_target_table() {
-        let call = NormalizedCall {
-            dependency: "books".into(),
-            signature: Signature::Commit(
-                "update only bank.a set x = ?; insert into b select x from c".into(),
-            ),
-        };
-        let writes = ["a", "b", "c", "bank"].map(|table| call.writes_to(table));
-        assert_eq!(writes, [true, true, false, false]);
     }
 }

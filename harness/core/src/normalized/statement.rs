@@ -80,61 +80,74 @@ pub(crate) fn canonical(mut tokens: Vec<String>) -> Vec<String> {
 /// Replaces the name of a savepoint, prepared statement or cursor with `?`, because database
 /// drivers often generate these names.
 fn mask_generated_names(tokens: &mut [String]) {
-    let verb = tokens.first().cloned().unwrap_or_default();
-    if ![
-        "savepoint",
-        "release",
-        "rollback",
-        "deallocate",
-        "fetch",
-        "close",
-        "declare",
-    ]
-    .contains(&verb.as_str())
-    {
-        return;
-    }
-    let keywords = ["savepoint", "to", "all", "work", "transaction", "prepare"];
-    let name = tokens
-        .iter()
-        .skip(1)
-        .position(|token| !keywords.contains(&token.as_str()));
-    if let Some(name) = name {
-        VALUE.clone_into(&mut tokens[name + 1]);
-    }
+    let words: Vec<&str> = tokens.iter().map(String::as_str).collect();
+    let name = match words.as_slice() {
+        [.., "all" | "savepoint" | "to" | "from" | "in"] | ["prepare", "transaction", ..] => return,
+        ["declare" | "prepare" | "execute", _, ..] => 1,
+        [
+            "savepoint" | "release" | "deallocate" | "fetch" | "move" | "close",
+            _,
+            ..,
+        ]
+        | ["rollback", "to", ..]
+        | ["rollback", _, "to", ..] => words.len() - 1,
+        _ => {
+            let cursor = |it: &[&str]| it[..3] == ["where", "current", "of"];
+            let Some(at) = words.windows(4).position(cursor) else {
+                return;
+            };
+            at + 3
+        }
+    };
+    VALUE.clone_into(&mut tokens[name]);
 }
 
-/// Collapses `in (?, ?, ?)` to `in (?)`, and `values (?, ?), (?, ?)` to `values (?, ?)`.
+/// Keeps only the first row of a `values` list, and removes repeated elements from `in` lists and
+/// arrays. For example, `in (?::uuid, ?::uuid)` becomes `in (?::uuid)`.
 fn collapse_lists(tokens: &[String]) -> Vec<String> {
     let mut collapsed: Vec<String> = Vec::with_capacity(tokens.len());
     let mut at = 0;
     while at < tokens.len() {
-        let after_in = collapsed.last().is_some_and(|token| token == "in");
-        let end = (tokens[at] == "(").then(|| closing(tokens, at)).flatten();
-        if let (true, Some(end)) = (after_in, end)
-            && tokens[at + 1..end]
-                .iter()
-                .all(|token| token == VALUE || token == ",")
-        {
-            collapsed.extend(["(", VALUE, ")"].map(str::to_owned));
-            at = end + 1;
+        let word = tokens[at].as_str();
+        collapsed.push(word.to_owned());
+        at += 1;
+        let is_list = matches!(
+            (word, tokens.get(at).map(String::as_str)),
+            ("in" | "values", Some("(")) | ("array", Some("["))
+        );
+        let Some(end) = is_list.then(|| closing(tokens, at)).flatten() else {
             continue;
+        };
+        let mut inner = collapse_lists(&tokens[at + 1..end]);
+        if word != "values" {
+            inner = distinct_elements(&inner);
         }
         collapsed.push(tokens[at].clone());
-        at += 1;
-        if collapsed.last().is_some_and(|token| token == "values")
-            && let Some(end) = group_end(tokens, at)
+        collapsed.extend(inner);
+        collapsed.push(tokens[end].clone());
+        at = end + 1;
+        while word == "values"
+            && tokens.get(at).is_some_and(|token| token == ",")
+            && let Some(end) = group_end(tokens, at + 1)
         {
-            collapsed.extend_from_slice(&tokens[at..=end]);
             at = end + 1;
-            while tokens.get(at).is_some_and(|token| token == ",")
-                && let Some(end) = group_end(tokens, at + 1)
-            {
-                at = end + 1;
-            }
         }
     }
     collapsed
+}
+
+/// Removes consecutive equal elements from a list. `null`, `true` and `false` count as values.
+fn distinct_elements(list: &[String]) -> Vec<String> {
+    let mut elements = split_list(list);
+    for element in &mut elements {
+        if let [only] = element.as_mut_slice()
+            && ["null", "true", "false"].contains(&only.as_str())
+        {
+            VALUE.clone_into(only);
+        }
+    }
+    elements.dedup();
+    join_list(&elements)
 }
 
 /// Returns the index of the matching `)`, if the token at `at` is `(`.
@@ -148,8 +161,8 @@ fn closing(tokens: &[String], at: usize) -> Option<usize> {
     let mut depth = 0_usize;
     for (index, token) in tokens.iter().enumerate().skip(at) {
         match token.as_str() {
-            "(" => depth += 1,
-            ")" => {
+            "(" | "[" => depth += 1,
+            ")" | "]" => {
                 depth = depth.checked_sub(1)?;
                 if depth == 0 {
                     return Some(index);
@@ -257,4 +270,58 @@ fn sort_between(tokens: &[String], word: &str, ends: &[&str]) -> Vec<String> {
         at = end;
     }
     sorted
+}
+
+#[cfg(test)]
+mod tests {
+    use super::normalize;
+
+    #[test]
+    fn masks_generated_names() {
+        for (sql, normalized) in [
+            (r#"SAVEPOINT "s1403_x1""#, "savepoint ?"),
+            (r#"RELEASE SAVEPOINT "s1403_x1""#, "release savepoint ?"),
+            (
+                "ROLLBACK WORK TO SAVEPOINT sp1",
+                "rollback work to savepoint ?",
+            ),
+            ("ROLLBACK AND CHAIN", "rollback and chain"),
+            (
+                "DECLARE c1 CURSOR FOR SELECT 1",
+                "declare ? cursor for select ?",
+            ),
+            (
+                r#"FETCH FORWARD 100 FROM "_curs_7""#,
+                "fetch forward ? from ?",
+            ),
+            ("MOVE ALL IN c1", "move all in ?"),
+            ("CLOSE c1", "close ?"),
+            (
+                "DELETE FROM t WHERE CURRENT OF c1",
+                "delete from t where current of ?",
+            ),
+            ("PREPARE p1 AS SELECT 1", "prepare ? as select ?"),
+            ("EXECUTE p1 (7)", "execute ? (?)"),
+            ("DEALLOCATE PREPARE p1", "deallocate prepare ?"),
+            ("DEALLOCATE ALL", "deallocate all"),
+        ] {
+            assert_eq!(normalize(sql), normalized);
+            assert_eq!(normalize(normalized), normalized);
+        }
+    }
+
+    #[test]
+    fn ignores_list_lengths_and_comments() {
+        for (one, other) in [
+            ("a in (1)", "a in (1, -2, null)"),
+            ("a in ($1::uuid)", "a in ($1::uuid, $2::uuid)"),
+            ("(a, b) in ((1, 2))", "(a, b) in ((1, 2), (3, 4))"),
+            ("a = any(array[1])", "a = any(array[1, 2])"),
+            ("a in (values (1))", "a in (values (1), (2))"),
+            ("values (1, array[2])", "values (1, array[2, 3]), (4, null)"),
+            ("select 1", "/* job:7 */ select 1 -- trace"),
+        ] {
+            assert_eq!(normalize(one), normalize(other));
+        }
+    }
 }

@@ -32,6 +32,8 @@ pub(crate) struct ArmedFault {
     pub(crate) phase: Phase,
     /// The phase for which a timer has been started.
     pub(crate) timer_phase: Option<Phase>,
+    /// The reason why the server that this fault killed could not be restarted.
+    pub(crate) restart_error: Option<String>,
     /// The targeted messages. This is a set because a scenario can target thousands of messages.
     targets: FxHashSet<MessageName>,
     /// The number of hits counted for a [`Trigger::StageReached`] in the current phase.
@@ -86,6 +88,7 @@ impl Faults {
                 Phase::Active
             },
             timer_phase: None,
+            restart_error: None,
             trigger_hits: 0,
             hits: BTreeMap::new(),
             invocations: BTreeMap::new(),
@@ -154,6 +157,27 @@ impl Faults {
     pub(crate) fn refuses(&self, from: &Incarnation, to: &DependencyName) -> bool {
         self.outages()
             .any(|(armed, calls)| armed.refuses_connections() && calls.matches_route(from, to))
+    }
+
+    /// Returns the active outage that holds all traffic between a process and a dependency.
+    ///
+    /// An outage that ends after N calls holds only requests. It could never end otherwise, because
+    /// a client that cannot log in makes no calls.
+    pub(crate) fn total_hang(&self, from: &Incarnation, to: &DependencyName) -> Option<FaultId> {
+        let found = self.outages().find(|(armed, calls)| {
+            let Fault {
+                effect,
+                scope,
+                until,
+                ..
+            } = &armed.fault;
+            armed.is_active()
+                && *effect == Effect::Hang
+                && scope.is_whole_dependency()
+                && calls.matches_route(from, to)
+                && !until.iter().any(|end| matches!(end, Trigger::Calls(_)))
+        });
+        found.map(|(armed, _)| armed.id)
     }
 
     /// Returns whether a dependency's server is down, so that even the harness cannot query it.

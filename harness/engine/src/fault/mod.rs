@@ -110,6 +110,7 @@ impl fmt::Display for Fault {
             }
             Point::Network(_) => write!(f, "{point} {effect}")?,
             Point::Call { .. } => write!(f, "{effect} {point} of {messages}, {times}")?,
+            Point::Exact { .. } => write!(f, "{effect} {point}, {times}")?,
             Point::Submission if *messages == MessageFilter::Any => {
                 write!(f, "{effect} at {point}, {times}")?;
             }

@@ -2,9 +2,10 @@
 
 use std::fmt;
 
-use rehearsal_core::call::Side;
-use rehearsal_core::ids::{DependencyName, Incarnation, RoleName, StageName};
+use rehearsal_core::call::{ReplyKind, Side};
+use rehearsal_core::ids::{DependencyName, FaultId, Incarnation, RoleName, StageName};
 use rehearsal_core::message_filter::MessageFilter;
+use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_manifest::protocol::CallPattern;
 
 use super::Times;
@@ -35,6 +36,17 @@ pub enum Point {
         instance: Option<u32>,
         side: Side,
         pattern: CallPattern,
+    },
+    /// One side of a normalized call, whichever message the call belongs to.
+    Exact {
+        role: RoleName,
+        call: NormalizedCall,
+        /// The kind of reply after which the fault is injected. `None` injects it before the call.
+        reply: Option<ReplyKind>,
+        /// Calls with these [values](crate::rehearsal::SurveyedCall::values) do not count.
+        except: Vec<u64>,
+        /// Calls count only once this other fault has been triggered.
+        after: Option<FaultId>,
     },
     /// The client's submission of a message.
     Submission,
@@ -154,6 +166,12 @@ impl fmt::Display for Point {
                     Some(instance) => write!(f, "-{instance}"),
                     None => Ok(()),
                 }
+            }
+            Self::Exact {
+                role, call, reply, ..
+            } => {
+                let side = if reply.is_some() { "after" } else { "before" };
+                write!(f, "{side} \"{call}\" by the {role}")
             }
             Self::Submission => write!(f, "the submission"),
             Self::Dependency(calls) => write!(f, "{}", calls.dependency),

@@ -12,6 +12,8 @@ pub enum Times {
     First(u32),
     /// Only the Nth hit.
     Nth(u32),
+    /// The Nth hit and all later ones.
+    From(u32),
     /// The hits with these numbers.
     Among(BTreeSet<u32>),
 }
@@ -23,6 +25,7 @@ impl Times {
             Self::Every => true,
             Self::First(count) => number <= *count,
             Self::Nth(nth) => number == *nth,
+            Self::From(nth) => number >= *nth,
             Self::Among(numbers) => numbers.contains(&number),
         }
     }
@@ -31,7 +34,7 @@ impl Times {
     /// inconclusive.
     pub fn required_confirmations(&self) -> u32 {
         match self {
-            Self::Every | Self::Nth(_) => 1,
+            Self::Every | Self::Nth(_) | Self::From(_) => 1,
             Self::First(count) => *count,
             Self::Among(numbers) => u32::try_from(numbers.len()).unwrap_or(u32::MAX),
         }
@@ -40,7 +43,7 @@ impl Times {
     /// Returns whether no further hit will be selected after the first `hits` hits.
     pub fn is_exhausted(&self, hits: u32) -> bool {
         match self {
-            Self::Every => false,
+            Self::Every | Self::From(_) => false,
             Self::First(count) | Self::Nth(count) => hits >= *count,
             Self::Among(numbers) => numbers.last().is_none_or(|last| hits >= *last),
         }
@@ -54,6 +57,7 @@ impl fmt::Display for Times {
             Self::First(1) => write!(f, "the first time"),
             Self::First(count) => write!(f, "the first {count} times"),
             Self::Nth(number) => write!(f, "on hit {number}"),
+            Self::From(number) => write!(f, "from hit {number} on"),
             Self::Among(numbers) => {
                 let numbers: Vec<String> = numbers.iter().map(ToString::to_string).collect();
                 write!(f, "on hits {}", numbers.join(", "))

@@ -4,6 +4,7 @@
 //! have exited, the harness checks that each of those ports belonged to a proxy.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rehearsal_checker::history::Event;
 use rehearsal_proxy::dependency::UndeclaredQueue;
@@ -18,6 +19,7 @@ pub(super) struct BypassAudit {
     environment: Arc<Environment>,
     coordinator: Coordinator,
     dependencies: Arc<Dependencies>,
+    has_checked: AtomicBool,
 }
 
 impl BypassAudit {
@@ -26,11 +28,16 @@ impl BypassAudit {
             environment: Arc::clone(&resources.environment),
             coordinator: resources.coordinator.clone(),
             dependencies: Arc::clone(&resources.dependencies),
+            has_checked: AtomicBool::new(false),
         }
     }
 
-    /// Records a harness error for each dependency that was reached without a proxy.
+    /// Records a harness error for each dependency that was reached without a proxy. Only the
+    /// first call checks.
     pub(super) async fn record_bypasses(&self) {
+        if self.has_checked.swap(true, Ordering::Relaxed) {
+            return;
+        }
         for (name, provided) in &self.dependencies.provided {
             let reason = match provided.clients().await {
                 Ok(Some(client_ports)) => {

@@ -215,9 +215,13 @@ impl Client {
             .request(method, format!("http://{address}{path}"))
             .timeout(self.timeout.unwrap_or_else(|| self.default_timeout()))
             .header("content-type", "application/json");
+        let mut sent_text = format!("{path} {body}");
         for (name, value) in &submit.headers {
             match value.render(&lookup) {
-                Ok(value) => request = request.header(name, value),
+                Ok(value) => {
+                    sent_text += &value;
+                    request = request.header(name, value);
+                }
                 Err(source) => return Err(placeholder_error(&submit.role, source)),
             }
         }
@@ -228,7 +232,10 @@ impl Client {
             }
         };
         Ok(match sent {
-            Ok(response) => parse_response(&submit.job, path, response).await,
+            Ok(response) => {
+                let default_job = default_job(&submission.key, &sent_text);
+                parse_response(submit.job.as_ref(), default_job, path, response).await
+            }
             Err(reason) => ClientResponse::no_reply(reason),
         })
     }
@@ -266,9 +273,7 @@ impl Client {
         }
     }
 
-    /// Submits a message by sending it straight to a queue. The value of `${message.key}` serves as
-    /// the job ID. If the body contains `${message.uuid}` but not `${message.key}`, the UUID is the
-    /// job ID instead.
+    /// Submits a message by sending it straight to a queue.
     async fn send_to_queue(
         &self,
         put: &SubmitToQueue,
@@ -291,11 +296,9 @@ impl Client {
         self.coordinator
             .messages()
             .record_put(&submission.content, &queue_messages);
-        let (key, uuid) = (key_of(&submission.key), uuid_of(&submission.key));
-        let is_uuid = body.contains(&uuid) && !body.contains(&key);
         Ok(ClientResponse {
             status: None,
-            job: Some(if is_uuid { uuid } else { key }),
+            job: Some(default_job(&submission.key, &body)),
             description: format!("sent {message_id} to {}", put.queue),
         })
     }
@@ -350,6 +353,14 @@ impl Client {
     }
 }
 
+/// Returns the job ID of a message for which the system returns none. This is the message's key, or
+/// its UUID if the submitted text contains only the UUID.
+fn default_job(message: &MessageName, submitted: &str) -> String {
+    let (key, uuid) = (key_of(message), uuid_of(message));
+    let is_uuid = submitted.contains(&uuid) && !submitted.contains(&key);
+    if is_uuid { uuid } else { key }
+}
+
 /// Serializes JSON with the keys of every object in reverse order.
 fn reversed(value: &Value) -> String {
     match value {
@@ -400,7 +411,8 @@ pub(super) fn root_cause(error: &dyn std::error::Error) -> String {
 }
 
 async fn parse_response(
-    job: &Selector,
+    selector: Option<&Selector>,
+    default_job: String,
     path: String,
     response: reqwest::Response,
 ) -> ClientResponse {
@@ -417,10 +429,11 @@ async fn parse_response(
         Err(error) => return ClientResponse::no_reply(root_cause(&error)),
     };
     let text = String::from_utf8_lossy(&body).into_owned();
-    let job = status
-        .is_success()
-        .then(|| job_in_reply(job, path, headers.into(), body))
-        .flatten();
+    let job = match selector {
+        Some(selector) if status.is_success() => job_in_reply(selector, path, headers.into(), body),
+        None if status.is_success() || status.is_redirection() => Some(default_job),
+        _ => None,
+    };
     let text = match &job {
         None if status.is_success() => {
             format!(
@@ -439,6 +452,15 @@ async fn parse_response(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn default_job_is_the_submitted_id() {
+        let message = MessageName::from("M1");
+        let (key, uuid) = (key_of(&message), uuid_of(&message));
+        assert_eq!(default_job(&message, "/orders {}"), key);
+        assert_eq!(default_job(&message, &format!("/orders/{uuid}")), uuid);
+        assert_eq!(default_job(&message, &format!("{uuid} {key}")), key);
+    }
 
     #[test]
     fn reversed_json_is_equivalent() {

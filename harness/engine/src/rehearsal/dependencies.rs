@@ -6,19 +6,27 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
+use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::redact::{Source, redactor};
 use rehearsal_manifest::Manifest;
 use rehearsal_proxy::dependency::stub::Stub;
 use rehearsal_proxy::dependency::{
     Expiry, MessageTimer, QueryFailure, QueueCounts, QueueFailure, Queues, RedriveStep,
-    SqlDatabase, TableContents,
+    SqlDatabase, StoredWork, TableContents,
 };
 use serde_json::{Map, Value};
 
+use super::external_requests::ExternalRequests;
+use super::scratch::Scratch;
 use crate::encryption::Encryption;
 use crate::servers::ProvisionedDependency;
+
+/// How long a restarted server may take to load its data.
+const ANSWER_TIMEOUT: Duration = Duration::from_mins(1);
+const PING_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A failed request from the harness to a dependency.
 #[derive(Debug, thiserror::Error)]
@@ -39,6 +47,12 @@ pub enum DependencyError {
         query: String,
         expected: &'static str,
         actual: String,
+    },
+    /// The server is down, or the system has locked a table. Both can be temporary.
+    #[error("cannot read the state of `{dependency}`: {reason}")]
+    State {
+        dependency: DependencyName,
+        reason: String,
     },
     #[error("{action} on queue `{queue}` of `{dependency}` failed: {reason}")]
     Queue {
@@ -75,6 +89,9 @@ pub(super) struct Dependencies {
     pub(super) settings: BTreeMap<String, String>,
     pub(super) manifest: Arc<Manifest>,
     pub(super) encryption: Arc<Encryption>,
+    pub(super) requests: ExternalRequests,
+    /// `None` if the manifest does not use `${scratch}`.
+    pub(super) scratch: Option<Scratch>,
 }
 
 impl Dependencies {
@@ -98,11 +115,22 @@ impl Dependencies {
         &self.settings
     }
 
+    /// Returns `settings` with the scratch directory mounted.
+    pub(super) fn container_settings(&self, settings: &ContainerSettings) -> ContainerSettings {
+        ContainerSettings {
+            scratch: self.scratch.as_ref().map(|it| it.path().to_owned()),
+            ..settings.clone()
+        }
+    }
+
     /// Removes everything that was created for the rehearsal. Returns the cleanup errors.
     pub(super) async fn release(&self) -> Vec<String> {
         let mut errors = Vec::new();
         for (name, provided) in &self.provided {
             errors.extend(provided.release(name).await);
+        }
+        if let Some(Err(error)) = self.scratch.as_ref().map(Scratch::remove) {
+            errors.push(format!("cannot remove the scratch directory: {error}"));
         }
         errors
     }
@@ -134,6 +162,20 @@ impl Dependencies {
             ((dependency.clone(), queue.to_owned()), server_name)
         });
         named.collect()
+    }
+
+    /// Waits until a restarted server answers requests. Returns the last error if it does not
+    /// answer in time.
+    pub(super) async fn wait_until_answering(&self, name: &DependencyName) -> Result<(), String> {
+        let mut reason = "no reply".to_owned();
+        let answering = async {
+            while let Err(error) = self.provided[name].lease.ping().await {
+                reason = error;
+                tokio::time::sleep(PING_INTERVAL).await;
+            }
+        };
+        let answered = tokio::time::timeout(ANSWER_TIMEOUT, answering).await;
+        answered.map_err(|_| format!("it did not answer within {ANSWER_TIMEOUT:?}: {reason}"))
     }
 
     /// Makes a delivery visible immediately, as if its visibility timeout had expired.
@@ -232,6 +274,16 @@ impl Dependencies {
     ) -> Result<QueueCounts, DependencyError> {
         let counted = self.queues(dependency).counts(queue).await;
         counted.map_err(|failure| queue_error(dependency, queue, failure))
+    }
+
+    /// See [`Queues::stored_work`]. `queue` is any queue of the dependency, for error messages.
+    pub(super) async fn stored_work(
+        &self,
+        dependency: &DependencyName,
+        queue: &str,
+    ) -> Result<Vec<StoredWork>, DependencyError> {
+        let found = self.queues(dependency).stored_work().await;
+        found.map_err(|failure| queue_error(dependency, queue, failure))
     }
 
     /// Returns how many seconds a message may stay invisible after its consumer exits. This is the

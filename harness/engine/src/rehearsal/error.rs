@@ -31,6 +31,13 @@ pub enum RehearsalError {
     /// The harness could not open the port on which it forwards connections to a process.
     #[error("cannot open a port for connections between processes: {0}")]
     Forwarder(std::io::Error),
+    #[error("cannot restart `{dependency}`: {reason}")]
+    Restart {
+        dependency: DependencyName,
+        reason: String,
+    },
+    #[error("cannot read the scratch directory: {0}")]
+    Scratch(std::io::Error),
     #[error("cannot start a thread to run the scenario: {0}")]
     Thread(std::io::Error),
     #[error("cannot start the stub for `{dependency}`: {source}")]

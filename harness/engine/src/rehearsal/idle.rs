@@ -5,6 +5,7 @@
 //! - No fault is in progress, the harness is not holding any call, and no live process has a
 //!   message in flight.
 //! - Each consumer has started to poll again since its last effect, and its queues are empty.
+//! - No delivered job is waiting in an undeclared place, such as a retry set.
 //! - Each timer has ticked since the last effect.
 //!
 //! An *effect* is an event that changes the state of a message: a queue operation, a write or a
@@ -12,7 +13,8 @@
 //! one run of that task. A timer's *backlog* is the number of items that it still has to process.
 //!
 //! An accepted message can be unfinished and yet in no queue. The wait continues while it could
-//! still finish, up to the time limit.
+//! still finish, up to the time limit. Without terminal states, no message ever finishes. The wait
+//! then ends when the processes make only routine calls, such as heartbeats.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,7 +35,6 @@ use super::error::RehearsalError;
 use super::idle_report::IdleReport;
 use super::not_idle::{IdleError, NotIdle, ProgressStatus, Reason};
 use super::observer::Observer;
-use super::plan::Plan;
 use super::process_error::ProcessError;
 use super::processes::Processes;
 use super::progress::Progress;
@@ -63,15 +64,11 @@ pub(super) struct IdleWaiter {
     backlog: Arc<BacklogProbe>,
     consumption: Arc<ConsumptionMode>,
     report: Arc<IdleReport>,
-    /// How long a process must only poll before it counts as idle. Applies after it deletes an
-    /// unfinished message, because it may still be working.
-    idle_after: Duration,
 }
 
 impl IdleWaiter {
     pub(super) fn new(
         resources: &Resources,
-        plan: &Plan,
         observer: Arc<Observer>,
         queues: Arc<QueueAdmin>,
         backlog: Arc<BacklogProbe>,
@@ -88,7 +85,6 @@ impl IdleWaiter {
             backlog,
             consumption,
             report,
-            idle_after: plan.idle_after().unwrap_or(CONSUMER_IDLE_AFTER),
         }
     }
 
@@ -134,7 +130,7 @@ impl IdleWaiter {
             self.coordinator
                 .history()
                 .read(|entries| progress.read(entries));
-            let start = progress.pending_start(&self.manifest);
+            let start = self.pending_start(&progress, &reasons);
             if start.is_some() || self.coordinator.outages().is_restarting() {
                 deadline = deadline.max((Instant::now() + timeout).min(max_start_deadline));
             }
@@ -182,6 +178,13 @@ impl IdleWaiter {
         }
     }
 
+    /// Returns the number of the `Started` history entry of a process that is still starting.
+    fn pending_start(&self, progress: &Progress, reasons: &[Reason]) -> Option<u64> {
+        let pending = self.coordinator.pending_work();
+        let starting = reasons.iter().filter_map(|it| pending.starting_process(it));
+        progress.pending_start(&self.manifest, &starting.collect::<Vec<_>>())
+    }
+
     /// Ends open long polls early if only a new poll is missing. `released` prevents ending the
     /// same poll twice.
     async fn release_stale_polls(
@@ -218,6 +221,9 @@ impl IdleWaiter {
         if reasons.is_empty() {
             reasons = self.unsettled_queues().await?;
         }
+        if reasons.is_empty() {
+            reasons = self.stored_work().await?;
+        }
         // Paused consumers do not poll, so messages may stay in their queues.
         if !reasons.is_empty() {
             let mut while_paused = self
@@ -235,16 +241,47 @@ impl IdleWaiter {
         Ok(reasons)
     }
 
+    /// Returns all pending work, except for consumers that have not polled again.
+    pub(super) async fn pending_work(&self) -> Result<Vec<Reason>, RehearsalError> {
+        if let Some(error) = self.processes.failure() {
+            return Err(ProcessError::Failed(error).into());
+        }
+        let starting = self.processes.starting();
+        let tracker = self.coordinator.pending_work();
+        let mut reasons = tracker.reasons_while_paused(&starting);
+        let (idle, _) = self.idle_timers(&reasons).await?;
+        reasons.retain(|reason| !idle.contains(reason));
+        reasons.extend(self.unsettled_queues().await?);
+        reasons.extend(self.stored_work().await?);
+        reasons.extend(self.backlogs(&mut Progress::new()).await?);
+        Ok(reasons)
+    }
+
     /// Returns whether an unfinished message is in no queue but may still finish. Either the
     /// message has not been enqueued yet, or a process has deleted it and is still working.
     fn has_message_in_transit(&self) -> bool {
+        let pending = self.coordinator.pending_work();
+        let has_terminal = !self.manifest.terminal.is_empty();
+        if !has_terminal && self.manifest.queues().next().is_none() {
+            // No message is ever enqueued. Timers show by their ticks that they have caught up.
+            let has_timers = self.manifest.background.iter().any(|it| it.call.is_some());
+            let idle_after = if has_timers {
+                TIMER_IDLE_AFTER
+            } else {
+                CONSUMER_IDLE_AFTER
+            };
+            let is_unsettled = self.observer.ledger(|it| !it.unsettled(None).is_empty());
+            return is_unsettled && pending.has_working_process(idle_after);
+        }
         let is_working = |process: &Incarnation| {
+            let is_idle = if has_terminal {
+                pending.is_idle_for(process, CONSUMER_IDLE_AFTER)
+            } else {
+                pending.is_routine_for(process, CONSUMER_IDLE_AFTER)
+            };
             self.coordinator.processes().is_registered(process)
                 && !self.coordinator.processes().is_left_suspended(process)
-                && !self
-                    .coordinator
-                    .pending_work()
-                    .is_idle_for(process, self.idle_after)
+                && !is_idle
         };
         self.observer.ledger(|ledger| {
             ledger.subscriber_accounts().any(|subscriber| {
@@ -352,7 +389,7 @@ impl IdleWaiter {
         Ok((idle, backlogs))
     }
 
-    async fn record_idle(&self) -> Result<(), RehearsalError> {
+    pub(super) async fn record_idle(&self) -> Result<(), RehearsalError> {
         if let Some(mode) = self.consumption.mode().await? {
             self.record_orphaned_attempts(&mode).await?;
             let configured = self.consumption.max_in_flight();
@@ -384,6 +421,23 @@ impl IdleWaiter {
             value: counts.values().sum(),
         });
         Ok(())
+    }
+
+    /// Returns a reason for each undeclared place that holds jobs. Skips dependencies that have no
+    /// live consumer.
+    async fn stored_work(&self) -> Result<Vec<Reason>, RehearsalError> {
+        let (pending, mut reasons) = (self.coordinator.pending_work(), Vec::new());
+        for (name, dependency) in &self.manifest.dependencies {
+            let mut queues = dependency.config.queues().into_iter();
+            let Some(queue) = queues.find(|queue| pending.has_consumer(name, queue)) else {
+                continue;
+            };
+            for work in self.dependencies.stored_work(name, queue).await? {
+                let dependency = name.clone();
+                reasons.push(Reason::Stored { dependency, work });
+            }
+        }
+        Ok(reasons)
     }
 
     /// Returns a reason for each non-empty queue that has a live consumer. Also includes non-empty

@@ -19,6 +19,7 @@ mod dependencies;
 mod durable;
 mod environment;
 mod error;
+mod external_requests;
 mod forwarders;
 mod idle;
 mod idle_report;
@@ -35,9 +36,11 @@ mod processes;
 mod progress;
 mod queue_admin;
 mod resources;
+mod scratch;
 mod services;
 mod settling;
 mod snapshot;
+mod state;
 mod tracking;
 mod wiring;
 
@@ -48,7 +51,10 @@ use std::sync::Arc;
 use nix::sys::signal::Signal;
 use rehearsal_checker::check::{CheckResult, Evidence, Ledger, check_with_ledger};
 use rehearsal_checker::history::{Conclusion, Event, History, SCHEMA};
+use rehearsal_checker::timeline::Record;
+use rehearsal_core::excerpt::TIMELINE_FILE;
 use rehearsal_core::ids::{DependencyName, FaultId, Incarnation, MessageName, RoleName, StageName};
+use rehearsal_core::state::Store;
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::CallPattern;
 
@@ -59,6 +65,7 @@ use self::consumption::ConsumptionMode;
 use self::coordinator::{Coordinator, CoordinatorSlot, Injector};
 use self::dependencies::Dependencies;
 use self::durable::DurableReader;
+use self::external_requests::ExternalRequests;
 use self::forwarders::{Forwarders, RunningForwarders};
 use self::idle::IdleWaiter;
 use self::idle_report::IdleReport;
@@ -75,7 +82,7 @@ use crate::fault::Fault;
 pub use client::{ClientResponse, Submission, SubmissionRequest};
 pub use error::{BacklogError, RehearsalError};
 
-pub use coordinator::{ExpireError, RecordedCall, SurveyedCall};
+pub use coordinator::{AnsweredCall, ExpireError, Hit, RecordedCall, SurveyedCall};
 pub use correlation::search;
 pub use dependencies::DependencyError;
 pub use durable::{DurableState, Row, Write};
@@ -170,12 +177,30 @@ impl Rehearsal {
         let forwarders = forwarders.map_err(RehearsalError::Forwarder)?;
         let mut settings = plan.settings(&manifest);
         settings.extend(forwarders.values().map_err(RehearsalError::Forwarder)?);
-        let stubs =
-            services::start_stubs(&manifest, &settings, &contents, &coordinator_slot).await?;
-        let observed_services =
-            services::observed_services(&manifest, &settings, &contents, &coordinator_slot)
-                .map_err(|(dependency, source)| RehearsalError::Stub { dependency, source })?;
-        let dependencies = environment.provision(plan, settings, stubs).await?;
+        let requests = if plan.is_surveyed() {
+            ExternalRequests::collecting(&manifest)
+        } else {
+            ExternalRequests::default()
+        };
+        let stubs = services::start_stubs(
+            &manifest,
+            &settings,
+            &contents,
+            &coordinator_slot,
+            &requests,
+        )
+        .await?;
+        let observed_services = services::observed_services(
+            &manifest,
+            &settings,
+            &contents,
+            &coordinator_slot,
+            &requests,
+        )
+        .map_err(|(dependency, source)| RehearsalError::Stub { dependency, source })?;
+        let dependencies = environment
+            .provision(plan, settings, stubs, requests)
+            .await?;
         let dependencies = Arc::new(dependencies);
         let queue_names = dependencies.queue_names();
         let coordinator = Coordinator::new(Arc::clone(&manifest), history, queue_names);
@@ -236,7 +261,6 @@ impl Rehearsal {
         let report = Arc::new(IdleReport::new(&resources));
         let idle = IdleWaiter::new(
             &resources,
-            plan,
             Arc::clone(&observer),
             Arc::clone(&queues),
             Arc::clone(&backlog),
@@ -316,7 +340,7 @@ impl Rehearsal {
     }
 
     /// Registers a fault in the running deployment.
-    pub fn arm(&mut self, fault: Fault) -> FaultId {
+    pub fn arm(&self, fault: Fault) -> FaultId {
         self.coordinator.faults().arm(fault)
     }
 
@@ -331,6 +355,27 @@ impl Rehearsal {
         query: &str,
     ) -> Result<Vec<serde_json::Value>, RehearsalError> {
         Ok(self.dependencies.select(database, query).await?)
+    }
+
+    /// Reads all durable state without disturbing the system. Requests to external services are
+    /// included only if [`Plan::enable_survey`] was called.
+    ///
+    /// # Errors
+    /// Fails with [`DependencyError::State`] if a server is down, or if the system holds an
+    /// exclusive lock on a table. A later call can then succeed.
+    pub async fn state(&self) -> Result<Vec<Store>, RehearsalError> {
+        state::read(&self.dependencies).await
+    }
+
+    /// Returns the direct URL of each database, broker and queue, and the scratch directory. Each
+    /// is paired with the name of its placeholder. The URLs include passwords.
+    pub fn addresses(&self) -> Vec<(String, String)> {
+        state::addresses(&self.dependencies)
+    }
+
+    /// Checks the connections so far. A later connection that bypasses the proxies is not an error.
+    pub async fn allow_direct_connections(&self) {
+        self.audit.record_bypasses().await;
     }
 
     /// Disables every fault except outages and partitions.
@@ -407,16 +452,51 @@ impl Rehearsal {
         tracing::info!(history = %self.history().path().display(), "rehearsal ended");
     }
 
-    /// Returns every call in normalized form. The list may be empty unless [`Plan::enable_survey`]
-    /// was called.
-    pub fn survey(&self) -> Vec<SurveyedCall> {
-        self.coordinator.call_survey().calls()
+    /// Returns the calls that got a reply, in the order of the replies, except for the first
+    /// `skip`. Requires [`Plan::enable_survey`].
+    pub fn answered_calls(&self, skip: usize) -> Vec<AnsweredCall> {
+        self.coordinator.call_survey().answered(skip)
     }
 
-    /// Returns whether unconfirmed faults remain and all are optional. Outages and partitions are
-    /// ignored.
-    pub fn has_only_optional_unconfirmed(&self) -> bool {
-        self.coordinator.log().has_only_optional_unconfirmed()
+    /// Returns the calls that are waiting for a reply. Requires [`Plan::enable_survey`].
+    pub fn open_calls(&self) -> Vec<SurveyedCall> {
+        self.coordinator.call_survey().open()
+    }
+
+    /// Returns the calls at which a fault with a [`crate::fault::Point::Exact`] was triggered.
+    pub fn hits(&self, fault: FaultId) -> Vec<Hit> {
+        self.coordinator.call_survey().hits(fault)
+    }
+
+    /// Ends one fault.
+    pub fn disarm(&self, fault: FaultId) {
+        self.coordinator.faults().deactivate(fault);
+    }
+
+    /// Returns the running incarnations of all roles.
+    pub fn incarnations(&self) -> Vec<Incarnation> {
+        let roles = self.manifest.processes.keys();
+        roles
+            .flat_map(|role| self.processes.running(role, None))
+            .collect()
+    }
+
+    /// Returns the work that is pending now. Unlike [`Self::wait_until_idle`], this does not check
+    /// that consumers have polled again.
+    ///
+    /// # Errors
+    /// Fails if a process cannot be restarted, or if a request to a dependency fails.
+    pub async fn pending_work(&self) -> Result<Vec<Reason>, RehearsalError> {
+        self.idle.pending_work().await
+    }
+
+    /// Records that the system is idle, and counts the totals for the checker.
+    ///
+    /// # Errors
+    /// Fails if a total cannot be computed.
+    pub async fn record_idle(&self) -> Result<(), RehearsalError> {
+        self.idle.record_idle().await?;
+        self.accounting.take_snapshot().await.map(drop)
     }
 
     /// Returns every call with its reply, and a map from each known ID to its message. The list of
@@ -450,7 +530,7 @@ impl Rehearsal {
     }
 
     /// Allows a process to exit on its own from now on.
-    pub fn expect_exit(&mut self, exit: ExpectedExit) {
+    pub fn expect_exit(&self, exit: ExpectedExit) {
         self.coordinator.processes().expect_exit(exit);
     }
 
@@ -489,6 +569,36 @@ impl Rehearsal {
             .faults()
             .end_outages(Some(dependency))
             .await
+    }
+
+    /// Waits until the outages of a dependency have ended by themselves and it answers again.
+    /// Returns `false` immediately if it never had an outage, or has one without an end condition.
+    pub async fn wait_for_end_of_outages(&self, dependency: &DependencyName) -> bool {
+        self.coordinator
+            .outages()
+            .wait_until_ended(dependency)
+            .await
+    }
+
+    /// Crashes the server of a dependency, restarts it immediately, and waits until it answers
+    /// again. All connections to the server break. Data that the server acknowledged as durable
+    /// survives. The history records the crash as a confirmed fault.
+    ///
+    /// # Errors
+    /// Fails if [`Plan::prepare_restart`] was not called, or if the server does not come back.
+    pub async fn restart_dependency(&self, name: &DependencyName) -> Result<(), RehearsalError> {
+        let restarted = self.coordinator.faults().restart_server(name).await;
+        restarted.map_err(|reason| RehearsalError::Restart {
+            dependency: name.clone(),
+            reason,
+        })
+    }
+
+    /// Ends the lease of every unsettled delivery to a running process. Returns how many of the
+    /// messages became available to other consumers. Skips messages on queues without leases, and
+    /// rows that an open transaction has locked.
+    pub async fn expire_deliveries(&self, owner: &Incarnation) -> usize {
+        self.coordinator.redelivery().expire_held_by(owner).await
     }
 
     /// Returns whether a dependency has a server that no other rehearsal uses.
@@ -658,11 +768,6 @@ impl Rehearsal {
         self.coordinator.messages().delivered_body(message)
     }
 
-    /// Returns whether a non-optional fault has not been triggered yet.
-    pub fn has_untriggered_fault(&self) -> bool {
-        self.coordinator.log().has_untriggered_fault()
-    }
-
     /// Waits for the observation period (`limits.observe`). This gives background tasks time to
     /// run, even those that the manifest does not declare.
     ///
@@ -671,8 +776,11 @@ impl Rehearsal {
     pub async fn wait_observation_period(&self) {
         let period = self.manifest.limits.observe;
         let mut changes = self.coordinator.history().watch();
-        let triggered =
-            async { while self.has_untriggered_fault() && changes.changed().await.is_ok() {} };
+        let triggered = async {
+            while self.coordinator.log().has_untriggered_fault() && changes.changed().await.is_ok()
+            {
+            }
+        };
         // Ignore the timeout. If a fault is never triggered, the checker reports that later.
         let _ = tokio::time::timeout(period.saturating_mul(2), triggered).await;
         tokio::time::sleep(period).await;
@@ -687,6 +795,28 @@ impl Rehearsal {
     /// Calls `f` with the history so far and the [`Ledger`] that summarizes it.
     pub fn with_ledger<T>(&self, f: impl FnOnce(Evidence<'_>, &Ledger) -> T) -> T {
         self.observer.with_ledger(f)
+    }
+
+    /// Writes the timeline for the HTML report next to the history. A `detailed` timeline also has
+    /// the calls and the output of the processes. `cited` lists the entries that it must include.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be written.
+    pub fn write_timeline(&self, detailed: bool, cited: &[u64]) -> std::io::Result<()> {
+        let history = self.history().path();
+        let record = if detailed {
+            let processes = history.with_file_name("processes");
+            let logs = std::fs::read_dir(&processes)
+                .into_iter()
+                .flatten()
+                .flatten();
+            logs.for_each(|log| rehearsal_process::flush_log(&log.path()));
+            self.with_ledger(|evidence, ledger| Record::with_calls(evidence, ledger, cited))
+                .with_output(&processes)
+        } else {
+            self.with_ledger(Record::without_calls)
+        };
+        std::fs::write(history.with_file_name(TIMELINE_FILE), record.to_gzip()?)
     }
 
     /// Returns the job ID that the client received for a message. If the client received none,

@@ -9,6 +9,11 @@ use std::fmt;
 use std::time::Duration;
 
 use rehearsal_core::ids::{Caller, DependencyName, Incarnation, MessageName, RoleName};
+use rehearsal_core::text::plural;
+use rehearsal_proxy::dependency::StoredWork;
+
+/// How long a scheduled job may be overdue before the system counts as stuck.
+const MAX_OVERDUE_SECONDS: i64 = 30;
 
 /// One piece of pending work that keeps the system from being idle.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,6 +80,12 @@ pub enum Reason {
         queue: String,
         count: i64,
     },
+    /// Delivered jobs are waiting in a place that the manifest does not declare, such as a retry
+    /// set.
+    Stored {
+        dependency: DependencyName,
+        work: StoredWork,
+    },
     /// The manifest's `settle` time has not passed since the last effect.
     Settling { duration: Duration },
     /// The process that reports a timer's backlog is unreachable.
@@ -87,6 +98,13 @@ impl Reason {
     /// Returns whether the cause is a fault that the scenario injected.
     pub fn is_caused_by_fault(&self) -> bool {
         matches!(self, Self::Held { .. } | Self::FaultInProgress { .. })
+    }
+
+    /// Returns whether the system has scheduled the work for a later time. A job that has just
+    /// become due also counts, because a scheduler checks for such jobs only at intervals.
+    pub fn is_scheduled(&self) -> bool {
+        matches!(self, Self::Stored { work, .. }
+            if work.due_in_seconds.is_some_and(|seconds| seconds > -MAX_OVERDUE_SECONDS))
     }
 
     /// Returns whether the reason suggests a mistake in the manifest. This is the case if the
@@ -145,12 +163,8 @@ impl fmt::Display for Reason {
                     "the background task of {incarnation} ({call}) has not completed a run \
                      since the system last worked on a message"
                 )?;
-                if !observed_before {
-                    f.write_str(
-                        ", and its call was never observed; check `background` in the manifest",
-                    )?;
-                }
-                Ok(())
+                let hint = ", and its call was never observed; check `background` in the manifest";
+                f.write_str(if *observed_before { "" } else { hint })
             }
             Self::Queue {
                 dependency,
@@ -173,6 +187,7 @@ impl fmt::Display for Reason {
                  consumer; add it to a process's `consumes`, or set `consumed: false` on the \
                  queue"
             ),
+            Self::Stored { dependency, work } => write_stored(f, dependency, work),
             Self::Settling { duration } => write!(
                 f,
                 "the system last worked on a message less than {} ago (`settle` in the manifest)",
@@ -184,6 +199,20 @@ impl fmt::Display for Reason {
             ),
             Self::Backlog { role, waiting } => write!(f, "the {role} has a backlog of {waiting}"),
         }
+    }
+}
+
+fn write_stored(
+    f: &mut fmt::Formatter<'_>,
+    dependency: &DependencyName,
+    work: &StoredWork,
+) -> fmt::Result {
+    let jobs = plural(work.count, "job");
+    write!(f, "`{}` in {dependency} still holds {jobs}", work.location)?;
+    match work.due_in_seconds {
+        Some(seconds @ 0..) => write!(f, ", due in {seconds} s"),
+        Some(seconds) => write!(f, ", overdue by {} s", -seconds),
+        None => Ok(()),
     }
 }
 
@@ -313,16 +342,21 @@ pub(super) fn describe_active_faults(active_faults: &[String]) -> String {
 pub enum Blame {
     /// The system is stuck or looping.
     System,
-    /// The scenario's own faults keep the system busy.
+    /// The scenario's own faults keep the system busy, or the scenario ended before a scheduled job
+    /// was due.
     Scenario,
     /// The time limit is too short, or the manifest describes the system incorrectly.
     Harness,
 }
 
 impl NotIdle {
-    /// Returns a hint if the system is only waiting for a visibility timeout.
+    /// Returns a hint if the system is waiting for a visibility timeout or has stored jobs.
     fn timeout_hint(&self) -> &'static str {
-        if self.waits_for_queue_timeout() {
+        let mut reasons = self.reasons.iter();
+        if reasons.any(|it| matches!(it.reason, Reason::Stored { .. })) {
+            "\nto wait longer, increase `limits.idle` in the manifest; if these jobs are not meant \
+             to run, declare their key as a queue with `consumed: false`"
+        } else if self.waits_for_queue_timeout() {
             "\nthe queue's timeout is longer than the time limit; increase `limits.idle` in the manifest, or shorten \
              the queue's visibility timeout"
         } else {
@@ -369,7 +403,7 @@ impl NotIdle {
                     .iter()
                     .all(|explained| predicate(&explained.reason))
         };
-        if all(Reason::is_caused_by_fault) {
+        if all(|reason| reason.is_caused_by_fault() || reason.is_scheduled()) {
             Blame::Scenario
         } else if all(Reason::suggests_manifest_error)
             || matches!(self.progress, ProgressStatus::Progressing { .. })

@@ -173,9 +173,12 @@ impl Operator {
         self.coordinator
             .processes()
             .register(incarnation, &wiring.gate);
+        let settings = self
+            .dependencies
+            .container_settings(&ContainerSettings::default());
         let started = match driver.placement().await {
             Ok(placement) => placement
-                .start(spec, &ContainerSettings::default())
+                .start(spec, &settings)
                 .await
                 .map(|child| (child, placement)),
             Err(error) => Err(error),

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::{DependencyName, MessageName, RoleName};
-use rehearsal_manifest::{Manifest, Process};
+use rehearsal_manifest::protocol::Capability;
+use rehearsal_manifest::{Manifest, Process, Provide};
 
 use super::overrides::Overrides;
 use crate::fault::Fault;
@@ -42,8 +43,6 @@ pub struct Plan {
     expected_exits: Vec<ExpectedExit>,
     overrides: Overrides,
     survey_offset: Option<i64>,
-    /// See [`Self::set_idle_after`].
-    idle_after: Option<Duration>,
     /// Whether to store complete calls and replies.
     recorded: bool,
 }
@@ -97,6 +96,38 @@ impl Plan {
         self.dedicated.insert(dependency);
     }
 
+    /// Gives a dependency a server that the rehearsal can crash and restart.
+    ///
+    /// # Errors
+    /// Returns the reason if the harness cannot restart this dependency.
+    pub fn prepare_restart(
+        &mut self,
+        manifest: &Manifest,
+        name: &DependencyName,
+    ) -> Result<(), String> {
+        let Some(dependency) = manifest.dependencies.get(name) else {
+            return Err(format!("`{name}` is not a dependency"));
+        };
+        let reason = match dependency.provide {
+            Provide::Stub => "is a stub, which has no server to restart",
+            Provide::External { .. } => "is an external server, which the harness never stops",
+            Provide::Process { .. } => "is a process of the system, not a server of the harness",
+            _ if !dependency.protocol.supports(Capability::StopServer) => {
+                "uses a protocol whose servers the harness cannot restart"
+            }
+            Provide::Container { image: Some(_), .. }
+                if !dependency.protocol.images_keep_data() =>
+            {
+                "runs in a custom image, which may lose data that the hosted service keeps"
+            }
+            Provide::Embedded | Provide::Container { .. } => {
+                self.dedicated(name.clone());
+                return Ok(());
+            }
+        };
+        Err(format!("`{name}` {reason}"))
+    }
+
     /// Declares that the scenario expects the system's consumers to stop.
     pub fn expect_stop(&mut self) {
         self.stop_expected = true;
@@ -141,16 +172,6 @@ impl Plan {
     /// other small numbers.
     pub fn enable_survey(&mut self, offset: i64) {
         self.survey_offset = Some(offset);
-    }
-
-    /// Sets how long a process must only poll before it counts as idle. Applies after it deletes an
-    /// unfinished message, because it may still be working.
-    pub fn set_idle_after(&mut self, idle_after: Duration) {
-        self.idle_after = Some(idle_after);
-    }
-
-    pub(super) fn idle_after(&self) -> Option<Duration> {
-        self.idle_after
     }
 
     /// Makes the rehearsal store every call with its reply.

@@ -91,7 +91,7 @@ fn extra_receives_of(manifest: &Manifest, fault: &Fault) -> u64 {
             u64::from(fault.scope.times.required_confirmations())
         }
         // With `Times::Every`, the number of additional deliveries is unknown.
-        (true, Times::Every) | (false, _) => 0,
+        (true, Times::Every | Times::From(_)) | (false, _) => 0,
     }
 }
 

@@ -686,8 +686,11 @@ impl Processes {
             ..wiring.render_command(coordinator.manifest(), &incarnation, &process.command, logs)?
         };
         coordinator.processes().register(&incarnation, &wiring.gate);
-        let container_settings = &process.container.settings;
-        let child = match placement.start(spec, container_settings).await {
+        let container_settings = self
+            .0
+            .dependencies
+            .container_settings(&process.container.settings);
+        let child = match placement.start(spec, &container_settings).await {
             Ok(child) => child,
             Err(error) => {
                 coordinator.processes().unregister(&incarnation);
@@ -819,12 +822,14 @@ impl Processes {
     /// nothing, so that the timeouts expire normally.
     async fn expire_all(&self, orphans: Vec<Delivery>) {
         if !self.0.real_time {
-            self.force_visible(orphans).await;
+            self.force_visible(orphans, DRAIN_TIMEOUT).await;
         }
     }
 
-    /// Ends the visibility timeouts of deliveries and returns how many became visible.
-    async fn force_visible(&self, deliveries: Vec<Delivery>) -> usize {
+    /// Ends the visibility timeouts of deliveries and returns how many became visible. A locked
+    /// message is tried again until `lock_wait` has passed.
+    async fn force_visible(&self, deliveries: Vec<Delivery>, lock_wait: Duration) -> usize {
+        let started = tokio::time::Instant::now();
         let mut visible = 0;
         for orphan in deliveries {
             self.0
@@ -846,15 +851,20 @@ impl Processes {
                 &dependency,
                 &queue,
             );
-            match self
-                .0
-                .dependencies
-                .expire(&dependency, &queue, &receipt)
-                .await
-            {
+            let expiry = loop {
+                let expiry = self
+                    .0
+                    .dependencies
+                    .expire(&dependency, &queue, &receipt)
+                    .await;
+                if !matches!(expiry, Ok(Expiry::Locked)) || started.elapsed() >= lock_wait {
+                    break expiry;
+                }
+            };
+            match expiry {
                 // The harness cannot make this message visible. The system under test must recover
                 // it.
-                Ok(Expiry::Unchanged) => {}
+                Ok(Expiry::Unchanged | Expiry::Locked) => {}
                 Ok(Expiry::Lost(call)) => {
                     self.0.coordinator.history().append(Event::Deleted {
                         call,

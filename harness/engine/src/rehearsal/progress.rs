@@ -33,9 +33,11 @@ pub(super) struct Progress {
     /// How often each message has been delivered since the latest progress. The key is the
     /// message's name, or the queue message ID if the name is unknown.
     redeliveries: BTreeMap<String, usize>,
-    /// The processes that are not ready yet. Each value is the number of the `Started` history
-    /// entry and the time of the start.
+    /// The live processes. Each value is the number of the `Started` history entry and the time of
+    /// the start.
     starts: BTreeMap<Incarnation, (u64, Instant)>,
+    /// The live processes that have met their `ready` condition.
+    ready: HashSet<Incarnation>,
 }
 
 /// After this many starts of one instance, another start no longer counts as progress.
@@ -62,6 +64,7 @@ impl Progress {
             seq: 0,
             redeliveries: BTreeMap::new(),
             starts: BTreeMap::new(),
+            ready: HashSet::new(),
         }
     }
 
@@ -83,8 +86,10 @@ impl Progress {
                     let start = (entry.seq, Instant::now());
                     self.starts.insert(incarnation.clone(), start);
                 }
-                Event::Ready { incarnation } | Event::Exited { incarnation, .. } => {
+                Event::Ready { incarnation } => _ = self.ready.insert(incarnation.clone()),
+                Event::Exited { incarnation, .. } => {
                     self.starts.remove(incarnation);
+                    self.ready.remove(incarnation);
                 }
                 _ => {}
             }
@@ -105,11 +110,16 @@ impl Progress {
     }
 
     /// Finds the newest process that is still starting and has not timed out. Returns the number of
-    /// its `Started` history entry.
-    pub(super) fn pending_start(&self, manifest: &Manifest) -> Option<u64> {
+    /// its `Started` history entry. The processes in `starting` count even if they are ready.
+    pub(super) fn pending_start(
+        &self,
+        manifest: &Manifest,
+        starting: &[&Incarnation],
+    ) -> Option<u64> {
         let is_pending = |(incarnation, (_, since)): &(&Incarnation, &(u64, Instant))| {
             let process = manifest.processes.get(&incarnation.role);
             incarnation.start <= MAX_STARTS
+                && (!self.ready.contains(*incarnation) || starting.contains(incarnation))
                 && process.is_some_and(|it| since.elapsed() < max_timeout(it.ready_within))
         };
         let latest = self.starts.iter().filter(is_pending);
@@ -265,12 +275,16 @@ mod tests {
                 pid: 1,
             })
         };
-        let is_pending = |story: &HistoryBuilder| read(story).pending_start(&MANIFEST);
+        let is_pending = |story: &HistoryBuilder| read(story).pending_start(&MANIFEST, &[]);
         assert_eq!(is_pending(&started(2)), Some(2));
         let ready = started(2).then(Event::Ready {
             incarnation: packer(2),
         });
         assert_eq!(is_pending(&ready), None);
+        assert_eq!(
+            read(&ready).pending_start(&MANIFEST, &[&packer(2)]),
+            Some(2)
+        );
         let other_exited = started(2).exited(rehearsal_checker::history::ExitCause::Requested, &[]);
         assert_eq!(
             is_pending(&other_exited.then(Event::Idle)),
@@ -284,6 +298,6 @@ mod tests {
         for (_, since) in late.starts.values_mut() {
             *since = long_ago.expect("the machine has been up long enough");
         }
-        assert_eq!(late.pending_start(&MANIFEST), None);
+        assert_eq!(late.pending_start(&MANIFEST, &[]), None);
     }
 }

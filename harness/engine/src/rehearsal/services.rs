@@ -12,6 +12,7 @@ use rehearsal_proxy::dependency::stub::{HandledRequest, ObservedService, Stub, S
 
 use super::coordinator::CoordinatorSlot;
 use super::error::RehearsalError;
+use super::external_requests::ExternalRequests;
 use super::messages::{ContentProvider, Contents};
 
 pub(super) async fn start_stubs(
@@ -19,14 +20,16 @@ pub(super) async fn start_stubs(
     settings: &BTreeMap<String, String>,
     contents: &Arc<Contents>,
     coordinator: &CoordinatorSlot,
+    requests: &ExternalRequests,
 ) -> Result<BTreeMap<DependencyName, Arc<Stub>>, RehearsalError> {
     let mut stubs = BTreeMap::new();
     for (name, dependency) in &manifest.dependencies {
         if dependency.provide != Provide::Stub {
             continue;
         }
-        let (slot, service) = (coordinator.clone(), name.clone());
+        let (slot, service, requests) = (coordinator.clone(), name.clone(), requests.clone());
         let on_performed = move |performed: &HandledRequest| {
+            requests.record(&service, performed);
             let Some(coordinator) = slot.get() else {
                 return;
             };
@@ -56,6 +59,7 @@ pub(super) fn observed_services(
     settings: &BTreeMap<String, String>,
     contents: &Arc<Contents>,
     coordinator: &CoordinatorSlot,
+    requests: &ExternalRequests,
 ) -> Result<BTreeMap<DependencyName, ObservedService>, (DependencyName, io::Error)> {
     let mut services = BTreeMap::new();
     for (name, dependency) in &manifest.dependencies {
@@ -64,7 +68,10 @@ pub(super) fn observed_services(
                 .map_err(|error| (name.clone(), error))?;
             let provider = Arc::new(ContentProvider::new(contents, coordinator));
             let is_own = matches!(dependency.provide, Provide::Process { .. });
-            services.insert(name.clone(), ObservedService::new(routes, provider, is_own));
+            let (service, requests) = (name.clone(), requests.clone());
+            let observed = ObservedService::new(routes, provider, is_own)
+                .on_request(move |handled| requests.record(&service, handled));
+            services.insert(name.clone(), observed);
         }
     }
     Ok(services)

@@ -92,7 +92,7 @@ impl Snapshotter {
         }
         self.record_exhausted().await?;
         self.record_observations().await?;
-        if self.supports_idempotency_keys() {
+        if self.can_deduplicate() {
             let repetitions =
                 TotalValues::from([(String::new(), self.observer.evidence(repeated_writes))]);
             let name = EXTERNAL_REPETITIONS.to_owned();
@@ -101,12 +101,15 @@ impl Snapshotter {
         Ok(snapshot)
     }
 
-    /// Returns whether any route of a service supports idempotency keys.
-    fn supports_idempotency_keys(&self) -> bool {
+    /// Returns whether any route of a service supports idempotency keys or idempotent methods.
+    fn can_deduplicate(&self) -> bool {
         let mut dependencies = self.manifest.dependencies.values();
         dependencies.any(|dependency| {
             let mut routes = dependency.routes().iter();
-            routes.any(|route| route.key_header.is_some())
+            routes.any(|route| {
+                route.key_header.is_some()
+                    || route.may_write() && matches!(route.method.as_str(), "PUT" | "DELETE" | "*")
+            })
         })
     }
 

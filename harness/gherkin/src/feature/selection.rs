@@ -205,6 +205,13 @@ impl Selection {
         }
         let (features, scenarios) = (cache.features.len(), selected.len());
         selected.retain(|scenario| self.matches(scenario));
+        if selected.is_empty() {
+            return Err(SelectionError::NoMatch {
+                features,
+                scenarios,
+            });
+        }
+        // A shard is empty if there are more shards than scenarios, which is not an error.
         if let Some(Shard { number, of }) = self.shard {
             let mut position = 0;
             selected.retain(|_| {
@@ -214,12 +221,6 @@ impl Selection {
         }
         if let Order::Random(seed) = self.order {
             selected.shuffle(&mut StdRng::seed_from_u64(seed));
-        }
-        if selected.is_empty() {
-            return Err(SelectionError::NoMatch {
-                features,
-                scenarios,
-            });
         }
         Ok(selected)
     }

@@ -49,7 +49,7 @@ impl<W: Write + Send> Annotations<W> {
                 self.writer,
                 "::error file={},line={line},title={}::{}",
                 escape_property(&scenario.path),
-                escape_property(&format!("{}: {}", outcome.verdict, scenario.name)),
+                escape_property(&format!("{}: {}", outcome.label(), scenario.name)),
                 escape_data(message)
             )?;
         }

@@ -61,7 +61,7 @@ impl Junit {
         cause: Option<&Evidence>,
     ) -> TestCaseStatus {
         let mut status = TestCaseStatus::non_success(kind);
-        status.set_type(outcome.verdict.to_string());
+        status.set_type(outcome.label());
         if let Some(cause) = cause {
             status.set_message(cause.message.lines().next().unwrap_or_default());
         }
@@ -91,14 +91,15 @@ impl Junit {
     }
 
     fn report(&self, result: &RunResult) -> quick_junit::Report {
-        let mut suites: Vec<(&str, TestSuite)> = Vec::new();
+        let mut suites: Vec<((&str, &str), TestSuite)> = Vec::new();
         for (scenario, outcome) in &result.scenarios {
             let case = self.case(scenario, outcome);
-            let position = suites.iter().position(|(path, _)| *path == scenario.path);
+            let key = (scenario.path.as_str(), scenario.feature.as_str());
+            let position = suites.iter().position(|(known, _)| *known == key);
             let position = position.unwrap_or_else(|| {
                 let mut suite = TestSuite::new(scenario.feature.as_str());
                 suite.add_property(("file", scenario.path.as_str()));
-                suites.push((&scenario.path, suite));
+                suites.push((key, suite));
                 suites.len() - 1
             });
             suites[position].1.add_test_case(case);
@@ -114,7 +115,7 @@ impl Junit {
                 status.set_description(evidence.message.as_str());
                 suite.add_test_case(TestCase::new("run", status));
             }
-            suites.push(("run", suite));
+            suites.push((("", "run"), suite));
         }
         let mut report = quick_junit::Report::new("rehearsal");
         report.set_time(result.duration);

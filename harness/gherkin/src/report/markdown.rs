@@ -44,9 +44,10 @@ impl Markdown {
             .collect();
         let _ = writeln!(
             page,
-            "{}. {} scenarios: {}. Finished in {:.2} s (run `{}`, seed {}).\n",
-            capitalize(result.exit.description()),
+            "{}. {} {}s: {}. Finished in {:.2} s (run `{}`, seed {}).\n",
+            capitalize(result.description()),
             result.scenarios.len(),
+            result.noun(),
             counts.join(", "),
             result.duration.as_secs_f64(),
             run.id,
@@ -72,6 +73,10 @@ impl Markdown {
             let _ = writeln!(page, "And {} more.\n", failed.len() - MAX_LISTED);
         }
         warnings(&mut page, result);
+        for fact in result.coverage.iter().flatten() {
+            let (label, text) = (markdown_line(&fact.label), markdown_line(&fact.text));
+            let _ = writeln!(page, "- **{label}**: {text}");
+        }
         page
     }
 
@@ -84,7 +89,7 @@ impl Markdown {
         let _ = writeln!(
             page,
             "<details><summary><b>{}</b> {} <code>{}</code></summary>\n",
-            outcome.verdict,
+            html(&outcome.label()),
             html(&scenario.name),
             html(&scenario.location())
         );
@@ -94,6 +99,9 @@ impl Markdown {
             }
             let lines: Vec<&str> = evidence.message.lines().take(MAX_MESSAGE_LINES).collect();
             let _ = writeln!(page, "{}\n", markdown_block(&lines.join("\n")));
+            if let Some(help) = &evidence.help {
+                let _ = writeln!(page, "{}\n", markdown_block(&format!("help: {help}")));
+            }
             if !evidence.rows.is_empty() {
                 page.push_str("| total | expected | actual | |\n|---|--:|--:|---|\n");
                 for row in &evidence.rows {

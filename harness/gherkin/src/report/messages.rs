@@ -336,7 +336,7 @@ impl Report for Messages {
                 self.scenario_starts
                     .insert(scenario.0, OffsetDateTime::now_utc());
             }
-            RunEvent::RunEnded { result } => {
+            RunEvent::RunEnded { result } if !result.is_exploration() => {
                 let Some(run) = &self.run else { return Ok(()) };
                 let mut text = String::new();
                 for message in self.build(run, result) {

@@ -48,7 +48,7 @@ pub use rerun::Rerun;
 pub use rerun_command::RerunCommand;
 pub use rerun_command::command_line;
 pub use rerun_command::test_name;
-pub use retention::{Keep, KeepError, Pruner};
+pub use retention::{Keep, KeepError, Pruner, update_latest};
 pub use set::{ReportOptions, add, standard_reports};
 pub use summary::Summary;
 pub use terminal::{Terminal, TerminalOptions};

@@ -10,7 +10,7 @@ use rehearsal_core::redact::printable;
 use serde::Deserialize;
 
 use crate::{
-    Evidence, Exit, Listener, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome,
+    Evidence, Exit, Fact, Listener, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome,
     from_seconds,
 };
 
@@ -64,6 +64,7 @@ struct RecordedRun {
     evidence: Vec<Evidence>,
     #[serde(default)]
     warnings: Vec<String>,
+    coverage: Option<Vec<Fact>>,
     scenarios: Vec<RecordedScenario>,
 }
 
@@ -78,6 +79,27 @@ struct RecordedScenario {
 }
 
 impl RecordedResults {
+    /// Wraps a finished run. Masks secrets and escapes control characters, because the text may
+    /// come from the system under test or from another machine.
+    pub fn new(run: RunInfo, mut result: RunResult, rerun: Vec<String>) -> Self {
+        let sanitize = |text: &mut String| *text = printable(text);
+        result.evidence.iter_mut().for_each(Evidence::sanitize);
+        result.warnings.iter_mut().for_each(sanitize);
+        let facts = result.coverage.iter_mut().flatten();
+        facts.map(|fact| &mut fact.text).for_each(sanitize);
+        for (info, outcome) in &mut result.scenarios {
+            let ScenarioInfo { name, cell, .. } = Arc::make_mut(info);
+            let point = cell.iter_mut().map(|cell| &mut cell.point);
+            point.chain([name]).for_each(sanitize);
+            Arc::make_mut(outcome).sanitize();
+        }
+        Self {
+            run: Arc::new(run),
+            result: Arc::new(result),
+            rerun,
+        }
+    }
+
     /// Reads `summary.json` from a run directory.
     ///
     /// # Errors
@@ -103,13 +125,10 @@ impl RecordedResults {
         Ok(Self::from_summary(directory, summary))
     }
 
-    fn from_summary(directory: &Path, mut summary: RecordedRun) -> Self {
-        // The file may come from another machine, so its text is untrusted.
-        summary.evidence.iter_mut().for_each(Evidence::sanitize);
+    fn from_summary(directory: &Path, summary: RecordedRun) -> Self {
         let (mut scenarios, mut rerun) = (Vec::new(), Vec::new());
         for entry in summary.scenarios {
-            let mut outcome = entry.outcome.unwrap_or_else(ScenarioOutcome::skipped);
-            outcome.sanitize();
+            let outcome = entry.outcome.unwrap_or_else(ScenarioOutcome::skipped);
             scenarios.push((Arc::new(entry.info), Arc::new(outcome)));
             rerun.push(entry.rerun);
         }
@@ -125,16 +144,13 @@ impl RecordedResults {
         let result = RunResult {
             exit: summary.exit.unwrap_or(Exit::Interrupted),
             evidence: summary.evidence,
-            warnings: summary.warnings.iter().map(|it| printable(it)).collect(),
+            warnings: summary.warnings,
+            coverage: summary.coverage,
             scenarios,
             duration: summary.duration,
             directory: directory.to_owned(),
         };
-        Self {
-            run: Arc::new(run),
-            result: Arc::new(result),
-            rerun,
-        }
+        Self::new(run, result, rerun)
     }
 
     /// Sends the run's events to a listener.

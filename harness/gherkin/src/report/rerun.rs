@@ -58,6 +58,9 @@ impl Report for Rerun {
         let RunEvent::RunEnded { result } = event else {
             return Ok(());
         };
+        if result.is_exploration() {
+            return Ok(());
+        }
         let mut text = if self.partial {
             self.other_entries(result)
         } else {

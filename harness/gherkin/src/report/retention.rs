@@ -104,7 +104,8 @@ impl Pruner {
 fn prune(scenario_dir: &Path, keep: Keep) -> io::Result<()> {
     let history = scenario_dir.join("history.jsonl");
     if keep == Keep::Failed {
-        compress(&history)?;
+        // A result that was taken from an earlier run is already compressed.
+        ignore_missing(compress(&history))?;
     }
     for path in [history, scenario_dir.join("history.jsonl.partial")] {
         ignore_missing(fs::remove_file(path))?;
@@ -197,7 +198,10 @@ fn is_stale(summary: &Path) -> bool {
 }
 
 /// Points the `latest` symlink at a run. Does nothing if `latest` is a regular file or directory.
-fn update_latest(reports: &Path, run: &str) -> io::Result<()> {
+///
+/// # Errors
+/// If the link cannot be created.
+pub fn update_latest(reports: &Path, run: &str) -> io::Result<()> {
     let (latest, temporary) = (
         reports.join("latest"),
         reports.join(format!(".latest-{run}")),

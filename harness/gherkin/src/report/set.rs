@@ -1,12 +1,13 @@
 //! Assembles the reports of a run, for both `rehearse` and `cargo test`.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use super::{
-    Annotations, Ci, Destination, Html, Junit, Keep, Markdown, Messages, Pruner, ReportKind,
-    ReportRequest, Reports, Rerun, RerunCommand, Stream, Summary,
+    Annotations, Ci, Destination, Html, Junit, Keep, Markdown, Messages, Pruner, Report as _,
+    ReportError, ReportKind, ReportRequest, Reports, Rerun, RerunCommand, Stream, Summary,
 };
-use crate::RunInfo;
+use crate::{RunEvent, RunInfo};
 
 /// The report configuration of a run.
 pub struct ReportOptions {
@@ -22,6 +23,21 @@ pub struct ReportOptions {
 }
 
 impl ReportOptions {
+    /// Marks `run` as the latest run and as running. Use this if the reports are created only when
+    /// the run has ended.
+    ///
+    /// # Errors
+    /// If the files cannot be written.
+    pub fn announce(&self, run: &Arc<RunInfo>) -> Result<(), ReportError> {
+        let event = RunEvent::RunStarted {
+            run: Arc::clone(run),
+            scenarios: Vec::new(),
+            jobs: 1,
+        };
+        Summary::new(run.directory.join("summary.json"), self.rerun.clone()).event(&event)?;
+        Pruner::new(&self.reports, self.keep).event(&event)
+    }
+
     /// Creates all reports except the terminal output. CI annotations are written last.
     pub fn into_reports(self, run: &RunInfo) -> Reports {
         let mut reports = standard_reports(&run.directory, &self.rerun, true);

@@ -10,7 +10,9 @@ use rehearsal_core::ids::RunId;
 use serde::Serialize;
 
 use super::{Destination, Report, ReportError, RerunCommand, status_label};
-use crate::{Evidence, Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds};
+use crate::{
+    Evidence, Exit, Fact, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds,
+};
 
 /// The version of the file format. Increment it for changes that would break programs that read the
 /// file.
@@ -26,6 +28,8 @@ pub struct Summary {
     outcomes: BTreeMap<usize, Arc<ScenarioOutcome>>,
     /// The earliest time at which the file may be rewritten while the run is still in progress.
     next_write: Instant,
+    /// The number of outcomes that the file has.
+    written: usize,
 }
 
 #[derive(Serialize)]
@@ -43,6 +47,8 @@ struct SummaryFile<'a> {
     counts: BTreeMap<String, usize>,
     evidence: &'a [Evidence],
     warnings: &'a [String],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    coverage: Option<&'a [Fact]>,
     scenarios: Vec<SummaryEntry<'a>>,
 }
 
@@ -67,6 +73,7 @@ impl Summary {
             scenarios: Vec::new(),
             outcomes: BTreeMap::new(),
             next_write: Instant::now(),
+            written: 0,
         }
     }
 
@@ -76,7 +83,7 @@ impl Summary {
     /// 5% of the total time.
     fn write_if_due(&mut self) -> Result<(), ReportError> {
         let started = Instant::now();
-        if started < self.next_write {
+        if started < self.next_write || self.written == self.outcomes.len() {
             return Ok(());
         }
         self.write(None)?;
@@ -85,6 +92,7 @@ impl Summary {
     }
 
     fn write(&mut self, result: Option<&RunResult>) -> Result<(), ReportError> {
+        self.written = self.outcomes.len();
         let Some(run) = &self.run else { return Ok(()) };
         if result.is_none() && !self.destination.is_rewritable() {
             return Ok(());
@@ -111,6 +119,7 @@ impl Summary {
             counts,
             evidence: result.map_or(&[], |result| &result.evidence),
             warnings: result.map_or(&[], |result| &result.warnings),
+            coverage: result.and_then(|result| result.coverage.as_deref()),
             scenarios: self
                 .scenarios
                 .iter()
@@ -142,7 +151,11 @@ impl Report for Summary {
                 self.write_if_due()
             }
             RunEvent::RunEnded { result } => self.write(Some(result)),
-            _ => Ok(()),
+            _ => self.write_if_due(),
         }
+    }
+
+    fn tick(&mut self) -> Result<(), ReportError> {
+        self.write_if_due()
     }
 }

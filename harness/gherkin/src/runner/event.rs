@@ -76,9 +76,40 @@ pub struct RunResult {
     pub warnings: Vec<String>,
     /// The directory that contains the run's reports.
     pub directory: PathBuf,
+    /// What an exploration covered. This is `None` for a run of scenarios.
+    pub coverage: Option<Vec<Fact>>,
+}
+
+/// A statement about what an exploration compared or left out.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Fact {
+    pub label: String,
+    pub text: String,
 }
 
 impl RunResult {
+    /// Returns whether `scenarios` holds the tests of an exploration.
+    pub fn is_exploration(&self) -> bool {
+        self.coverage.is_some()
+    }
+
+    /// Returns the word that reports use for an entry of `scenarios`.
+    pub(crate) fn noun(&self) -> &'static str {
+        if self.is_exploration() {
+            "test"
+        } else {
+            "scenario"
+        }
+    }
+
+    /// Describes the verdict in a sentence.
+    pub(crate) fn description(&self) -> &'static str {
+        match self.exit {
+            Exit::Passed if self.is_exploration() => "the system survived every injected fault",
+            exit => exit.description(),
+        }
+    }
+
     /// Counts the scenarios that ran and have this verdict.
     pub fn count(&self, verdict: Exit) -> usize {
         self.scenarios

@@ -107,6 +107,9 @@ pub fn rehearse<P: Project>(
         scenarios: plan.infos().cloned().collect(),
         jobs: options.jobs.get(),
     });
+    for (scenario, outcome) in &plan.reused {
+        dispatcher.on_scenario_ended(*scenario, outcome.clone());
+    }
     dispatcher.with_shared(project, run, |dispatcher, shared| {
         dispatcher.run_scenarios(plan, run, shared);
         if !interrupt.is_raised() {
@@ -339,7 +342,8 @@ impl<'a> Dispatcher<'a> {
         run: &Arc<RunInfo>,
         shared: &Arc<W::Shared>,
     ) {
-        let mut waiting = plan.scenarios.iter();
+        let waiting = plan.scenarios.iter();
+        let mut waiting = waiting.filter(|it| !plan.reused.contains_key(&it.info.id));
         let mut active = ActiveScenarios::new(self.limits);
         loop {
             while self.scheduler.has_free_slot()
@@ -453,6 +457,7 @@ impl<'a> Dispatcher<'a> {
             scenarios,
             duration: self.started.elapsed(),
             directory: run.directory.clone(),
+            coverage: None,
         };
         self.emit(&RunEvent::RunEnded {
             result: Arc::new(result.clone()),

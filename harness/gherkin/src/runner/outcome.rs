@@ -172,6 +172,9 @@ pub struct StepRecord {
 pub struct ScenarioOutcome {
     /// The most severe verdict among the entries of `evidence`, or `Passed` if there are none.
     pub verdict: Exit,
+    /// A more specific name for the verdict, such as `lost`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label: Option<String>,
     /// Whether the scenario started. This is `false` if an interrupt or `--fail-fast` stopped the
     /// run first.
     pub ran: bool,
@@ -194,6 +197,7 @@ impl ScenarioOutcome {
     pub(crate) fn started(steps: Vec<StepRecord>) -> Self {
         Self {
             verdict: Exit::Passed,
+            label: None,
             ran: true,
             evidence: Vec::new(),
             warnings: Vec::new(),
@@ -261,7 +265,13 @@ impl ScenarioOutcome {
         let totals = self.totals.iter_mut();
         let totals = totals.flat_map(|it| [&mut it.name, &mut it.value]);
         let texts = warnings.chain(steps).chain(totals);
+        let texts = texts.chain(&mut self.label);
         texts.chain(&mut self.excerpt).for_each(sanitize);
+    }
+
+    /// Returns the most specific name for the verdict.
+    pub(crate) fn label(&self) -> String {
+        self.label.clone().unwrap_or(self.verdict.to_string())
     }
 
     /// Returns the first entry of `evidence` whose verdict is the scenario's verdict.

@@ -3,11 +3,12 @@
 //! Building the plan fails if a step is undefined or ambiguous, or uses a name that the manifest
 //! does not define.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use super::event::ScenarioId;
+use super::outcome::ScenarioOutcome;
 use super::world::ScenarioInfo;
 use crate::library::definition::Handler;
 use crate::library::lookup::Lookup;
@@ -21,6 +22,8 @@ pub struct Plan<W> {
     /// The scenarios in start order.
     pub(crate) scenarios: Vec<Arc<PlannedScenario<W>>>,
     warnings: Vec<String>,
+    /// The results that are taken from an earlier run.
+    pub(crate) reused: BTreeMap<ScenarioId, ScenarioOutcome>,
 }
 
 /// A scenario whose steps have all been matched.
@@ -125,6 +128,7 @@ impl<W> Plan<W> {
             warnings.retain(|warning| distinct.insert(warning.clone()));
             return Ok(Self {
                 scenarios: planned,
+                reused: BTreeMap::new(),
                 warnings,
             });
         }
@@ -161,6 +165,11 @@ impl<W> Plan<W> {
         Self { scenarios, ..self }
     }
 
+    /// Reports `outcome` for a scenario instead of running it.
+    pub fn reuse(&mut self, scenario: ScenarioId, outcome: ScenarioOutcome) {
+        self.reused.insert(scenario, outcome);
+    }
+
     /// Returns one warning for each distinct step that uses deprecated wording.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
@@ -190,6 +199,7 @@ fn info(id: ScenarioId, scenario: &Scenario, seed: u64) -> ScenarioInfo {
         tags: scenario.tags.clone(),
         seed: scenario_seed(seed, &scenario.feature, &scenario.name),
         repetition: None,
+        cell: None,
     }
 }
 

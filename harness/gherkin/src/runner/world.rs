@@ -111,6 +111,16 @@ pub struct ScenarioInfo {
     /// The repetition number under `--repeat`, starting at 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repetition: Option<usize>,
+    /// The place in the HTML report's grid. Only the single-fault tests of an exploration have one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cell: Option<Cell>,
+}
+
+/// A cell of the grid of crash points by faults.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+pub struct Cell {
+    pub point: String,
+    pub fault: String,
 }
 
 impl ScenarioInfo {

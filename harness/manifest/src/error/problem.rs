@@ -200,6 +200,12 @@ pub enum ManifestErrorKind {
         nearest: Option<String>,
         known: Vec<String>,
     },
+    #[error("`${{scratch}}` is not available here")]
+    #[diagnostic(help(
+        "each rehearsal gets its own empty directory after `build` and `prepare` have run; use it \
+         in processes, operator commands and `backlog` commands"
+    ))]
+    ScratchUnavailable,
     #[error("`background` has more than one `settle`")]
     #[diagnostic(help("keep only one"))]
     DuplicateSettle,

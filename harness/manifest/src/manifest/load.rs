@@ -18,7 +18,7 @@ use crate::reader::table::Table;
 use crate::reader::value::{choice, text, wrong_type};
 use crate::sections::attempts::{AttemptsKeys, read_attempts};
 use crate::sections::background::{BackgroundKeys, read_background};
-use crate::sections::command::{COMMAND_LIST, CommandKeys, read_commands};
+use crate::sections::command::{COMMAND_LIST, Command, CommandKeys, read_commands};
 use crate::sections::consumption::{ConsumptionKeys, read_consumption};
 use crate::sections::dependencies::{DependencyKeys, read_dependencies};
 use crate::sections::explore::{ExploreKeys, read_explore};
@@ -160,7 +160,7 @@ keys! {
         default: Described("see `findings`"),
         example: "{ two_owners: fail }",
     }
-    /// Differences from the baseline that `rehearse explore` should accept. See `explore`.
+    /// Differences from the fault-free runs that `rehearse explore` should accept. See `explore`.
     EXPLORE("explore") { shape: Table(ExploreKeys::ALL), default: Described("none") }
     /// Deliberate bugs that `rehearse mutate` uses to test your scenarios. See `mutants`.
     MUTANTS("mutants") { shape: Table(MutantsKeys::ALL), default: Described("none") }
@@ -191,9 +191,7 @@ pub(super) fn read_manifest<'n>(
 ) -> Option<Manifest> {
     let table = read_root(cx, file)?;
     let name = table.require_text(cx, RootKeys::NAME);
-    let build = table.optional(cx, RootKeys::BUILD, |cx, node| {
-        read_commands(cx, node, "`build`", &Placeholders::for_build())
-    });
+    let build = table.optional(cx, RootKeys::BUILD, read_build);
     let prepare = table.optional(cx, RootKeys::PREPARE, |cx, node| {
         let placeholders = Placeholders::for_prepare(&cx.names);
         read_commands(cx, node, "`prepare`", &placeholders)
@@ -261,6 +259,7 @@ pub(super) fn read_manifest<'n>(
         driver: driver?,
         profiles: profiles?,
         unused_settings,
+        uses_scratch: cx.used_placeholders.contains("scratch"),
         warnings,
         rename_warnings: Vec::new(),
         lint_errors: Vec::new(),
@@ -269,6 +268,10 @@ pub(super) fn read_manifest<'n>(
     };
     add_warnings(cx, &table, &mut manifest);
     Some(manifest)
+}
+
+fn read_build<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Vec<Command>> {
+    read_commands(cx, node, "`build`", &Placeholders::for_build())
 }
 
 /// Adds the warnings that depend on the whole manifest.

@@ -94,6 +94,8 @@ pub struct Manifest {
     pub profiles: Vec<Profile>,
     /// Settings that no placeholder refers to. Overriding one in a scenario would have no effect.
     pub unused_settings: Vec<String>,
+    /// Whether any command refers to `${scratch}`.
+    pub uses_scratch: bool,
     /// Warnings about the manifest, each prefixed with its location.
     pub warnings: Vec<String>,
     /// One warning for each use of an old key name, prefixed with its location.
@@ -321,14 +323,6 @@ impl Manifest {
         let (method, path) = request.split_once(' ').unwrap_or((request, ""));
         let path = path.split('?').next().unwrap_or_default();
         format!("{method} {}", self.normalize_path(dependency, path))
-    }
-
-    /// Returns all dead-letter queues as `dependency/queue`.
-    pub fn dead_letter_queues(&self) -> Vec<String> {
-        self.queues()
-            .filter(|(name, queue)| self.dependencies[*name].config.is_dead_letter(queue))
-            .map(|(name, queue)| format!("{name}/{queue}"))
-            .collect()
     }
 
     /// Returns all queues, each with its dependency.

@@ -62,6 +62,12 @@ pub trait Protocol: Sync {
         &[Capability::ErrorCode, Capability::StopServer]
     }
 
+    /// Returns whether a server in an image of the user's choice keeps its data across a restart,
+    /// as the production server would. Emulators of hosted services often do not.
+    fn images_keep_data(&self) -> bool {
+        true
+    }
+
     /// Returns how consumers receive messages, or `None` if the protocol has no queues.
     fn receive_mode(&self) -> Option<ReceiveMode> {
         None

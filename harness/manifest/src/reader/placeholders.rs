@@ -15,6 +15,7 @@ pub(crate) const RESERVED: &[&str] = &[
     "argument",
     "checkpoint",
     "process",
+    "scratch",
 ];
 
 /// The placeholders that are available in one part of the manifest.
@@ -49,7 +50,7 @@ impl Placeholders {
             .is_some_and(|process| process.listens);
         let entries: &[&str] = &["port", "listen"];
         let mut placeholders = Self::default()
-            .with(&["root", "checkpoint.url"])
+            .with(&["root", "scratch", "checkpoint.url"])
             .with(if listens { entries } else { &[] })
             .settings(names)
             .dependencies(names, |_| true)
@@ -82,7 +83,7 @@ impl Placeholders {
 
     pub(crate) fn for_backlog(names: &DeclaredNames<'_>) -> Self {
         Self::default()
-            .with(&["root"])
+            .with(&["root", "scratch"])
             .settings(names)
             .processes(names)
     }
@@ -91,6 +92,7 @@ impl Placeholders {
         Self::default()
             .with(&[
                 "root",
+                "scratch",
                 "argument",
                 "message.job",
                 "message.name",
@@ -188,6 +190,7 @@ impl Placeholders {
                 name: name.to_owned(),
                 process: process.clone(),
             },
+            None if name == "scratch" => ManifestErrorKind::ScratchUnavailable,
             None => ManifestErrorKind::UnknownPlaceholder {
                 name: name.to_owned(),
                 nearest: nearest(name, self.known.iter().map(String::as_str)),

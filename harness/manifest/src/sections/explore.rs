@@ -1,5 +1,4 @@
-//! Reads `explore`: the accepted differences from the baseline. The baseline is the runs without
-//! faults.
+//! Reads `explore`: the accepted differences from the fault-free runs.
 
 use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
@@ -14,10 +13,9 @@ use crate::yaml::node::Node;
 #[derive(Clone, Debug, Default)]
 pub struct Explore {
     /// Terminal states that are acceptable after a fault, even if the message reaches a different
-    /// state in the baseline.
+    /// state in the fault-free runs.
     pub allowed: Vec<String>,
-    /// The tables, columns (`table.column`), queues and services to ignore when a run is compared
-    /// with the baseline.
+    /// The addresses of the state to ignore when a test is compared with the fault-free runs.
     pub ignore: Vec<String>,
 }
 
@@ -25,10 +23,13 @@ keys! {
     ExploreKeys: "explore", "Accepted differences";
 
     /// Terminal states that are acceptable after a fault, even if the message reaches a different
-    /// state in the baseline. The side effects of a message in such a state are not compared.
+    /// state in the fault-free runs. If a message ends in such a state, the test is checked only
+    /// for duplicated work.
     ALLOWED("allowed") { shape: List(&Text), default: Described("none"), example: "[quarantined]" }
-    /// Tables, columns (`table.column`), queues (`dependency/queue`) and services to exclude from
-    /// the comparison.
+    /// The addresses of state to exclude from the comparison: `table`, `table.column`,
+    /// `table.column.member`, `redis/KEY`, `redis/KEY.field`, `dependency/queue`, `service`,
+    /// `service/path` or `scratch/path`. Replace `redis` and `service` with the name of the
+    /// dependency. An address covers everything inside it, and `*` matches any text.
     IGNORE("ignore") {
         shape: List(&Text),
         default: Described("none"),

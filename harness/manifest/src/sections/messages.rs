@@ -77,8 +77,9 @@ pub struct SubmitRequest {
     pub headers: BTreeMap<String, Template>,
     /// The JSON body. Its string values may contain placeholders.
     pub body: serde_json::Value,
-    /// The selector for the job ID in a 2xx response.
-    pub job: Selector,
+    /// The selector for the job ID in a 2xx response. If it is `None`, any 2xx or 3xx response
+    /// accepts the message, and `${message.key}` or `${message.uuid}` serves as the job ID.
+    pub job: Option<Selector>,
     /// The stage at which the job is stored durably. The process must not return the job ID before
     /// it reaches this stage.
     pub durable: Option<StageName>,
@@ -205,10 +206,11 @@ keys! {
         default: Described("none; required with `queue`"),
         example: r#"{ item: "${message.name}" }"#,
     }
-    /// With `process`: selects the job ID in the response. See `selector`.
+    /// With `process`: selects the job ID in the response. Without it, any 2xx or 3xx response
+    /// accepts the message. See `selector`.
     JOB("job") {
         shape: Table(SelectorKeys::ALL),
-        default: Described("required with `process`"),
+        default: Described("the message's key is its job ID"),
         example: "{ body: $.id }",
     }
     /// With `process`: the stage at which the job becomes durable. A scenario fails if the client
@@ -294,9 +296,10 @@ fn read_request<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<SubmitReq
         Some(node) => read_json(cx, node, &table.key_path(SubmitKeys::BODY), &placeholders),
     };
     let key_path = table.key_path(SubmitKeys::JOB);
-    let job = table
-        .require(cx, SubmitKeys::JOB)
-        .and_then(|node| read_single_selector(cx, node, &key_path, SelectorTarget::Response));
+    let job = match table.get(SubmitKeys::JOB) {
+        None => Some(None),
+        Some(node) => read_single_selector(cx, node, &key_path, SelectorTarget::Response).map(Some),
+    };
     let durable = match table.get(SubmitKeys::DURABLE) {
         None => Some(None),
         Some(node) => read_stage_name(cx, node, &table.key_path(SubmitKeys::DURABLE)).map(Some),

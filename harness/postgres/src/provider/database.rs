@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use indexmap::IndexMap;
 use rehearsal_core::ids::{DependencyName, RoleName};
+use rehearsal_core::state::Store;
 use rehearsal_manifest::protocol::postgres::TableQueue;
 use rehearsal_process::Logs;
 use rehearsal_proxy::dependency::Expiry;
@@ -19,14 +20,15 @@ use rehearsal_proxy::dependency::{
     QueueFailure, Queues, Server, SqlDatabase, TableContents,
 };
 use rehearsal_proxy::intercept::{Proxy, ProxyContext};
-use sqlx::Connection as _;
 use sqlx::postgres::{PgConnection, PgPool, PgPoolOptions};
+use sqlx::{Connection as _, Executor as _};
 
 use super::connection_log::LoggedConnection;
 use super::error::describe_error;
 use super::queries::wrap_as_json;
+use super::state::{Baseline, StateReader};
 use super::template_database::{TemplateDatabase, application_name, quote_identifier};
-use crate::proxy::table::TableWatcher;
+use crate::proxy::table::{LIMIT_LOCK_WAITS, TableWatcher};
 use crate::proxy::{DatabaseState, PreparedTransactions, open_for_database};
 
 /// How long to wait for the container engine, such as Docker, to copy the server's output to the
@@ -57,12 +59,14 @@ pub(super) struct Database {
     prepared: PreparedTransactions,
     /// Tracks the rows of the tables that serve as queues.
     watcher: Arc<TableWatcher>,
+    state: StateReader,
 }
 
 impl Database {
     /// Creates the rehearsal's database by copying the template database.
     pub(super) async fn from_template(
         template: TemplateDatabase,
+        baseline: Arc<Baseline>,
         request: &LeaseRequest<'_>,
         queues: IndexMap<String, TableQueue>,
         consumers: HashMap<String, BTreeSet<RoleName>>,
@@ -74,12 +78,20 @@ impl Database {
             quote_identifier(&template.name)
         );
         let action = "create the rehearsal's database";
+        let copying = baseline.lock_for_copy().await;
         template.execute_admin(action, statement).await?;
-        let [pool, watcher_pool] = [1, 2].map(|connections| {
-            let pool = PgPoolOptions::new().max_connections(connections);
-            pool.connect_lazy_with(template.options(&name))
-        });
+        drop(copying);
+        let pool = PgPoolOptions::new()
+            .max_connections(1)
+            .connect_lazy_with(template.options(&name));
+        let watcher_pool = PgPoolOptions::new()
+            .max_connections(2)
+            .after_connect(|connection, _| {
+                Box::pin(async move { connection.execute(LIMIT_LOCK_WAITS).await.map(drop) })
+            })
+            .connect_lazy_with(template.options(&name));
         Ok(Self {
+            state: StateReader::new(template.options(&name), baseline),
             template,
             name,
             on_shared_server: request.shared,
@@ -117,7 +129,11 @@ impl Database {
     }
 
     async fn disconnect(&self) {
-        tokio::join!(self.pool.close(), self.watcher_pool.close());
+        tokio::join!(
+            self.pool.close(),
+            self.watcher_pool.close(),
+            self.state.disconnect()
+        );
     }
 
     /// Rolls back any prepared (two-phase) transactions that the system left unfinished. PostgreSQL
@@ -162,6 +178,10 @@ impl Lease for Database {
         self.template.placeholders_for(&self.name, address)
     }
 
+    fn state<'a>(&'a self, _: &'a DependencyName) -> BoxFuture<'a, Result<Vec<Store>, String>> {
+        Box::pin(self.state.read())
+    }
+
     fn client_ports<'a>(&'a self, server: &'a dyn Server) -> BoxFuture<'a, ClientPorts> {
         Box::pin(async {
             let log = match server.connection_log() {
@@ -180,6 +200,13 @@ impl Lease for Database {
                     .map(|connection| connection.port)
                     .collect(),
             ))
+        })
+    }
+
+    fn ping(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            let reply = sqlx::raw_sql("SELECT 1").execute(&self.pool).await;
+            reply.map(drop).map_err(|error| describe_error(&error))
         })
     }
 
@@ -254,7 +281,14 @@ impl SqlDatabase for Database {
         let query = format!(
             "select setval(name, least(ceiling, last + {amount} + {offset}))::text from ({SEQUENCES_SQL}) s"
         );
-        Box::pin(async { self.query_strings(query, None).await.map(drop) })
+        Box::pin(async {
+            self.query_strings(query.clone(), None).await?;
+            let reset = self.state.reset_counters().await;
+            reset.map_err(|error| QueryFailure {
+                query,
+                reason: describe_error(&error),
+            })
+        })
     }
 }
 

@@ -1,8 +1,10 @@
 //! The PostgreSQL provider. It runs one server and copies a template database for each rehearsal.
 
+use std::any::Any;
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
 use indexmap::IndexMap;
@@ -15,10 +17,12 @@ use rehearsal_proxy::dependency::{
     BuiltinImage, ConnectionLog, ContainerSpec, DatabaseTemplate, Lease, LeaseRequest, Login,
     ManagedServer, ProvideError, Provider, Server, ServerContext,
 };
+use tokio::sync::OnceCell;
 
 use super::database::Database;
 use super::search::Search;
 use super::server::{PostgresServer, ServerOptions};
+use super::state::Baseline;
 use super::template::USER;
 use super::template_database::TemplateDatabase;
 
@@ -45,7 +49,21 @@ const CONTAINER_SETTINGS: [&str; 14] = [
 
 pub(crate) struct PgProvider {
     /// Tables that serve as queues.
-    pub(crate) queues: IndexMap<String, TableQueue>,
+    queues: IndexMap<String, TableQueue>,
+    /// The facts about the template on the shared server.
+    baseline: OnceCell<Arc<Baseline>>,
+    /// A copy of the shared server's data directory, made after the `prepare` commands.
+    prepared: OnceLock<PathBuf>,
+}
+
+impl PgProvider {
+    pub(crate) fn new(queues: IndexMap<String, TableQueue>) -> Self {
+        Self {
+            queues,
+            baseline: OnceCell::new(),
+            prepared: OnceLock::new(),
+        }
+    }
 }
 
 impl Provider for PgProvider {
@@ -60,7 +78,10 @@ impl Provider for PgProvider {
         Box::pin(async {
             (context.progress)("starting PostgreSQL");
             let search = Search::from_variables(context.resources.registry.environment());
-            let options = ServerOptions::new(search, context.log_path("postgres"));
+            let options = ServerOptions {
+                saved: self.prepared.get().cloned(),
+                ..ServerOptions::new(search, context.log_path("postgres"))
+            };
             let progress = Arc::clone(&context.progress);
             let server =
                 PostgresServer::start(options, &context.resources.registry, progress).await?;
@@ -89,6 +110,18 @@ impl Provider for PgProvider {
         Some(Box::new(TemplateDatabase::new(context, server)))
     }
 
+    fn save_prepared<'a>(
+        &'a self,
+        server: &'a dyn Server,
+    ) -> BoxFuture<'a, Result<bool, ProvideError>> {
+        Box::pin(async move {
+            let Some(server) = (server as &dyn Any).downcast_ref::<PostgresServer>() else {
+                return Ok(false);
+            };
+            Ok(self.prepared.set(server.save_data().await?).is_ok())
+        })
+    }
+
     fn lease<'a>(
         &'a self,
         context: &'a ServerContext<'a>,
@@ -107,8 +140,20 @@ impl Provider for PgProvider {
         }
         Box::pin(async move {
             let template = TemplateDatabase::new(context, request.server);
-            let copied =
-                Database::from_template(template, &request, self.queues.clone(), consumers);
+            let read = || async {
+                Baseline::read(template.options(&template.name))
+                    .await
+                    .map(Arc::new)
+            };
+            let baseline = if request.shared {
+                self.baseline.get_or_try_init(read).await.cloned()
+            } else {
+                read().await
+            };
+            let baseline =
+                baseline.map_err(|cause| template.error("read the template database", &cause))?;
+            let queues = self.queues.clone();
+            let copied = Database::from_template(template, baseline, &request, queues, consumers);
             Ok(Box::new(copied.await?) as _)
         })
     }

@@ -23,6 +23,7 @@ mod queries;
 mod search;
 mod server;
 mod settings;
+mod state;
 mod template;
 mod template_database;
 

@@ -20,7 +20,7 @@ use sqlx::{Connection, Executor};
 
 use super::account;
 use super::copy;
-use super::data_dir::{DataDir, default_base};
+use super::data_dir::{DataDir, create_server_directory, default_base};
 use super::error::DatabaseError;
 use super::installation::{Installation, Version};
 use super::search::Search;
@@ -42,6 +42,8 @@ pub struct ServerOptions {
     /// A persistent data directory, which is created if it is missing. If `None`, the data is
     /// temporary.
     pub data: Option<PathBuf>,
+    /// The result of [`PostgresServer::save_data`], for a server that starts with that data.
+    pub saved: Option<PathBuf>,
     /// The parent directory for temporary data. The default is an in-memory file system, if one is
     /// available.
     pub base: PathBuf,
@@ -56,6 +58,7 @@ impl ServerOptions {
             search,
             port: None,
             data: None,
+            saved: None,
             base: default_base(),
             log: log.into(),
         }
@@ -95,6 +98,7 @@ impl PostgresServer {
             search,
             port,
             data,
+            saved,
             base,
             log,
         } = options;
@@ -105,7 +109,7 @@ impl PostgresServer {
         let account = account::for_server()?;
         let template = template::open_or_create(&installation, &base, account, registry).await?;
         let template_password = read_password(&template.path)?;
-        let copied = template.path.clone();
+        let copied = saved.unwrap_or_else(|| template.path.clone());
         let data_dir = match data {
             Some(data) => DataDir::persistent(data, copied, &installation, account).await?,
             None => DataDir::temporary(&base, copied, account, registry).await?,
@@ -207,21 +211,43 @@ impl PostgresServer {
         Ok(())
     }
 
+    /// Copies the data to a directory that is removed after the run, and returns its path. The
+    /// server shuts down cleanly for the copy, because crash recovery would empty unlogged tables.
+    ///
+    /// # Errors
+    /// Fails if the data cannot be copied or the server does not start again.
+    pub async fn save_data(&self) -> Result<PathBuf, DatabaseError> {
+        self.shut_down(Signal::SIGINT, START_TIMEOUT).await;
+        let reserved_port = TcpListener::bind(self.address());
+        let directory = create_server_directory(&default_base(), None, &self.launcher.registry)?;
+        let saved = directory.join("data");
+        let (source, target) = (self.launcher.data_dir.path.clone(), saved.clone());
+        blocking(move || copy::copy_tree(&source, &target, None)).await?;
+        drop(reserved_port);
+        self.restart().await?;
+        Ok(saved)
+    }
+
+    /// Sends `request` to the server, and kills the server if it still runs after `grace`.
+    async fn shut_down(&self, request: Signal, grace: Duration) -> ExitOutcome {
+        let child = self.child();
+        if child.state() == ProcessState::Running && child.signal(request).is_ok() {
+            let _ = tokio::time::timeout(grace, child.exited()).await;
+        }
+        self.kill().await
+    }
+
     /// Stops the server. A server with persistent data shuts down cleanly. A server with temporary
     /// data stops immediately, and its data is removed.
     ///
     /// # Errors
     /// Fails if the data cannot be removed.
     pub async fn stop(&self) -> Result<ExitOutcome, DatabaseError> {
-        let child = self.child();
         let (request, grace) = match self.launcher.data_dir.temporary {
             Some(_) => (Signal::SIGQUIT, Duration::from_secs(2)),
             None => (Signal::SIGINT, Duration::from_secs(10)),
         };
-        if child.state() == ProcessState::Running && child.signal(request).is_ok() {
-            let _ = tokio::time::timeout(grace, child.exited()).await;
-        }
-        let outcome = self.kill().await;
+        let outcome = self.shut_down(request, grace).await;
         if let Some(directory) = self.launcher.data_dir.temporary.clone() {
             let removed = directory.clone();
             blocking(move || fs::remove_dir_all(removed))

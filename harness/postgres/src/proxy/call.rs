@@ -206,6 +206,12 @@ impl ProtocolRequest for PgRequest {
         statements.any(|statement| needs_write_access(&statement.sql))
     }
 
+    /// A rollback does not undo the change of a sequence.
+    fn may_change_state(&self) -> bool {
+        let mut tokens = (self.statements.iter()).flat_map(|it| Lexer::new(it.sql.original()));
+        tokens.any(|(token, _)| token.is("nextval") || token.is("setval"))
+    }
+
     fn error_reply(&self, code: &str) -> Result<Reply, String> {
         Ok(Reply::new(PgReply {
             tags: Vec::new(),
@@ -307,11 +313,15 @@ fn changes_rows(sql: &Sql) -> bool {
 /// Returns whether the statement starts with `INSERT`, `UPDATE`, `DELETE` or `MERGE`. A write
 /// inside a `WITH` clause does not count.
 fn is_top_level_write(sql: &Sql) -> bool {
+    starts_with(sql, &["insert", "update", "delete", "merge"])
+}
+
+/// The verbs of statements that change a whole relation.
+const DDL_VERBS: [&str; 4] = ["alter", "create", "drop", "refresh"];
+
+fn starts_with(sql: &Sql, verbs: &[&str]) -> bool {
     let first = Lexer::new(sql.original()).next();
-    first.is_some_and(|(token, _)| {
-        let verbs = ["insert", "update", "delete", "merge"];
-        verbs.iter().any(|verb| token.is(verb))
-    })
+    first.is_some_and(|(token, _)| verbs.iter().any(|verb| token.is(verb)))
 }
 
 impl ProtocolResponse for PgReply {
@@ -328,6 +338,15 @@ impl ProtocolResponse for PgReply {
 
     fn took_effect(&self) -> bool {
         self.is_success() && self.status != TransactionStatus::Failed
+    }
+
+    fn is_empty(&self) -> bool {
+        let is_empty = |tag: &str| {
+            let control = ["BEGIN", "START TRANSACTION", "COMMIT", "ROLLBACK"];
+            tag.ends_with(" 0") || control.contains(&tag)
+        };
+        // A result that the client fetched only partly has no tag.
+        !self.tags.is_empty() && self.tags.iter().all(|tag| is_empty(tag))
     }
 
     fn wrote(&self, _request: &Request) -> bool {
@@ -368,9 +387,9 @@ impl ProtocolResponse for PgReply {
             .durable
             .iter()
             .filter(|statement| statement.row_count.is_none());
-        uncounted
-            .into_iter()
-            .any(|statement| changes_rows(&statement.sql))
+        uncounted.into_iter().any(|statement| {
+            changes_rows(&statement.sql) || starts_with(&statement.sql, &DDL_VERBS)
+        })
     }
 
     fn durable_statement(&self, index: usize) -> Option<&dyn DurableStatement> {

@@ -12,6 +12,13 @@
 //! runs the SCRAM exchange (RFC 5802) itself, without channel binding. The server still decides
 //! whether the password is correct.
 //!
+//! # `Flush`
+//!
+//! Outside a transaction, a statement commits at the next `Sync`. Some clients send `Execute`,
+//! `Flush` and `Sync` in separate packets without waiting in between. The proxy treats these as one
+//! round trip, so that the call ends after its commit. Other clients wait for the reply to the
+//! `Flush`. Their `Sync` is a separate call, which counts as the commit.
+//!
 //! # Injected errors
 //!
 //! If the proxy sent an injected error only to the client, the transaction would stay intact on the
@@ -69,6 +76,9 @@ const MAX_BUFFERED_REPLY: usize = 8 << 20;
 /// so it cannot detect a disconnect until it reads again.
 const MAX_READ_AHEAD: usize = 16 << 20;
 
+/// How long to wait for a `Sync` after `Execute` and `Flush`.
+const SYNC_WAIT: Duration = Duration::from_millis(200);
+
 /// A round trip that was forwarded to the server and whose reply has not been fully processed yet.
 #[derive(Debug)]
 pub(super) struct Outstanding {
@@ -89,6 +99,10 @@ pub(super) struct PgConnection {
     /// The number of parsed but undelivered bytes at the start of `upstream.buffer`.
     scanned: usize,
     segmenter: Segmenter,
+    /// Whether the client was last seen waiting for the reply to a `Flush`.
+    waits_after_flush: bool,
+    /// The call during which the server closed the connection. It may still have committed.
+    broken_call: Option<Arc<Call>>,
     copy: CopyIn,
 }
 
@@ -108,6 +122,8 @@ impl PgConnection {
             watcher,
             scanned: 0,
             segmenter: Segmenter::default(),
+            waits_after_flush: false,
+            broken_call: None,
             copy: CopyIn::default(),
         }
     }
@@ -118,6 +134,10 @@ impl PgConnection {
             while let Some(segment) = self.next_segment().await? {
                 self.exchange(&segment).await?;
                 self.copy.end();
+            }
+            if !self.upstream.buffer.is_empty() && self.wait_while_hanging().await? {
+                // The client may have sent more in the meantime.
+                continue;
             }
             self.forward_asynchronous().await?;
             tokio::select! {
@@ -137,11 +157,35 @@ impl PgConnection {
         }
     }
 
+    async fn wait_while_hanging(&mut self) -> Result<bool, CloseReason> {
+        Ok(socket::wait_while_hanging(&self.context, &mut self.client, MAX_READ_AHEAD).await?)
+    }
+
     async fn next_segment(&mut self) -> Result<Option<Segment>, CloseReason> {
         if self.segmenter.is_between_segments() && self.forward_copy_data().await? {
             return Ok(None);
         }
-        Ok(self.segmenter.next_segment(&mut self.client.buffer)?)
+        let mut segment = self.segmenter.next_segment(&mut self.client.buffer)?;
+        if let Some(segment) = segment.as_mut().filter(|it| it.flushes_execution()) {
+            self.wait_for_next_message().await;
+            if segment.take_sync(&mut self.client.buffer) {
+                self.waits_after_flush = false;
+            }
+        }
+        Ok(segment)
+    }
+
+    /// Waits briefly for the message that follows a `Flush`, unless this client is known to wait
+    /// for the reply first.
+    async fn wait_for_next_message(&mut self) {
+        if self.waits_after_flush {
+            return;
+        }
+        let client = &mut self.client;
+        let reading = async {
+            while client.buffer.len() < HEADER_LEN && matches!(client.fill().await, Ok(1..)) {}
+        };
+        self.waits_after_flush = tokio::time::timeout(SYNC_WAIT, reading).await.is_err();
     }
 
     /// Forwards messages that the server sends between round trips.
@@ -224,6 +268,8 @@ impl PgConnection {
                 // client.
                 RequestAction::Respond(_) => return Err(CloseReason::Discarded(CloseMode::Close)),
             }
+        } else if segment.end != SegmentEnd::Terminate {
+            self.wait_while_hanging().await?;
         }
         self.forward_and_deliver(segment, segment.bytes.clone(), round_trip, call)
             .await
@@ -487,6 +533,7 @@ impl PgConnection {
         keys: &CancelKeys,
         key: &mut Option<CancelKeyGuard>,
     ) -> Result<(), CloseReason> {
+        self.wait_while_hanging().await?;
         if let (_, Some(end)) = self.forward(startup).await {
             return Err(end);
         }
@@ -960,6 +1007,7 @@ impl PgConnection {
             mut session,
             outstanding,
             watcher,
+            broken_call,
             ..
         } = self;
         let mut client = client.map(|()| socket);
@@ -969,7 +1017,7 @@ impl PgConnection {
         }
         upstream.shutdown().await;
         let mut late = outstanding.filter(|it| it.call.is_some());
-        let last = late.as_ref().and_then(|it| it.call.clone());
+        let last = late.as_ref().and_then(|it| it.call.clone()).or(broken_call);
         let mut decision = futures::future::pending().boxed();
         let mut is_deciding = true;
         loop {
@@ -1010,6 +1058,7 @@ impl PgConnection {
             Some(error) => format!("{reason} ({} {})", error.code, error.message),
             None => reason,
         };
+        self.broken_call.clone_from(&call);
         if let Some(call) = call {
             match self
                 .intercept_reply(

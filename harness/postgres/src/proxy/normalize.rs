@@ -5,12 +5,19 @@ use rehearsal_core::normalized::{Signature, statement};
 use super::{PgRequest, Statement};
 
 pub(super) fn round_trip(request: &PgRequest) -> Signature {
-    let statements: Vec<String> = request
+    let mut statements: Vec<String> = request
         .statements
         .iter()
         .map(Statement::normalized)
         .collect();
-    let is_commit = matches!(statements.as_slice(), [only] if statement::is_commit(only));
+    // A batch that repeats a statement is the same call, whatever its size.
+    statements.dedup();
+    let is_commit = match statements.as_slice() {
+        // A `Sync` that commits statements which the client has flushed earlier.
+        [] => request.commits,
+        [only] => statement::is_commit(only),
+        _ => false,
+    };
     if !is_commit {
         return Signature::Statements(statements.join("; "));
     }

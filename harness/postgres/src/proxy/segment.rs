@@ -52,6 +52,26 @@ impl Segment {
             .map(|frame| Message::parse(frame.tag, &self.bytes[frame.body.clone()]))
     }
 
+    /// Returns whether the segment executes a statement and ends with `Flush`.
+    pub(super) fn flushes_execution(&self) -> bool {
+        self.end == SegmentEnd::Flush && self.frames.iter().any(|frame| frame.tag == b'E')
+    }
+
+    /// Moves a `Sync` from the start of `buffer` to the end of this segment. Returns whether there
+    /// was one.
+    pub(super) fn take_sync(&mut self, buffer: &mut BytesMut) -> bool {
+        if !buffer.starts_with(b"S\0\0\0\x04") {
+            return false;
+        }
+        self.bytes = [&self.bytes[..], &buffer.split_to(HEADER_LEN)]
+            .concat()
+            .into();
+        let body = self.bytes.len()..self.bytes.len();
+        self.frames.push(Frame { tag: b'S', body });
+        self.end = SegmentEnd::Sync;
+        true
+    }
+
     /// Returns the byte ranges of all bind values.
     pub(super) fn value_ranges(&self) -> Vec<Range<usize>> {
         let start = self.bytes.as_ptr() as usize;

@@ -199,6 +199,10 @@ fn request(
     if let Some(mount) = mount {
         request = request.with_mount(mount);
     }
+    if let Some(scratch) = &settings.scratch {
+        let path = scratch.display().to_string();
+        request = request.with_mount(Mount::bind_mount(path.clone(), path));
+    }
     if let Some(certificates) = engine.registry().certificates() {
         let path = certificates.display().to_string();
         let mount = Mount::bind_mount(path.clone(), path);

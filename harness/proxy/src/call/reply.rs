@@ -85,6 +85,11 @@ pub trait ProtocolResponse: Any + Debug + Send + Sync {
         self.is_success()
     }
 
+    /// Returns whether the response contains no rows, values or messages.
+    fn is_empty(&self) -> bool {
+        false
+    }
+
     /// Returns whether the call made a durable write.
     fn wrote(&self, _request: &Request) -> bool {
         false

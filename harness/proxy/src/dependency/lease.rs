@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 
 use futures::future::BoxFuture;
 use rehearsal_core::ids::{CallId, DependencyName};
+use rehearsal_core::state::Store;
 use serde_json::{Map, Value};
 
 use super::runtime::ProtocolRuntime;
@@ -26,6 +27,23 @@ pub trait Lease: Send + Sync {
     /// `port` are not included.
     fn placeholders(&self, address: SocketAddr) -> Vec<(String, String)>;
 
+    /// Returns the `url` placeholders for a client that connects to the server at `address` without
+    /// a proxy.
+    fn direct_urls(&self, address: SocketAddr) -> Vec<(String, String)> {
+        let mut values = self.placeholders(address);
+        values.retain(|(name, _)| name == "url");
+        values
+    }
+
+    /// Reads the durable state of this lease without changing it. This is called repeatedly while
+    /// the system runs, and the future may be dropped at any time.
+    fn state<'a>(
+        &'a self,
+        _dependency: &'a DependencyName,
+    ) -> BoxFuture<'a, Result<Vec<Store>, String>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
     /// Returns the source ports of the clients that connected to this lease's resources.
     fn client_ports<'a>(&'a self, server: &'a dyn Server) -> BoxFuture<'a, ClientPorts> {
         Box::pin(async {
@@ -34,6 +52,12 @@ pub trait Lease: Send + Sync {
                 _ => None,
             })
         })
+    }
+
+    /// Sends a request that succeeds only if the server is ready to serve this lease. An open port
+    /// is not enough, because a restarted server may still be loading its data.
+    fn ping(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { Ok(()) })
     }
 
     fn queues(&self) -> Option<&dyn Queues> {
@@ -144,6 +168,11 @@ pub trait Queues: Send + Sync {
         0
     }
 
+    /// Finds delivered jobs that are waiting outside the declared queues, such as in a retry set.
+    fn stored_work(&self) -> BoxFuture<'_, Result<Vec<StoredWork>, QueueFailure>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
     /// Returns the queues that the system used but the manifest does not declare.
     fn undeclared_queues(&self, _dependency: &DependencyName) -> Vec<UndeclaredQueue> {
         Vec::new()
@@ -249,6 +278,16 @@ impl QueueFailure {
     }
 }
 
+/// Jobs that are waiting in a place that the manifest does not declare.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredWork {
+    /// The name of the place, such as a Redis key.
+    pub location: String,
+    pub count: usize,
+    /// The time until the first job is due, if the jobs are scheduled. Negative if it is overdue.
+    pub due_in_seconds: Option<i64>,
+}
+
 /// A queue that the manifest does not declare.
 pub struct UndeclaredQueue {
     /// Whether the system received messages from the queue. The checker ignores those messages.
@@ -257,11 +296,14 @@ pub struct UndeclaredQueue {
     pub message: String,
 }
 
-/// The state of a dead consumer's queue message after [`Queues::expire`].
+/// The state of a queue message after [`Queues::expire`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Expiry {
     /// The message is unchanged. The system under test is responsible for recovering it.
     Unchanged,
+    /// The message is unchanged, because an open transaction has locked it. A later attempt may
+    /// succeed.
+    Locked,
     /// The message is visible again.
     Visible,
     /// The message is lost. The call with this ID removed it from the queue.

@@ -47,6 +47,15 @@ pub trait Provider: Send + Sync {
         None
     }
 
+    /// Saves the data of the shared `server` after the `prepare` commands have run. Returns whether
+    /// every dedicated server now starts with a copy of that data, including the template.
+    fn save_prepared<'a>(
+        &'a self,
+        _server: &'a dyn Server,
+    ) -> BoxFuture<'a, Result<bool, ProvideError>> {
+        Box::pin(async { Ok(false) })
+    }
+
     /// Creates a rehearsal's resources on a server. On failure, removes any resources that it has
     /// already created.
     fn lease<'a>(

@@ -74,7 +74,7 @@ impl Correlate for HttpRequest {
             return None;
         }
         let (path, headers) = (self.path.clone(), reply.headers.clone());
-        job_in_reply(&submit.job, path, headers, reply.body.clone())
+        job_in_reply(submit.job.as_ref()?, path, headers, reply.body.clone())
     }
 
     fn requested_job(&self, manifest: &Manifest, dependency: &DependencyName) -> Option<String> {

@@ -131,6 +131,18 @@ pub trait Interceptor: Send + Sync + 'static {
         false
     }
 
+    /// Decides whether to hold traffic that is not part of a call, such as logins, heartbeats and
+    /// pub/sub messages. If the dependency hangs for this caller, returns a future that resolves
+    /// when the outage ends.
+    fn hold_traffic(
+        &self,
+        caller: &Caller,
+        dependency: &DependencyName,
+    ) -> Option<BoxFuture<'static, ()>> {
+        let _ = (caller, dependency);
+        None
+    }
+
     /// Checks whether a client disconnected abruptly because its process exited. If so, the future
     /// resolves to `true` once the exit has been recorded in the history.
     fn confirm_exit(&self, caller: &Caller) -> BoxFuture<'static, bool> {

@@ -61,6 +61,12 @@ impl ProxyContext {
         Ok(stream)
     }
 
+    /// See [`Interceptor::hold_traffic`].
+    pub fn hold_traffic(&self) -> Option<futures::future::BoxFuture<'static, ()>> {
+        self.interceptor
+            .hold_traffic(&self.caller, &self.dependency)
+    }
+
     /// Accepts a client's TLS handshake.
     pub async fn accept(&self, authority: &Authority, client: &mut Stream) -> io::Result<()> {
         let accepted = Box::pin(authority.accept(client)).await;

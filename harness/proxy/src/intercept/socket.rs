@@ -115,6 +115,26 @@ pub async fn await_decision(
     Err(interrupted)
 }
 
+/// Waits until the dependency no longer hangs, and returns whether it did hang. Call this before
+/// forwarding traffic that is not part of a call. Meanwhile, buffers at most `read_ahead` further
+/// bytes from the client.
+pub async fn wait_while_hanging(
+    context: &ConnectionContext,
+    client: &mut BufferedSocket,
+    read_ahead: usize,
+) -> Result<bool, Interrupted> {
+    let mut has_waited = false;
+    while let Some(ended) = context.proxy.hold_traffic() {
+        has_waited = true;
+        tokio::select! {
+            () = ended => {}
+            reason = client.wait_closed(read_ahead) => return Err(Interrupted::Client(reason)),
+            () = context.closing.cancelled() => return Err(Interrupted::Closing),
+        }
+    }
+    Ok(has_waited)
+}
+
 /// Writes `bytes` to the dependency, and stops if the client's process is about to be killed.
 /// Meanwhile, buffers at most `read_ahead` further bytes from the client.
 ///

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use indexmap::IndexMap;
 use rehearsal_core::ids::DependencyName;
+use rehearsal_core::state::{Store, StoreKind};
 use rehearsal_manifest::Provide;
 use rehearsal_manifest::protocol::redis::RedisQueue;
 use rehearsal_proxy::dependency::Expiry;
@@ -17,7 +18,7 @@ use rehearsal_proxy::dependency::ProtocolRuntime;
 use rehearsal_proxy::dependency::server::read_log;
 use rehearsal_proxy::dependency::{
     ClientPorts, ConnectionLog, ContainerSpec, Lease, LeaseRequest, Login, ManagedServer,
-    ProvideError, Provider, QueueCounts, QueueFailure, Queues, Server, ServerContext,
+    ProvideError, Provider, QueueCounts, QueueFailure, Queues, Server, ServerContext, StoredWork,
 };
 use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 
@@ -94,6 +95,20 @@ impl Lease for RedisService {
         vec![("url".to_owned(), self.url(address))]
     }
 
+    fn direct_urls(&self, address: SocketAddr) -> Vec<(String, String)> {
+        vec![("url".to_owned(), self.direct_url(address))]
+    }
+
+    fn state<'a>(&'a self, name: &'a DependencyName) -> BoxFuture<'a, Result<Vec<Store>, String>> {
+        Box::pin(async {
+            let records = self.records().await.map_err(|error| error.to_string())?;
+            Ok(vec![Store {
+                key: vec!["key".to_owned(), "field".to_owned()],
+                ..Store::new(StoreKind::Keys, name.to_string(), records)
+            }])
+        })
+    }
+
     fn client_ports<'a>(&'a self, server: &'a dyn Server) -> BoxFuture<'a, ClientPorts> {
         Box::pin(async {
             let ConnectionLog::File(log) = server.connection_log() else {
@@ -102,6 +117,13 @@ impl Lease for RedisService {
             Ok(Some(
                 &server::client_ports(&read_log(&log)?) - &self.own_ports(),
             ))
+        })
+    }
+
+    fn ping(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            let reply = self.query(&[b"DBSIZE"]).await;
+            reply.map(drop).map_err(|error| error.to_string())
         })
     }
 
@@ -172,6 +194,13 @@ impl Queues for RedisService {
         Box::pin(async {
             let expired = self.expire(receipt).await;
             expired.map_err(QueueFailure::during("expiring a delivery"))
+        })
+    }
+
+    fn stored_work(&self) -> BoxFuture<'_, Result<Vec<StoredWork>, QueueFailure>> {
+        Box::pin(async {
+            let found = self.stored_work().await;
+            found.map_err(QueueFailure::during("searching other keys for its jobs"))
         })
     }
 

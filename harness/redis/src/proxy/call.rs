@@ -185,6 +185,18 @@ impl ProtocolResponse for RedisReply {
         self.is_success() && !self.results.is_empty()
     }
 
+    fn is_empty(&self) -> bool {
+        fn is_empty(value: &RespValue) -> bool {
+            match value {
+                RespValue::Null | RespValue::Integer(0) => true,
+                RespValue::List(values) => values.iter().all(is_empty),
+                RespValue::Map(entries) => entries.is_empty(),
+                _ => false,
+            }
+        }
+        self.results.iter().all(is_empty)
+    }
+
     fn wrote(&self, request: &Request) -> bool {
         let Some(request) = request.get::<RedisRequest>() else {
             return false;

@@ -44,23 +44,35 @@ impl RedisClient {
         address: SocketAddr,
         settings: &ConnectionSettings,
     ) -> Result<Self, ClientError> {
+        let mut client = Self::connect(address).await?;
+        client.log_in(settings).await?;
+        Ok(client)
+    }
+
+    pub(super) async fn connect(address: SocketAddr) -> io::Result<Self> {
         let stream = with_timeout(TcpStream::connect(address)).await?;
         stream.set_nodelay(true)?;
-        let mut client = Self {
+        Ok(Self {
             socket: BufferedSocket::new(stream),
             scanner: Scanner::default(),
-        };
+        })
+    }
+
+    pub(super) async fn log_in(
+        &mut self,
+        settings: &ConnectionSettings,
+    ) -> Result<(), ClientError> {
         if let Some(password) = &settings.password {
             let mut args = vec![&b"AUTH"[..]];
             args.extend(settings.user.as_ref().map(String::as_bytes));
             args.push(password.as_bytes());
-            client.query(&args).await?;
+            self.query(&args).await?;
         }
         if settings.database > 0 {
             let database = settings.database.to_string();
-            client.query(&[b"SELECT", database.as_bytes()]).await?;
+            self.query(&[b"SELECT", database.as_bytes()]).await?;
         }
-        Ok(client)
+        Ok(())
     }
 
     /// Returns the local port of the connection.

@@ -156,6 +156,7 @@ impl RedisConnection {
                         result?;
                     }
                     Some(Handling::PassThrough(command)) => {
+                        self.wait_while_hanging().await?;
                         let replaced = self.with_password(&command);
                         self.forward(replaced.as_deref().unwrap_or(&request_bytes))
                             .await?;
@@ -167,6 +168,7 @@ impl RedisConnection {
                         self.deliver(&frame).await?;
                     }
                     Some(Handling::Subscription(command)) => {
+                        self.wait_while_hanging().await?;
                         self.session.on_subscription(&command);
                         self.forward(&request_bytes).await?;
                     }
@@ -176,6 +178,10 @@ impl RedisConnection {
                     }
                     None => self.forward(&request_bytes).await?,
                 }
+            }
+            if !self.upstream.buffer.is_empty() && self.wait_while_hanging().await? {
+                // The client may have sent more in the meantime.
+                continue;
             }
             // Deliver frames that the server sent on its own initiative, such as pub/sub messages.
             while let Some((frame, value)) = self.next_frame()? {
@@ -193,6 +199,10 @@ impl RedisConnection {
                 () = self.context.closing.cancelled() => return Err(CloseReason::Closing),
             }
         }
+    }
+
+    async fn wait_while_hanging(&mut self) -> Result<bool, CloseReason> {
+        Ok(socket::wait_while_hanging(&self.context, &mut self.client, MAX_BUFFERED_BYTES).await?)
     }
 
     async fn log_in(&mut self) -> Result<(), CloseReason> {
@@ -397,6 +407,7 @@ impl RedisConnection {
         loop {
             while let Some((frame, value)) = self.next_frame()? {
                 if self.session.consume_push(&value) {
+                    self.wait_while_hanging().await?;
                     self.deliver(&frame).await?;
                 } else if let Some(response) = client_reply(self.script.as_mut(), (frame, value)) {
                     return Ok(response);

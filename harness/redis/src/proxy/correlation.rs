@@ -49,7 +49,11 @@ impl Correlate for RedisRequest {
         let Some(reply) = reply.get::<RedisReply>() else {
             return Some(self.subjects_before(manifest, dependency));
         };
-        self.effective_commands(reply).next()?;
+        // An empty poll does not always have an empty reply. For example, `XREADGROUP` can return
+        // the name of a stream without any entries.
+        self.effective_commands(reply).find(|(command, result)| {
+            !command.is_receive() || !command.received_elements(result).is_empty()
+        })?;
         Some(subjects(manifest, dependency, self, Some(reply)))
     }
 

@@ -38,6 +38,7 @@ mod normalize;
 mod script;
 mod service;
 mod session;
+mod state;
 #[cfg(test)]
 mod tests;
 mod value;

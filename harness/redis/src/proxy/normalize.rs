@@ -1,7 +1,7 @@
 //! Normalizes commands by replacing the IDs in their keys with `{}`. For example,
 //! `HSET job:7 state new` becomes `HSET job:{}`.
 
-use rehearsal_core::normalized::commands::without_ids;
+use rehearsal_core::normalized::commands::normalize;
 
 use super::RedisRequest;
 
@@ -9,11 +9,11 @@ use super::RedisRequest;
 pub(super) fn normalized_commands(request: &RedisRequest) -> Vec<String> {
     let commands = request.commands.iter().map(|command| {
         let keys = command.keys().into_iter();
-        let keys = keys.map(|key| without_ids(&String::from_utf8_lossy(key)));
-        let words = std::iter::once(command.name.clone()).chain(keys);
-        words.collect::<Vec<_>>().join(" ")
+        normalize(&command.name, keys.map(|key| String::from_utf8_lossy(key)))
     });
-    commands.collect()
+    let mut commands: Vec<String> = commands.collect();
+    commands.dedup();
+    commands
 }
 
 #[cfg(test)]

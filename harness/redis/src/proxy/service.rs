@@ -6,13 +6,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use indexmap::IndexMap;
+use rehearsal_core::state::Record;
 use rehearsal_core::url::encode;
 use rehearsal_manifest::protocol::redis::{KeyKind, RedisQueue};
-use rehearsal_proxy::dependency::Expiry;
+use rehearsal_proxy::dependency::{Expiry, StoredWork};
 
 use super::client::{ClientError, ConnectionSettings, RedisClient};
+use super::state;
 use super::value::RespValue;
-use super::view::{OrphanAction, QueueView};
+use super::view::{OrphanAction, QueueView, number};
 
 /// The Redis key that reserves a database on an external server for one rehearsal.
 const CLAIM_KEY: &[u8] = b"rehearsal:claimed-by";
@@ -147,17 +149,44 @@ impl RedisService {
     /// Sends a command over a cached connection, and reconnects if that connection is broken.
     pub(crate) async fn query(&self, args: &[&[u8]]) -> Result<RespValue, ClientError> {
         let mut cached = self.client.lock().await;
-        if let Some(client) = cached.as_mut() {
-            match client.query(args).await {
-                Err(ClientError::Io(_)) => *cached = None,
-                result => return result,
+        // Take the connection, so that it is closed if this future is dropped before the reply.
+        if let Some(mut client) = cached.take() {
+            let reply = client.query(args).await;
+            if !matches!(reply, Err(ClientError::Io(_))) {
+                *cached = Some(client);
+                return reply;
             }
         }
-        let mut client = RedisClient::open(self.address, &self.settings).await?;
+        let mut client = RedisClient::connect(self.address).await?;
         self.record_port(&client);
-        let reply = client.query(args).await;
+        client.log_in(&self.settings).await?;
+        let reply = client.query(args).await?;
         *cached = Some(client);
-        reply
+        Ok(reply)
+    }
+
+    /// Reads every key that belongs to the rehearsal.
+    pub(crate) async fn records(&self) -> Result<Vec<Record>, ClientError> {
+        let databases: &[u8] = if self.claimed { b"selected" } else { b"all" };
+        let mut args = vec![b"EVAL", state::SCRIPT.as_bytes(), b"0", databases];
+        for queue in self.queues.values() {
+            if let KeyKind::Stream { key, group } = &queue.kind {
+                args.extend([key.as_bytes(), group.as_bytes()]);
+            }
+        }
+        Ok(state::records(&self.query(&args).await?, CLAIM_KEY))
+    }
+
+    /// Returns the URL for a client that connects to the server at `address` without a proxy.
+    pub(crate) fn direct_url(&self, address: SocketAddr) -> String {
+        let ConnectionSettings {
+            user,
+            password,
+            database,
+        } = &self.settings;
+        let user = encode(user.as_deref().unwrap_or("default"));
+        let login = (password.as_ref()).map(|password| format!("{user}:{}@", encode(password)));
+        format!("redis://{}{address}/{database}", login.unwrap_or_default())
     }
 
     fn record_port(&self, client: &RedisClient) {
@@ -219,6 +248,73 @@ impl RedisService {
                 Ok((waiting, pending, 0))
             }
             KeyKind::Sorted { .. } => Ok((self.count(&[b"ZCARD", key]).await?, in_flight, 0)),
+        }
+    }
+
+    /// Returns the undeclared lists and sorted sets that hold jobs. Reads only the last 100
+    /// members of each key.
+    pub(crate) async fn stored_work(&self) -> Result<Vec<StoredWork>, ClientError> {
+        let view = &self.view;
+        if !view.with_undeclared(|keys| keys.has_deliveries()) {
+            return Ok(Vec::new());
+        }
+        let mut found = Vec::new();
+        let mut add = |key: &Bytes, count: usize, due_in_seconds: Option<i64>| {
+            if count > 0 {
+                found.push(StoredWork {
+                    location: String::from_utf8_lossy(key).into_owned(),
+                    count,
+                    due_in_seconds,
+                });
+            }
+        };
+        let lists = view.with_undeclared(|keys| keys.lists());
+        for key in lists.iter().filter(|key| !view.is_declared(key)) {
+            let members = self.read_texts(&[b"LRANGE", key, b"-100", b"-1"]).await?;
+            let count =
+                view.with_undeclared(|keys| members.iter().filter(|it| keys.is_job(it)).count());
+            add(key, count, None);
+        }
+        for key in self
+            .sorted_sets()
+            .await?
+            .iter()
+            .filter(|key| !view.is_declared(key))
+        {
+            let members = self
+                .read_texts(&[b"ZRANGE", key, b"-100", b"-1", b"WITHSCORES"])
+                .await?;
+            let due: Vec<i64> = view.with_undeclared(|keys| {
+                let due_in = |pair: &[Bytes]| keys.due_in(key, &pair[0], number(&pair[1])?);
+                members.chunks_exact(2).filter_map(due_in).collect()
+            });
+            add(key, due.len(), due.iter().copied().min());
+        }
+        Ok(found)
+    }
+
+    /// Returns the keys of all sorted sets.
+    async fn sorted_sets(&self) -> Result<BTreeSet<Bytes>, ClientError> {
+        let (mut keys, mut cursor) = (BTreeSet::new(), Bytes::from_static(b"0"));
+        loop {
+            let scan: [&[u8]; 6] = [b"SCAN", &cursor, b"COUNT", b"10000", b"TYPE", b"zset"];
+            let mut page = self.read_texts(&scan).await?.into_iter();
+            let next = page.next().filter(|next| next != "0");
+            keys.extend(page);
+            match next {
+                Some(next) => cursor = next,
+                None => return Ok(keys),
+            }
+        }
+    }
+
+    /// Returns all strings in the reply to a command. The result is empty if the server rejects the
+    /// command, for example because the key has another type.
+    async fn read_texts(&self, args: &[&[u8]]) -> Result<Vec<Bytes>, ClientError> {
+        match self.query(args).await {
+            Ok(reply) => Ok(reply.texts().into_iter().cloned().collect()),
+            Err(ClientError::ErrorReply(_)) => Ok(Vec::new()),
+            Err(error) => Err(error),
         }
     }
 

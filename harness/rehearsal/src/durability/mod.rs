@@ -6,18 +6,16 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
-pub use self::mask::Mask;
-pub use self::mask::without_secrets;
-use rehearsal_core::ids::MessageName;
+use self::mask::Mask;
 use rehearsal_engine::rehearsal::{DurableState, Row, Write};
 use rehearsal_manifest::Manifest;
 
 /// The word to write in a step's table when no rows or writes are expected.
-pub const NOTHING: &str = "nothing";
+pub(crate) const NOTHING: &str = "nothing";
 
 /// The expected contents of one table, service or queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ExpectedState {
+pub(crate) struct ExpectedState {
     store: Store,
     lines: Vec<String>,
 }
@@ -38,7 +36,7 @@ impl ExpectedState {
     ///
     /// # Errors
     /// Fails if `store` is malformed, or if [`Self::add`] rejects `line`.
-    pub fn new(store: &str, line: Option<&str>) -> Result<Self, String> {
+    pub(crate) fn new(store: &str, line: Option<&str>) -> Result<Self, String> {
         let store = match store.split_once(' ') {
             Some(("table", name)) => Store::Table(name.trim().to_owned(), BTreeSet::new()),
             Some(("whole", rest)) if let Some(name) = rest.strip_prefix("table ") => {
@@ -65,7 +63,7 @@ impl ExpectedState {
     ///
     /// # Errors
     /// Fails if the name is unknown.
-    pub fn check(&self, manifest: &Manifest) -> Result<(), String> {
+    pub(crate) fn check(&self, manifest: &Manifest) -> Result<(), String> {
         let (kind, name, known): (_, _, Vec<String>) = match &self.store {
             Store::Table(..) | Store::WholeTable(..) => return Ok(()),
             Store::Service(name) => {
@@ -96,7 +94,7 @@ impl ExpectedState {
     }
 
     /// Returns whether this expectation is for the named store.
-    pub fn is_for(&self, store: &str) -> bool {
+    pub(crate) fn is_for(&self, store: &str) -> bool {
         self.store() == store
     }
 
@@ -104,7 +102,7 @@ impl ExpectedState {
     ///
     /// # Errors
     /// Fails if the line is not valid for this store.
-    pub fn add(&mut self, line: Option<&str>) -> Result<(), String> {
+    pub(crate) fn add(&mut self, line: Option<&str>) -> Result<(), String> {
         let Some(line) = line else { return Ok(()) };
         let line = match &mut self.store {
             Store::Table(_, columns) | Store::WholeTable(_, columns) => {
@@ -133,7 +131,7 @@ impl ExpectedState {
     }
 
     /// Returns the store's name as written in a feature file.
-    pub fn store(&self) -> String {
+    pub(crate) fn store(&self) -> String {
         match &self.store {
             Store::Table(name, _) => format!("table {name}"),
             Store::WholeTable(name, _) => format!("whole table {name}"),
@@ -143,7 +141,7 @@ impl ExpectedState {
     }
 
     /// Returns the expected contents as text.
-    pub fn expected(&self) -> String {
+    pub(crate) fn expected(&self) -> String {
         join_sorted(self.lines.clone())
     }
 
@@ -151,7 +149,7 @@ impl ExpectedState {
     ///
     /// # Errors
     /// Fails if the table, a column or the queue does not exist.
-    pub fn actual(&self, durable: &DurableState) -> Result<String, String> {
+    pub(crate) fn actual(&self, durable: &DurableState) -> Result<String, String> {
         match &self.store {
             Store::Table(name, columns) | Store::WholeTable(name, columns) => {
                 if !durable.tables.contains(name) {
@@ -175,7 +173,7 @@ impl ExpectedState {
                 };
                 Ok(join_sorted(mask.lines(&values(&rows))))
             }
-            Store::Service(name) => Ok(join_sorted(writes(durable, name, &[]))),
+            Store::Service(name) => Ok(join_sorted(writes(durable, name))),
             Store::Queue(name) => match durable.queues.get(name) {
                 Some(count) => Ok(count.to_string()),
                 None => Err(unknown_name("queue", name, durable.queues.keys())),
@@ -199,14 +197,14 @@ fn join_sorted(mut lines: Vec<String>) -> String {
 }
 
 /// Returns the rows of a table that contain a message ID, or all of its rows if `whole` is set.
-pub fn rows<'d>(durable: &'d DurableState, table: &str, whole: bool) -> Vec<&'d Row> {
+fn rows<'d>(durable: &'d DurableState, table: &str, whole: bool) -> Vec<&'d Row> {
     let uncorrelated = if whole { &durable.other_rows[..] } else { &[] };
     let rows = durable.rows.iter().chain(uncorrelated);
     rows.filter(|row| row.table == table).collect()
 }
 
 /// Converts rows to JSON objects.
-pub fn values(rows: &[&Row]) -> Vec<Value> {
+fn values(rows: &[&Row]) -> Vec<Value> {
     let member = |(name, text): (&String, &String)| {
         (
             name.clone(),
@@ -218,19 +216,14 @@ pub fn values(rows: &[&Row]) -> Vec<Value> {
         .collect()
 }
 
-/// Returns one line for each write to `service`. Omits the writes that belong to the messages in
-/// `skipped`.
-pub fn writes(durable: &DurableState, service: &str, skipped: &[MessageName]) -> Vec<String> {
+/// Returns one line for each write to `service`.
+fn writes(durable: &DurableState, service: &str) -> Vec<String> {
     let writes = durable.writes.iter();
     let service_writes = writes.filter(|write| write.service.as_str() == service);
-    let kept = service_writes.filter(|write| {
-        let message = write.message.as_ref();
-        !message.is_some_and(|message| skipped.contains(message))
-    });
-    kept.map(describe_write).collect()
+    service_writes.map(describe_write).collect()
 }
 
-pub(crate) fn describe_write(write: &Write) -> String {
+fn describe_write(write: &Write) -> String {
     match &write.message {
         Some(message) => format!("{} of {message}", write.request),
         None => write.request.clone(),

@@ -1,5 +1,4 @@
 //! Steps that compare the final contents of tables, services and queues with expected values.
-//! `rehearse explore` uses these steps in counterexamples.
 
 use std::sync::Arc;
 
@@ -9,7 +8,7 @@ use rehearsal_manifest::Manifest;
 use super::{ScenarioWorld, Step, StepResult};
 use crate::durability::{ExpectedState, NOTHING};
 
-/// The first value of database sequences. `rehearse explore` uses the same value.
+/// The first value of database sequences.
 const SEQUENCE_START: i64 = 700_000;
 
 pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {

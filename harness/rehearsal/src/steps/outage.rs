@@ -53,7 +53,9 @@ pub(super) fn proxy_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
         .read_and_run(manifest, outage_parser(|()| Effect::Reset), start_outage),
         definition(
             "hangs",
-            "Holds all requests and replies until the outage ends, then forwards them.",
+            "Holds all traffic until the outage ends, then forwards it. This includes logins, \
+             heartbeats and pub/sub messages. An outage that selects or counts calls holds only \
+             those calls.",
         )
         .alias("the {dependency} stops responding")
         .alias("the {dependency} is/becomes unresponsive")
@@ -166,7 +168,7 @@ pub(super) fn server_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
             .read_and_run(manifest, outage_parser(|()| Effect::Crash), start_outage),
         StepDefinition::when(RESTARTS)
             .alias("the {dependency} restarts")
-            .doc("Kills the dependency's server, starts it again and waits until it is reachable. Acknowledged writes survive. Any other outage of the dependency ends too.")
+            .doc("Kills the dependency's server, starts it again and waits until it answers again. Acknowledged writes survive. Any other outage of the dependency ends too.")
             .example("When the database is restarted")
             .read_and_run(manifest, |manifest: &Manifest, dependency: DependencyName| {
                 let crash = unconditional_outage(manifest, dependency.clone(), Effect::Crash, false);
@@ -188,9 +190,20 @@ pub(super) fn server_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
             .alias("the {dependency} is up/available( again)")
             .alias("the {dependency} is restored/started/resumed")
             .fault_follow_up()
-            .doc("Ends all outages of the dependency and waits until it is reachable.")
+            .doc("Ends all outages of the dependency and waits until it answers again.")
             .example("When the partner recovers")
             .run(end_outage),
+        StepDefinition::when("the outage of the {dependency} has ended")
+            .alias("the outage of the {dependency} is over")
+            .alias("the {dependency} outage has ended")
+            .alias("the {dependency} outage is over")
+            .alias("the {dependency} has recovered")
+            .alias("I/we wait for the {dependency} to recover")
+            .fault_follow_up()
+            .doc("Waits until every outage of the dependency has met its `until` condition and the \
+             dependency answers again.")
+            .example("When the outage of the partner has ended")
+            .run(wait_for_end_of_outages),
     ]
 }
 
@@ -243,6 +256,27 @@ pub(crate) async fn end_outage(
         )));
     }
     Ok(())
+}
+
+async fn wait_for_end_of_outages(
+    world: &mut ScenarioWorld,
+    dependency: DependencyName,
+) -> StepResult {
+    // An outage can last longer than `limits.idle`, so allow most of the step's time.
+    let timeout = world.manifest().limits.step.mul_f64(0.9);
+    let ended = world.running().await?.wait_for_end_of_outages(&dependency);
+    match tokio::time::timeout(timeout, ended).await {
+        Ok(true) => Ok(()),
+        Ok(false) => Err(StepError::invalid(format!(
+            "cannot wait for the {dependency}: it has no outage, or one that never ends by itself"
+        ))
+        .with_help(format!(
+            "add an `until` row to the outage, or use `When the {dependency} recovers`"
+        ))),
+        Err(_) => Err(StepError::timed_out(format!(
+            "the outage of the {dependency} did not end within {timeout:?}"
+        ))),
+    }
 }
 
 /// Builds an outage that affects all calls to a dependency. It lasts until a step ends it.

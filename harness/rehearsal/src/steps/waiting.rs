@@ -43,6 +43,16 @@ pub(super) fn definitions() -> Vec<Step> {
             .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName, Occurrences(times): Occurrences, timeout: Duration| {
                 expect_within(world, messages, stage, times, timeout).await
             }),
+        StepDefinition::when("{duration} pass/passes/elapse/elapses")
+            .alias("{duration} has/have passed/elapsed")
+            .alias("I/we wait {duration}")
+            .alias("I/we wait for {duration}")
+            .with_synonyms("sleep wait later seconds")
+            .doc("Lets the system run for this long. The duration must be shorter than \
+             `limits.step`. If you can wait for an event instead, the scenario is faster and more \
+             reliable.")
+            .example("When 2 seconds pass")
+            .run(wait_for_duration),
     ]
 }
 
@@ -68,6 +78,17 @@ pub(super) fn live_steps() -> Vec<Step> {
                 },
             ),
     ]
+}
+
+async fn wait_for_duration(world: &mut ScenarioWorld, duration: Duration) -> StepResult {
+    let limit = world.manifest().limits.step;
+    if duration >= limit {
+        let error = format!("cannot wait {duration:?}: a step may take at most {limit:?}");
+        return Err(StepError::invalid(error).with_help("raise `limits.step` in the manifest"));
+    }
+    world.running().await?;
+    tokio::time::sleep(duration).await;
+    Ok(())
 }
 
 pub(crate) async fn wait_for_stage(

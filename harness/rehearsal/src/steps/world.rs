@@ -27,7 +27,6 @@ use rehearsal_gherkin::{
     StepError, Table, World,
 };
 use rehearsal_manifest::Manifest;
-use rehearsal_process::flush_log;
 
 use super::call_count::counted_dependencies;
 use super::count::Count;
@@ -383,33 +382,6 @@ impl ScenarioWorld {
         }
     }
 
-    /// Writes the timeline data that the HTML report uses. The file goes in the same directory as
-    /// the history.
-    fn write_record(
-        &self,
-        rehearsal: &Rehearsal,
-        passed: bool,
-        cited: &[u64],
-    ) -> std::io::Result<()> {
-        let mut record = rehearsal.with_ledger(|evidence, ledger| {
-            if passed {
-                Record::without_calls(evidence, ledger)
-            } else {
-                Record::with_calls(evidence, ledger, cited)
-            }
-        });
-        if !passed {
-            let processes = self.directory.join("processes");
-            let logs = std::fs::read_dir(&processes)
-                .into_iter()
-                .flatten()
-                .flatten();
-            logs.for_each(|log| flush_log(&log.path()));
-            record = record.with_output(&processes);
-        }
-        std::fs::write(self.directory.join(TIMELINE_FILE), record.to_gzip()?)
-    }
-
     /// Builds the result for a system that failed to start, using its partial history.
     fn startup_failure(&self, outcome: &ScenarioOutcome) -> CloseResult {
         let path = self.directory.join("history.jsonl");
@@ -469,7 +441,7 @@ impl ScenarioWorld {
         self.environment.record_reached_stages(rehearsal.history());
         let all_evidence = outcome.evidence.iter().chain(&close_result.evidence);
         let cited: Vec<u64> = all_evidence.flat_map(|one| &one.entries).copied().collect();
-        if let Err(error) = self.write_record(rehearsal, passed, &cited) {
+        if let Err(error) = rehearsal.write_timeline(!passed, &cited) {
             let message = format!("cannot write the timeline for the report: {error}");
             close_result = close_result.with_evidence(Evidence::new(Exit::HarnessError, message));
         }

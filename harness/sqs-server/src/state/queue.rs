@@ -119,6 +119,12 @@ impl Queue {
         }
     }
 
+    /// Returns the body of every message, oldest first.
+    pub(crate) fn bodies(&self) -> Vec<String> {
+        let messages = self.messages.values();
+        messages.map(|it| it.content.body.clone()).collect()
+    }
+
     pub(super) fn in_flight(&self) -> usize {
         self.in_flight
     }

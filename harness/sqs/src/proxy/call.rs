@@ -200,4 +200,10 @@ impl ProtocolResponse for SqsReply {
     fn is_success(&self) -> bool {
         self.error.is_none() && self.status < 300
     }
+
+    fn is_empty(&self) -> bool {
+        let is_empty = |field: &Value| field.as_array().is_some_and(Vec::is_empty);
+        let mut fields = self.body.as_object().into_iter().flatten();
+        fields.all(|(_, field)| is_empty(field))
+    }
 }

@@ -166,6 +166,10 @@ impl MessageTable {
             .map(|found| found.3)
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = &QueuedMessage> {
+        self.messages.iter()
+    }
+
     pub(super) fn totals(&self, queue: &str) -> QueueTotals {
         self.counts.get(queue).copied().unwrap_or_default()
     }

@@ -10,11 +10,17 @@
 //!
 //! If the owner later uses the receipt handle of its delivery, it had not given up after all, and
 //! the rule reports a violation.
+//!
+//! In a queue table, an expired lease looks like a release. The rule recognizes it because the row
+//! became available during a call that changed nothing. It reports the next delivery of that row,
+//! unless the owner has had a failed call and may be waiting to retry.
 
 use std::time::Duration;
 
 use rehearsal_core::ids::{CallId, Caller, Incarnation, MessageName};
-use rustc_hash::FxHashMap;
+use rehearsal_manifest::Manifest;
+use rehearsal_manifest::protocol::ReceiveMode;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::super::disturbance::Disturbance;
 use crate::check::{Evidence, Ledger, Rule, Violation};
@@ -34,6 +40,8 @@ struct Hold<'e> {
     /// Whether the owner's last action was to set the visibility timeout. A process does that to
     /// get more time or to release the message.
     timeout_set: bool,
+    /// Whether the lease on a row expired, although the owner had not released the row.
+    lease_expired: bool,
 }
 
 impl Hold<'_> {
@@ -59,8 +67,8 @@ impl Redelivered<'_> {
         Violation {
             rule: Rule::Redelivery,
             text: format!(
-                "{} was redelivered to {} after {:.1} s while {} still held it; raise or extend \
-                 the visibility timeout",
+                "{} was delivered again to {} after {:.1} s while {} still held it; raise or \
+                 extend the visibility timeout or lease",
                 self.name,
                 self.later.1,
                 self.elapsed.as_secs_f64(),
@@ -90,6 +98,10 @@ struct Tracker<'e> {
     ids_by_message: FxHashMap<&'e str, Vec<&'e str>>,
     /// The entry of each owner's latest poll.
     last_polls: FxHashMap<&'e Incarnation, u64>,
+    /// The entry of each process's latest failed call.
+    last_failures: FxHashMap<&'e Incarnation, u64>,
+    /// The calls to databases with queue tables that have not changed anything.
+    table_reads: FxHashSet<CallId>,
     disturbance: Disturbance,
     violations: Vec<Violation>,
 }
@@ -107,6 +119,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         ..Tracker::default()
     };
     for entry in evidence.entries {
+        tracker.track_leases(entry, evidence.manifest);
         tracker.apply(entry, ledger.deliveries());
     }
     let mut violations = tracker.violations;
@@ -146,6 +159,48 @@ impl<'e> Tracker<'e> {
             _ => {}
         }
         self.table.apply(entry);
+    }
+
+    /// Detects the expiry of a lease on a row.
+    fn track_leases(&mut self, entry: &Entry, manifest: &Manifest) {
+        match &entry.event {
+            Event::Called {
+                call, dependency, ..
+            } => {
+                let declared = manifest.dependencies.get(dependency);
+                if declared.and_then(|it| it.protocol.receive_mode()) == Some(ReceiveMode::Claimed)
+                {
+                    self.table_reads.insert(*call);
+                }
+            }
+            Event::Replied {
+                call,
+                ok,
+                wrote,
+                transaction,
+                ..
+            } => {
+                if *wrote || !ok || transaction.is_some() {
+                    self.table_reads.remove(call);
+                }
+                if let Some((_, process)) = self.callers.get(call).filter(|_| !ok) {
+                    self.last_failures.insert(process, entry.seq);
+                }
+            }
+            Event::VisibilityChanged {
+                call,
+                receipt,
+                seconds: 0,
+                ..
+            } if self.table_reads.contains(call) => {
+                let id = self.table.get(receipt).map(|it| it.message_id.as_str());
+                if let Some(hold) = id.and_then(|id| self.holds.get_mut(id)) {
+                    hold.lease_expired =
+                        self.last_failures.get(hold.owner) < Some(&hold.delivery.at);
+                }
+            }
+            _ => {}
+        }
     }
 
     fn on_call(&mut self, entry: &'e Entry) {
@@ -218,16 +273,17 @@ impl<'e> Tracker<'e> {
         };
         let message_id = &delivery.message_id;
         if let Some(earlier) = self.holds.remove(message_id.as_str())
-            && self.table.in_flight(message_id).is_some()
+            && (earlier.lease_expired || self.table.in_flight(message_id).is_some())
             && earlier.delivery.queue == delivery.queue
             && !self.disturbance.has_occurred_since(earlier.polled_at)
         {
             // If the owner itself receives the message again, it must have polled again, which
             // counts as giving up on the earlier delivery.
             let last_poll = self.last_polls.get(earlier.owner);
-            let abandoned = earlier.owner == owner
-                || earlier.timeout_set
-                || last_poll > Some(&earlier.last_used);
+            let abandoned = !earlier.lease_expired
+                && (earlier.owner == owner
+                    || earlier.timeout_set
+                    || last_poll > Some(&earlier.last_used));
             let redelivered = Redelivered {
                 name: self
                     .message_names
@@ -256,6 +312,7 @@ impl<'e> Tracker<'e> {
                     .map_or(entry.seq, |(at, _)| *at),
                 last_used: entry.seq,
                 timeout_set: false,
+                lease_expired: false,
             };
             if let Some(message) = self.message_names.get(&entry.seq) {
                 let ids = self.ids_by_message.entry(message).or_default();
@@ -321,8 +378,8 @@ mod tests {
         let history = deliver_to_other(&received().reached("tried", "M1"));
         let texts = warning_texts(&history);
         assert_eq!(texts.len(), 1, "{texts:?}");
-        insta::assert_snapshot!(texts[0], @"M1 was redelivered to packer-2#1 after 0.0 s while packer-1#1 still held it; raise or \
-         extend the visibility timeout");
+        insta::assert_snapshot!(texts[0], @"M1 was delivered again to packer-2#1 after 0.0 s while packer-1#1 still held it; raise or \
+         extend the visibility timeout or lease");
         assert!(!history.violated_rules().contains(&Rule::Redelivery));
     }
 
@@ -353,6 +410,38 @@ mod tests {
         for history in [released, lost, faulted] {
             assert!(warning_texts(&history.delivered("M1", "copy")).is_empty());
         }
+    }
+
+    #[test]
+    fn warns_about_expired_lease_but_not_about_release() {
+        let warnings = |wrote: bool| {
+            let receipt = format!("copy-{}", received().last_call().0);
+            let history = received().called(&packer(1), "select");
+            let call = history.last_call();
+            let mut events = history.events().to_vec();
+            if let Some(Event::Called { dependency, .. }) = events.last_mut() {
+                *dependency = "database".into();
+            }
+            events.push(Event::Replied {
+                call,
+                summary: "ok".into(),
+                status: None,
+                wrote,
+                deliverable: true,
+                ok: true,
+                transaction: None,
+                content: None,
+            });
+            events.push(Event::VisibilityChanged {
+                call,
+                receipt: receipt.into(),
+                message: Some("M1".into()),
+                seconds: 0,
+            });
+            let history = HistoryBuilder::from_events(events).with_last_call_id(call.0);
+            warning_texts(&history.delivered("M1", "copy")).len()
+        };
+        assert_eq!((warnings(false), warnings(true)), (1, 0));
     }
 
     #[test]

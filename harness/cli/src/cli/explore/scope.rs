@@ -2,26 +2,25 @@
 //! run directory, so that `--resume` continues with the same tests.
 
 use std::collections::BTreeMap;
-use std::num::NonZeroUsize;
 use std::path::Path;
 
 use clap::{Args, Command, FromArgMatches as _};
-use rehearsal_core::ids::{MessageName, RoleName};
-use rehearsal_gherkin::{RunInfo, RunOptions};
+use rehearsal_core::ids::RoleName;
+use rehearsal_gherkin::{RunInfo, RunOptions, Shard};
 use rehearsal_manifest::{Manifest, nearest};
 use serde::{Deserialize, Serialize};
 
 use super::{CommandError, ExploreArguments};
 use crate::accepted::{Accepted, read_json, write_json};
 use crate::explore::gate::TestCategory;
-use crate::explore::{FaultKind, Request, read_outcomes};
+use crate::explore::{FaultKind, Request};
 
 const FILE: &str = "options.json";
 
 #[derive(Clone, Debug, PartialEq, Eq, Args, Serialize, Deserialize)]
 pub(super) struct ScopeArguments {
     /// Faults to inject, separated by commas: kill, terminate, lost-request, lost-reply, rejected,
-    /// duplicated, redelivered, delayed, paused, or all
+    /// unavailable, unanswered, duplicated, redelivered, delayed, paused, restart, or all
     #[arg(
         long,
         value_name = "FAULT",
@@ -32,17 +31,15 @@ pub(super) struct ScopeArguments {
     /// Test only this process (can be repeated)
     #[arg(long, value_name = "PROCESS")]
     process: Vec<String>,
-    /// Number of messages to submit in each test
-    #[arg(long, value_name = "N", default_value = "1")]
-    messages: NonZeroUsize,
-    /// Inject faults while this message is being processed
-    #[arg(long, value_name = "MESSAGE", default_value = "M1")]
-    target: String,
+    /// Number of messages to submit in each test [default: 1, or 3 for `terminate`]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    messages: Option<u32>,
     /// Number of faults per test: 1, or 2 to also test pairs of faults
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=2))]
     depth: u8,
-    /// Test at most N randomly chosen pairs of faults
+    /// Test at most N pairs of faults
     ///
+    /// The calls that only recovery makes come first, and the other pairs are chosen at random.
     /// This limit does not apply if --for is given.
     #[arg(long, value_name = "N", default_value_t = 400)]
     pairs: usize,
@@ -57,6 +54,12 @@ pub(super) struct ScopeArguments {
     /// Test every crash point, including equivalent ones that are normally tested only once
     #[arg(long)]
     unmerged: bool,
+    /// Also test the calls that a process makes at startup and while it is idle
+    #[arg(long)]
+    idle_points: bool,
+    /// Split the tests into N shards and run only shard K (see `rehearse merge`)
+    #[arg(long, value_name = "K/N")]
+    shard: Option<Shard>,
     /// Seed for the random number generator
     #[arg(long, value_name = "N",
         value_parser = crate::cli::number::parse_unsigned, default_value_t = 1)]
@@ -78,6 +81,20 @@ impl ScopeArguments {
 
     pub(super) fn read(run: &Path) -> Result<Self, CommandError> {
         read_json(&run.join(FILE)).map_err(CommandError::invalid)
+    }
+
+    /// Returns the arguments that a single test needs, apart from its faults.
+    pub(super) fn to_args(&self) -> Vec<String> {
+        let messages = self.messages.map(|count| format!("--messages={count}"));
+        let flags = [
+            (self.times == Frequency::Every, "--times=every"),
+            (self.unmerged, "--unmerged"),
+            (self.idle_points, "--idle-points"),
+        ];
+        let flags = flags.into_iter().filter(|(is_set, _)| *is_set);
+        let processes = self.process.iter().map(|name| format!("--process={name}"));
+        let flags = flags.map(|(_, flag)| flag.to_owned());
+        processes.chain(messages).chain(flags).collect()
     }
 
     /// Returns the accepted results for the faults and processes that these options select.
@@ -105,10 +122,12 @@ impl ScopeArguments {
             *other
                 == Self {
                     until: other.until.clone(),
+                    shard: other.shard,
                     ..self.clone()
                 }
         };
-        if !matches_options(&defaults) && !matches_options(&earlier) {
+        let is_other_shard = self.shard.is_some_and(|shard| earlier.shard != Some(shard));
+        if is_other_shard || !matches_options(&defaults) && !matches_options(&earlier) {
             return Err(CommandError::invalid(miette::miette!(
                 help = "remove the other options; `--resume` reuses the original ones",
                 "cannot resume: the options differ from those in {}",
@@ -137,41 +156,28 @@ pub(super) fn build_request(
         })
     });
     let until = until.transpose()?;
-    let messages = u32::try_from(scope.messages.get()).unwrap_or(u32::MAX);
-    let number = scope
-        .target
-        .strip_prefix('M')
-        .and_then(|digits| digits.parse::<u32>().ok());
-    if number.is_none_or(|number| number == 0 || number > messages) {
-        return Err(CommandError::invalid(miette::miette!(
-            help = format!("choose from M1 to M{messages}, or increase `--messages`"),
-            "unknown message `{}` for `--target`",
-            scope.target
-        )));
-    }
-    let done = match &arguments.resume {
-        None => BTreeMap::new(),
-        Some(run) => read_outcomes(&arguments.system.run_directory(run))
-            .map_err(|error| CommandError::invalid(miette::miette!("cannot resume: {error}")))?,
-    };
+    let is_pair = arguments.point.as_ref().map(|id| id.contains('-'));
     Ok(Request {
         run: run.id.to_string(),
-        messages,
-        target: MessageName::new(scope.target.as_str()),
+        messages: scope.messages,
         processes,
         fault_kinds,
         unmerged: scope.unmerged,
+        idle_points: scope.idle_points,
+        point: arguments.point.clone(),
+        inspect: arguments.inspect,
+        keep: arguments.keep.keep,
         every: scope.times == Frequency::Every,
-        pairs: (scope.depth > 1).then_some(match until {
+        pairs: is_pair.unwrap_or(scope.depth > 1).then_some(match until {
             Some(_) => usize::MAX,
             None => scope.pairs,
         }),
         until,
         jobs: arguments.jobs.unwrap_or_else(RunOptions::default_jobs),
-        shard: arguments.shard,
+        shard: scope.shard,
         seed: scope.seed,
         directory: run.directory.clone(),
-        done,
+        done: BTreeMap::new(),
     })
 }
 

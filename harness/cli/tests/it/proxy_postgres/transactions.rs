@@ -1,6 +1,8 @@
 //! Tests how the proxy tracks which SQL statements a call executes, and when they are committed.
 
+use futures::FutureExt;
 use rehearsal_postgres::proxy::{Bind, TransactionStatus};
+use rehearsal_proxy::intercept::{CloseMode, ReplyAction};
 use sqlx::{Connection, Executor};
 
 use super::fixture::Fixture;
@@ -295,6 +297,30 @@ async fn flushed_statement_is_durable_only_at_sync() {
     let requests = fixture.recorder.requests();
     assert!(requests[1].statements.is_empty() && requests[1].commits);
     assert_eq!(fixture.recorder.durable(), ["INSERT INTO t VALUES ($1)"]);
+}
+
+#[tokio::test]
+async fn call_includes_sync_that_follows_flush() {
+    let Some(fixture) = Fixture::new().await else {
+        return;
+    };
+    fixture.recorder.after("INSERT 0 1", || {
+        async { ReplyAction::Disconnect(CloseMode::Close) }.boxed()
+    });
+    let mut raw = fixture.raw().await;
+    for message in [
+        raw::parse("", "INSERT INTO t VALUES ($1)"),
+        raw::bind("", &["1"]),
+        raw::execute(),
+        raw::flush(),
+        raw::sync(),
+    ] {
+        raw.send(&message).await;
+        tokio::task::yield_now().await;
+    }
+    assert!(raw.next().await.is_none());
+    assert_eq!(fixture.recorder.requests().len(), 1);
+    assert_eq!(fixture.rows().await, [1]);
 }
 
 #[tokio::test]

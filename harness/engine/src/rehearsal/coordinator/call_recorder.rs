@@ -62,6 +62,7 @@ impl CallRecorder {
         }
         let summary = request.describe();
         let (messages, attribution) = self.correlate(call);
+        let has_id = attribution == Attribution::Id;
         self.shared.state().activity.record_readiness(call);
         let called = Event::Called {
             call: call.id,
@@ -82,6 +83,11 @@ impl CallRecorder {
         state.activity.record_call(call, seq);
 
         if let Some(incarnation) = call.caller.incarnation() {
+            if self.shared.manifest().terminal.is_empty() && !state.activity.is_receive(call) {
+                state
+                    .routine
+                    .record_call(incarnation, (call.id, normalized), has_id, seq);
+            }
             let requested = state.activity.polled_queues(call);
             if let Some(max) = requested.iter().map(|(_, max)| *max).max() {
                 self.shared.history().append(Event::Receiving {
@@ -145,6 +151,10 @@ impl CallRecorder {
             // Mark the calling process as working before recording the reply. Otherwise the process
             // would briefly appear idle.
             state.activity.record_work(call);
+            if let Some(process) = call.caller.incarnation() {
+                let seq = self.shared.history().last();
+                state.routine.record_reply(process, call.id, seq);
+            }
             let before = state
                 .journal
                 .open_calls(|open| open.transaction(call.connection));

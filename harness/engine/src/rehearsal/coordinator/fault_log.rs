@@ -146,15 +146,6 @@ impl FaultLog {
         stages.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// Returns whether unconfirmed faults remain and all are optional. Ignores outages and
-    /// partitions.
-    pub(crate) fn has_only_optional_unconfirmed(&self) -> bool {
-        let state = self.shared.state();
-        let missing = state.per_hit_faults();
-        let mut missing = missing.filter(|(_, it)| it.confirmed == 0).peekable();
-        missing.peek().is_some() && missing.all(|(armed, _)| armed.fault.optional)
-    }
-
     /// Returns whether a non-optional fault has not been triggered yet.
     pub(crate) fn has_untriggered_fault(&self) -> bool {
         self.shared.state().untriggered_faults().next().is_some()

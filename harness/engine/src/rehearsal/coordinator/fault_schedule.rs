@@ -24,7 +24,7 @@ use super::outages::Outages;
 use super::shared::Shared;
 use super::survey::Survey;
 use crate::fault::armed::{DueTrigger, Phase};
-use crate::fault::{Effect, Fault, Point, Times, Trigger};
+use crate::fault::{CallFilter, Effect, Fault, Point, Times, Trigger};
 
 /// Moves each fault through its phases.
 pub(crate) struct FaultSchedule {
@@ -83,6 +83,7 @@ impl FaultSchedule {
         let stage = match &fault.scope.point {
             _ if fault.effect == Effect::KeepPolling => return None,
             Point::Call { side, .. } => return Some(*side),
+            Point::Exact { reply, .. } => return Some(reply.map_or(Side::Before, |_| Side::After)),
             Point::Stage { stage, .. } => &self.shared.manifest().stages[stage],
             _ => return fault.effect.side(),
         };
@@ -135,7 +136,7 @@ impl FaultSchedule {
 
     /// Ends a fault and returns it, without waiting for the dependency to recover. Returns `None`
     /// if the fault had already ended.
-    pub(super) fn deactivate(&self, id: FaultId) -> Option<Fault> {
+    pub(crate) fn deactivate(&self, id: FaultId) -> Option<Fault> {
         let mut state = self.shared.state();
         let armed = state.faults.get(id);
         if armed.has_ended() {
@@ -153,11 +154,12 @@ impl FaultSchedule {
         state.update_listeners();
         self.shared.history().append(Event::Disarmed { fault: id });
         drop(state);
-        match server {
-            Some(server) if restarts => {
-                drop(tokio::spawn(self.outages.clone().restart(id, server)));
+        match server.zip(fault.outage()) {
+            Some((server, calls)) if restarts => {
+                let name = calls.dependency.clone();
+                drop(tokio::spawn(self.outages.clone().restart(id, name, server)));
             }
-            Some(server) if fault.effect == Effect::Freeze => server.resume(),
+            Some((server, _)) if fault.effect == Effect::Freeze => server.resume(),
             _ => {}
         }
         Some(fault)
@@ -169,6 +171,19 @@ impl FaultSchedule {
             self.outages.sync_listeners().await;
             self.outages.wait_until_usable(&calls.dependency).await;
         }
+    }
+
+    /// Kills the server of a dependency, restarts it, and waits until it answers again.
+    pub(crate) async fn restart_server(&self, name: &DependencyName) -> Result<(), String> {
+        if self.shared.state().connections.server(name).is_none() {
+            return Err("it has no dedicated server".to_owned());
+        }
+        let point = Point::Dependency(CallFilter::to(name.clone()));
+        let crash = Fault::new(Effect::Crash, point, MessageFilter::Any, Times::Every);
+        let id = self.inject(crash).await;
+        self.end(id).await;
+        let error = self.shared.state().faults.get(id).restart_error.take();
+        error.map_or(Ok(()), Err)
     }
 
     fn unended_faults(&self, predicate: impl Fn(&Fault) -> bool) -> Vec<FaultId> {
@@ -199,6 +214,11 @@ impl FaultSchedule {
         });
         for id in &ids {
             self.end(*id).await;
+        }
+        // An outage that has ended by itself may still be restarting its server.
+        match dependency {
+            Some(name) => self.outages.wait_until_usable(name).await,
+            None => self.outages.wait_until_all_usable().await,
         }
         ids.len()
     }

@@ -76,7 +76,9 @@ impl MessageTracker {
 
     /// Records that the harness is about to enqueue a duplicate of a known message.
     pub(crate) fn begin_put_duplicate(&self, message: &MessageName, body: &str) {
-        self.shared.state().correlator.expect_put(message, body);
+        let mut state = self.shared.state();
+        state.correlator.expect_put(message, body);
+        state.routine.record_submission();
     }
 
     /// Records that the harness enqueued a message. Each item of `queue_messages` is a queue name
@@ -112,6 +114,7 @@ impl MessageTracker {
     }
 
     pub(crate) fn record_submitting(&self, message: &MessageName) {
+        self.shared.state().routine.record_submission();
         self.shared.history().append(Event::Submitting {
             message: message.clone(),
             probe: false,
@@ -155,7 +158,7 @@ impl MessageTracker {
         let message = job
             .as_ref()
             .and_then(|job| self.shared.state().correlator.message_of(job).cloned());
-        if performed.is_unmatched {
+        if performed.is_unmatched() {
             self.shared.record_ambiguous_once(&format!(
                 "`{dependency}` received `{request}`, which matches none of its routes; add the \
                  route to the manifest, with `write: false` if it changes nothing"
@@ -172,11 +175,13 @@ impl MessageTracker {
             message: self.shared.state().correlator.message_of(job).cloned(),
         });
         let others = others.collect();
-        let dependency = dependency.clone();
         let uncorrelated = job.clone().filter(|_| message.is_none());
         let mut state = self.shared.state();
+        if let Some(key) = &performed.repeated_key {
+            state.terminal_stages.record_repeated_key(dependency, key);
+        }
         let entry = self.shared.history().append(Event::Performed {
-            dependency,
+            dependency: dependency.clone(),
             request: request.into(),
             route: performed.route.as_deref().map(Into::into),
             write: performed.is_write,

@@ -73,7 +73,7 @@ pub(crate) use self::pending_work::{CONSUMER_IDLE_AFTER, TIMER_IDLE_AFTER};
 pub use self::recording::RecordedCall;
 pub use self::redelivery::ExpireError;
 pub(crate) use self::shared::Injector;
-pub use self::survey::SurveyedCall;
+pub use self::survey::{AnsweredCall, Hit, SurveyedCall};
 
 /// A handle to the components that process the calls of one rehearsal.
 #[derive(Clone)]
@@ -138,6 +138,7 @@ impl Coordinator {
             log.clone(),
             signals.clone(),
             messages.clone(),
+            call_survey.clone(),
         );
         let queue_events = QueueRecorder::new(Arc::clone(&shared), messages.clone());
         let calls = CallRecorder::new(Arc::clone(&shared), messages.clone(), queue_events.clone());
@@ -528,6 +529,14 @@ impl Interceptor for Coordinator {
 
     fn is_black_holed(&self, call: CallId) -> bool {
         self.0.shared.state().interventions.is_black_holed(call)
+    }
+
+    fn hold_traffic(
+        &self,
+        caller: &Caller,
+        dependency: &DependencyName,
+    ) -> Option<BoxFuture<'static, ()>> {
+        self.0.outage_filter.hold_traffic(caller, dependency)
     }
 
     fn confirm_exit(&self, caller: &Caller) -> BoxFuture<'static, bool> {

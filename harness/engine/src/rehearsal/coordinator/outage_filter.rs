@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use rehearsal_checker::history::Handling;
 use rehearsal_core::call::Side;
-use rehearsal_core::ids::{FaultId, MessageName};
+use rehearsal_core::ids::{Caller, DependencyName, FaultId, MessageName};
 use rehearsal_proxy::intercept::{Call, CloseMode, ReplyAction, RequestAction};
 
 use super::fault_log::FaultLog;
@@ -105,8 +106,35 @@ impl OutageFilter {
         RequestAction::Forward
     }
 
-    /// Applies the outage that `outage_before` chose for this reply, if any.
+    /// Returns the outage that holds all traffic between `caller` and `dependency`, if any.
+    fn total_hang(&self, caller: &Caller, dependency: &DependencyName) -> Option<FaultId> {
+        let state = self.shared.state();
+        state.faults.total_hang(caller.incarnation()?, dependency)
+    }
+
+    /// If `dependency` hangs for `caller`, returns a future that resolves when that outage ends.
+    pub(super) fn hold_traffic(
+        &self,
+        caller: &Caller,
+        dependency: &DependencyName,
+    ) -> Option<BoxFuture<'static, ()>> {
+        let id = self.total_hang(caller, dependency)?;
+        self.log
+            .confirm(id, format!("held the traffic to `{dependency}`"));
+        self.faults.start_timer(id);
+        let shared = Arc::clone(&self.shared);
+        Some(Box::pin(async move {
+            let has_ended = || shared.state().faults.get(id).has_ended();
+            shared.wait_until(|| has_ended().then_some(())).await;
+        }))
+    }
+
+    /// Applies the outage that `outage_before` chose for this reply, if any. Also holds the reply
+    /// if the dependency began to hang after the call was forwarded.
     pub(super) async fn filter_reply(&self, call: &Call) -> ReplyAction {
+        while let Some(id) = self.total_hang(&call.caller, &call.dependency) {
+            self.hang(id, call, Side::After).await;
+        }
         let Some((id, effect)) = self.shared.state().interventions.take_reply_outage(call.id)
         else {
             return ReplyAction::Deliver;

@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 
 use super::fault_log::FaultLog;
 use super::shared::Shared;
-use crate::fault::armed::Phase;
+use crate::fault::armed::{ArmedFault, Phase};
 use crate::fault::{CallFilter, Effect, Fault};
 
 /// Takes dependencies down and brings them back.
@@ -88,11 +88,27 @@ impl Outages {
         }
     }
 
-    pub(super) async fn restart(self, id: FaultId, server: Arc<dyn ManagedServer>) {
-        if let Err(reason) = server.restart().await {
+    /// Restarts the server that fault `id` killed. The fault ends when the server answers again.
+    pub(super) async fn restart(
+        self,
+        id: FaultId,
+        name: DependencyName,
+        server: Arc<dyn ManagedServer>,
+    ) {
+        let mut restarted = server.restart().await;
+        let injector = self.shared.injector().filter(|_| restarted.is_ok());
+        if let Some(answering) = injector.map(|it| it.wait_until_answering(name.clone())) {
+            restarted = answering.await;
+        }
+        if let Err(reason) = &restarted {
+            let reason = format!("cannot restart `{name}`: {reason}");
             self.shared.history().append(Event::HarnessError { reason });
         }
-        self.shared.state().faults.get(id).phase = Phase::Ended;
+        {
+            let mut state = self.shared.state();
+            let armed = state.faults.get(id);
+            (armed.phase, armed.restart_error) = (Phase::Ended, restarted.err());
+        }
         self.shared.history().wake_watchers();
     }
 
@@ -159,6 +175,26 @@ impl Outages {
         for name in self.shared.manifest().dependencies.keys() {
             self.wait_until_usable(name).await;
         }
+    }
+
+    /// Returns whether any outage of `dependency` matches `predicate`.
+    fn any_outage(&self, dependency: &DependencyName, predicate: fn(&ArmedFault) -> bool) -> bool {
+        let state = self.shared.state();
+        let mut outages = state.faults.outages();
+        outages.any(|(armed, calls)| calls.dependency == *dependency && predicate(armed))
+    }
+
+    /// Waits until all outages of `dependency` have ended and it answers again. Returns `false`
+    /// immediately if it never had an outage, or has one that only a scenario step can end.
+    pub(crate) async fn wait_until_ended(&self, dependency: &DependencyName) -> bool {
+        let is_indefinite = |armed: &ArmedFault| !armed.has_ended() && armed.fault.until.is_empty();
+        if !self.any_outage(dependency, |_| true) || self.any_outage(dependency, is_indefinite) {
+            return false;
+        }
+        let has_ended = || !self.any_outage(dependency, |armed| armed.phase != Phase::Ended);
+        self.shared.wait_until(|| has_ended().then_some(())).await;
+        self.sync_listeners().await;
+        true
     }
 
     /// Describes the outages that will start or end without a scenario step.

@@ -208,10 +208,70 @@ impl PendingWorkTracker {
         }
     }
 
+    /// Returns the process in `reason` if it appears to be still starting. Such a process has not
+    /// made its first poll or tick. Either it has made no call at all, or an earlier process with
+    /// its role has shown that the tick is to be expected.
+    pub(crate) fn starting_process<'r>(&self, reason: &'r Reason) -> Option<&'r Incarnation> {
+        let activity = &self.shared.state().activity;
+        match reason {
+            Reason::NotPolled {
+                consumer,
+                observed_before: false,
+                ..
+            } => activity.is_silent(consumer).then_some(consumer),
+            Reason::NotTicked {
+                timer,
+                incarnation,
+                observed_before,
+                ..
+            } => (activity.latest_tick(*timer, incarnation).is_none()
+                && (*observed_before || activity.is_silent(incarnation)))
+            .then_some(incarnation),
+            _ => None,
+        }
+    }
+
     /// Returns whether a process has done nothing except poll for at least `duration`, and has no
     /// open transaction.
     pub(crate) fn is_idle_for(&self, incarnation: &Incarnation, duration: Duration) -> bool {
         Self::has_been_idle(&self.shared.state(), incarnation, duration)
+    }
+
+    /// Returns whether a process has made only routine calls, such as heartbeats, for at least
+    /// `duration`. Each of its timers must also have completed a tick in that time.
+    pub(crate) fn is_routine_for(&self, process: &Incarnation, duration: Duration) -> bool {
+        let state = self.shared.state();
+        let mut timers = 0..self.shared.manifest().background.len();
+        !Self::has_open_work(&state, &Caller::Process(process.clone()))
+            && state.routine.latest_work(process).is_none_or(|work| {
+                work.at.elapsed() >= duration
+                    && timers.all(|timer| {
+                        let tick = state.activity.latest_tick(timer, process);
+                        tick.is_none_or(|tick| tick.previous > Some(work.seq))
+                    })
+            })
+    }
+
+    /// Returns whether any running process may still be working, judging by its calls alone. That
+    /// includes a process that has made no call yet, unless it only waits for requests.
+    pub(crate) fn has_working_process(&self, idle_after: Duration) -> bool {
+        let state = self.shared.state();
+        let running: Vec<_> = state
+            .lifecycles
+            .in_state(Lifecycle::Running)
+            .cloned()
+            .collect();
+        let is_starting = |process: &Incarnation| {
+            let declared = self.shared.manifest().processes.get(&process.role);
+            state.activity.is_silent(process) && declared.is_some_and(|it| !it.listens)
+        };
+        if running.iter().any(is_starting) {
+            return true;
+        }
+        drop(state);
+        running
+            .iter()
+            .any(|it| !self.is_routine_for(it, idle_after))
     }
 
     fn has_been_idle(state: &State, incarnation: &Incarnation, duration: Duration) -> bool {

@@ -171,6 +171,11 @@ impl QueueRecorder {
             item,
         } = queued;
         state.activity.record_delivery(call, &queue);
+        if let Some(process) = call.caller.incarnation() {
+            state
+                .routine
+                .record_delivery(process, self.shared.history().last());
+        }
         let body = lookup::message_body(&item).unwrap_or_default();
         ids.push(IdCandidate::Exact(message_id.clone()));
         if state.correlator.messages_of(&ids).is_empty()

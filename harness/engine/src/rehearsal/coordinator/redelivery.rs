@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rehearsal_checker::history::Event;
 use rehearsal_checker::model::Delivery;
-use rehearsal_core::ids::MessageName;
+use rehearsal_core::ids::{Incarnation, MessageName};
 use rehearsal_proxy::call::ConfirmedEffect;
 use rehearsal_proxy::intercept::{Call, Reply};
 
@@ -35,37 +35,51 @@ impl Redelivery {
         if deliveries.is_empty() {
             return Err(ExpireError::NotInFlight);
         }
-        for Delivery {
-            dependency, queue, ..
-        } in &deliveries
-        {
-            if !self.shared.manifest().dependencies[dependency]
-                .config
-                .has_visibility(queue)
-            {
-                return Err(ExpireError::NoVisibilityTimeout(format!(
-                    "{dependency}/{queue}"
-                )));
+        if let Some(delivery) = deliveries.iter().find(|it| !self.can_expire(it)) {
+            let queue = format!("{}/{}", delivery.dependency, delivery.queue);
+            return Err(ExpireError::NoVisibilityTimeout(queue));
+        }
+        match self.revoke(deliveries).await {
+            0 => Err(ExpireError::StillOwned),
+            _ => Ok(()),
+        }
+    }
+
+    /// Ends the visibility timeouts of all deliveries to `owner` whose queues allow that. Returns
+    /// how many messages became visible.
+    pub(crate) async fn expire_held_by(&self, owner: &Incarnation) -> usize {
+        let mut deliveries: Vec<Delivery> = self
+            .shared
+            .state()
+            .journal
+            .deliveries(|all| all.unsettled_by_owner(owner).cloned().collect());
+        deliveries.retain(|delivery| self.can_expire(delivery));
+        self.revoke(deliveries).await
+    }
+
+    fn can_expire(&self, delivery: &Delivery) -> bool {
+        let dependency = &self.shared.manifest().dependencies[&delivery.dependency];
+        dependency.config.has_visibility(&delivery.queue)
+    }
+
+    /// Takes `deliveries` away from running consumers. Returns how many messages became visible.
+    async fn revoke(&self, deliveries: Vec<Delivery>) -> usize {
+        let mut receipts = Vec::new();
+        for delivery in deliveries {
+            let Some(injector) = self.shared.injector() else {
+                break;
+            };
+            let receipt = delivery.receipt.clone();
+            if let Ok(1) = tokio::spawn(injector.force_visible(vec![delivery])).await {
+                receipts.push(receipt);
             }
         }
-        let receipts: Vec<String> = deliveries
-            .iter()
-            .map(|delivery| delivery.receipt.clone())
-            .collect();
-        let visible = match self.shared.injector() {
-            Some(injector) => tokio::spawn(injector.force_visible(deliveries))
-                .await
-                .unwrap_or(0),
-            None => 0,
-        };
-        // The consumer that received the message may still be working on it, but no longer owns the
-        // delivery.
-        self.shared.history().append(Event::Revoked { receipts });
-        if visible == 0 {
-            Err(ExpireError::StillOwned)
-        } else {
-            Ok(())
+        let count = receipts.len();
+        if count > 0 {
+            // The consumer may still be working on these messages, but no longer owns them.
+            self.shared.history().append(Event::Revoked { receipts });
         }
+        count
     }
 
     /// Marks the deliveries in a lost reply as having no owner, and returns them.

@@ -12,7 +12,7 @@ use nix::sys::signal::Signal;
 use rehearsal_checker::history::{Event, Handling, History};
 use rehearsal_checker::model::{Delivery, FaultCounts};
 use rehearsal_core::call::Side;
-use rehearsal_core::ids::{CallId, Caller, FaultId, Incarnation};
+use rehearsal_core::ids::{CallId, Caller, DependencyName, FaultId, Incarnation};
 use rehearsal_manifest::Manifest;
 use rehearsal_process::Child;
 use rehearsal_proxy::intercept::{Call, ListenerControl};
@@ -26,6 +26,7 @@ use crate::rehearsal::tracking::consumers::Consumers;
 use crate::rehearsal::tracking::interventions::Interventions;
 use crate::rehearsal::tracking::journal::Journal;
 use crate::rehearsal::tracking::lifecycles::{Lifecycle, Lifecycles};
+use crate::rehearsal::tracking::routine::Routine;
 use crate::rehearsal::tracking::terminal_stages::TerminalStages;
 
 /// Sends signals to processes and requeues messages when the coordinator asks for it.
@@ -45,6 +46,11 @@ pub(crate) trait Injector: Send + Sync {
     /// Immediately ends the visibility timeouts of deliveries that no process owns.
     fn expire(&self, orphans: Vec<Delivery>) -> BoxFuture<'static, ()>;
 
+    /// Waits until the restarted server of a dependency answers requests.
+    fn wait_until_answering(&self, _: DependencyName) -> BoxFuture<'static, Result<(), String>> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Ends the visibility timeouts of deliveries that a consumer still owns. This happens even if
     /// the user passed `--real-time`. Returns the number of queue messages that became visible.
     fn force_visible(&self, deliveries: Vec<Delivery>) -> BoxFuture<'static, usize>;
@@ -62,6 +68,7 @@ pub(super) struct State {
     pub(super) connections: Connections,
     pub(super) lifecycles: Lifecycles,
     pub(super) activity: Activity,
+    pub(super) routine: Routine,
     pub(super) consumers: Consumers,
     pub(super) terminal_stages: TerminalStages,
 }
@@ -124,6 +131,7 @@ impl Shared {
             interventions: Interventions::default(),
             connections: Connections::default(),
             lifecycles: Lifecycles::default(),
+            routine: Routine::default(),
             activity: Activity::new(Arc::clone(&manifest), Arc::clone(&queues)),
             consumers: Consumers::new(Arc::clone(&manifest), Arc::clone(&queues)),
             terminal_stages: TerminalStages::new(Arc::clone(&manifest), journal.clone()),

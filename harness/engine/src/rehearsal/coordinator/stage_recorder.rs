@@ -131,11 +131,12 @@ impl StageRecorder {
                 self.messages.learn_alias(job, message);
             }
             self.register_created_message(call, stage, subject, message.as_ref());
-            let repeats =
-                self.shared
-                    .state()
-                    .terminal_stages
-                    .is_repeat(stage, subject, message.as_ref());
+            let repeats = self.shared.state().terminal_stages.is_repeat(
+                call,
+                stage,
+                subject,
+                message.as_ref(),
+            );
             let seq = self.shared.history().append(Event::Stage {
                 stage: stage.clone(),
                 incarnation: incarnation.clone(),

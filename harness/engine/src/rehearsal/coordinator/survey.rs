@@ -3,13 +3,20 @@
 //! `rehearse explore` uses the survey to find crash points. The harness also uses the survey to
 //! explain why a fault never matched a call.
 
+use std::collections::BTreeMap;
+use std::hash::BuildHasher as _;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
-use rehearsal_core::ids::{CallId, DependencyName, Incarnation, MessageName};
+use rehearsal_core::call::ReplyKind;
+use rehearsal_core::ids::{CallId, DependencyName, FaultId, Incarnation};
 use rehearsal_core::normalized::NormalizedCall;
-use rehearsal_proxy::call::{Announcement, ProtocolResponse, Subject};
+use rehearsal_core::timestamps::mask_timestamps;
+use rehearsal_manifest::Manifest;
+use rehearsal_proxy::call::{Announcement, ConfirmedEffect, ProtocolResponse};
 use rehearsal_proxy::checkpoint;
 use rehearsal_proxy::intercept::{Call, Reply};
+use rustc_hash::FxBuildHasher;
 
 use super::fault_log::FaultLog;
 use super::shared::Shared;
@@ -20,7 +27,15 @@ use crate::fault::Point;
 pub(crate) struct Survey {
     shared: Arc<Shared>,
     log: FaultLog,
-    entries: Arc<Mutex<Option<Vec<StoredCall>>>>,
+    entries: Arc<Mutex<Option<Entries>>>,
+}
+
+#[derive(Clone, Default)]
+struct Entries {
+    /// The calls that got a reply from their dependency, in the order of the replies.
+    answered: Vec<AnsweredCall>,
+    unanswered: BTreeMap<CallId, SurveyedCall>,
+    hits: Vec<Hit>,
 }
 
 impl Survey {
@@ -37,59 +52,44 @@ impl Survey {
         self.entries().get_or_insert_default();
     }
 
-    /// Returns the collected calls. Each call is matched to messages using the IDs that are known
-    /// now.
-    pub(crate) fn calls(&self) -> Vec<SurveyedCall> {
-        let stored = self.entries().clone().unwrap_or_default();
-        let state = self.shared.state();
-        let messages = |input: &CorrelationInput| -> Vec<MessageName> {
-            let subjects = input.subjects.iter();
-            let mut messages: Vec<MessageName> = subjects
-                .flat_map(|subject| state.correlator.messages_of_subject(subject))
-                .collect();
-            if messages.is_empty() {
-                messages.extend(input.in_flight.clone());
-            }
-            messages.sort();
-            messages.dedup();
-            messages
+    /// Returns the answered calls, except for the first `skip`.
+    pub(crate) fn answered(&self, skip: usize) -> Vec<AnsweredCall> {
+        let entries = self.entries();
+        let later = entries.as_ref().and_then(|it| it.answered.get(skip..));
+        later.unwrap_or_default().to_vec()
+    }
+
+    /// Returns the calls that are waiting for a reply.
+    pub(crate) fn open(&self) -> Vec<SurveyedCall> {
+        let mut calls: Vec<SurveyedCall> = {
+            let entries = self.entries();
+            let unanswered = entries.iter().flat_map(|it| it.unanswered.values());
+            unanswered.cloned().collect()
         };
-        stored
-            .into_iter()
-            .map(|stored| SurveyedCall {
-                call: stored.call,
-                has_id: std::iter::once(&stored.before)
-                    .chain(&stored.after)
-                    .flat_map(|input| &input.subjects)
-                    .flat_map(|subject| state.correlator.messages_of_subject(subject))
-                    .next()
-                    .is_some(),
-                before: messages(&stored.before),
-                after: stored.after.as_ref().map(messages),
-                incarnation: stored.incarnation,
-                normalized: stored.normalized,
-                durable: stored.durable,
-            })
-            .collect()
+        let state = self.shared.state();
+        calls.retain(|call| state.journal.open_calls(|open| open.contains(call.id)));
+        calls
+    }
+
+    /// Returns the calls at which `fault` was triggered.
+    pub(crate) fn hits(&self, fault: FaultId) -> Vec<Hit> {
+        let entries = self.entries();
+        let hits = entries.iter().flat_map(|it| &it.hits);
+        hits.filter(|hit| hit.fault == fault).cloned().collect()
     }
 
     pub(super) fn record_call(&self, call: &Call, normalized: &NormalizedCall) {
-        let Some(incarnation) = self.surveyed_process(call) else {
-            return;
-        };
-        let stored = StoredCall {
-            call: call.id,
-            incarnation,
-            normalized: normalized.clone(),
-            before: CorrelationInput {
-                subjects: call.subjects_before(self.shared.manifest()),
-                in_flight: self.shared.state().journal.sole_in_flight(&call.caller),
-            },
-            after: None,
-            durable: false,
-        };
-        if let Some(entries) = self.entries().as_mut() {
-            entries.push(stored);
+        if let Some(incarnation) = self.surveyed_process(call)
+            && let Some(entries) = self.entries().as_mut()
+        {
+            let surveyed = SurveyedCall {
+                id: call.id,
+                incarnation,
+                normalized: Arc::new(normalized.clone()),
+                values: values_digest(call),
+                began: Instant::now(),
+            };
+            entries.unanswered.insert(call.id, surveyed);
         }
     }
 
@@ -97,27 +97,49 @@ impl Survey {
         if self.surveyed_process(call).is_none() {
             return;
         }
-        let Some(subjects) = call.subjects_after(self.shared.manifest(), reply) else {
+        let manifest = self.shared.manifest();
+        let Some(kind) = reply_kind(manifest, call, reply) else {
             return;
         };
-        let in_flight = self.shared.state().journal.sole_in_flight(&call.caller);
-        let durable = is_durable_change(call, reply)
+        let effects = call.confirmed_effects(manifest, reply);
+        let count = |is_counted: fn(&ConfirmedEffect) -> bool| {
+            effects.iter().filter(|effect| is_counted(effect)).count()
+        };
+        let is_durable = kind == ReplyKind::Messages
+            || is_durable_change(call, reply)
+            || call.request.inner().is_service_request()
             || reply
                 .response()
                 .is_some_and(ProtocolResponse::ran_server_code);
-        let mut entries = self.entries();
-        let known = entries.as_mut().and_then(|entries| {
-            entries
-                .iter_mut()
-                .rev()
-                .find(|stored| stored.call == call.id)
-        });
-        if let Some(stored) = known {
-            stored.after = Some(CorrelationInput {
-                subjects,
-                in_flight,
+        if let Some(entries) = self.entries().as_mut()
+            && let Some(call) = entries.unanswered.remove(&call.id)
+        {
+            entries.answered.push(AnsweredCall {
+                call,
+                answered: Instant::now(),
+                kind,
+                is_durable,
+                received: count(|it| matches!(it, ConfirmedEffect::Delivered { .. })),
+                settled: count(|it| {
+                    matches!(
+                        it,
+                        ConfirmedEffect::Deleted { .. }
+                            | ConfirmedEffect::VisibilityChanged { seconds: 0, .. }
+                    )
+                }),
             });
-            stored.durable = durable;
+        }
+    }
+
+    pub(super) fn record_hit(&self, fault: FaultId, call: &Call) {
+        if let Some(incarnation) = self.surveyed_process(call)
+            && let Some(entries) = self.entries().as_mut()
+        {
+            entries.hits.push(Hit {
+                fault,
+                incarnation,
+                at: Instant::now(),
+            });
         }
     }
 
@@ -147,10 +169,11 @@ impl Survey {
         };
         for (fault, role, pattern) in untriggered {
             let calls = || {
-                let own = entries
-                    .iter()
-                    .filter(|entry| entry.incarnation.role == role);
-                own.map(|entry| &entry.normalized)
+                let answered = entries.answered.iter().map(|it| &it.call);
+                answered
+                    .chain(entries.unanswered.values())
+                    .filter(|call| call.incarnation.role == role)
+                    .map(|call| &*call.normalized)
             };
             let count = calls()
                 .filter(|normalized| pattern.matches(normalized))
@@ -180,7 +203,7 @@ impl Survey {
         }
     }
 
-    fn entries(&self) -> MutexGuard<'_, Option<Vec<StoredCall>>> {
+    fn entries(&self) -> MutexGuard<'_, Option<Entries>> {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -188,50 +211,56 @@ impl Survey {
 /// A call that a process made.
 #[derive(Clone, Debug)]
 pub struct SurveyedCall {
-    pub call: CallId,
+    pub id: CallId,
     pub incarnation: Incarnation,
-    pub normalized: NormalizedCall,
-    /// The messages that the call belongs to, judging by the request alone.
-    pub before: Vec<MessageName>,
-    /// The messages that the call belongs to, judging by both the request and the reply. `None` if
-    /// the call had no effect.
-    pub after: Option<Vec<MessageName>>,
-    /// Whether the call made a durable change.
-    pub durable: bool,
-    /// Whether an ID in the call identified the messages. Otherwise the caller's only in-flight
-    /// message is used, if any.
-    pub has_id: bool,
+    pub normalized: Arc<NormalizedCall>,
+    /// A digest of the values in the request, without timestamps.
+    pub values: u64,
+    pub began: Instant,
 }
 
-impl SurveyedCall {
-    /// Returns the messages that the call belongs to: `after` if it has any, and `before`
-    /// otherwise.
-    pub fn messages(&self) -> &[MessageName] {
-        match &self.after {
-            Some(after) if !after.is_empty() => after,
-            _ => &self.before,
-        }
-    }
-}
-
-/// A call that has not been matched to messages yet. Matching is postponed because a job ID may
-/// become known only later.
+/// A call to which the dependency replied. A fault may have kept the reply from the caller.
 #[derive(Clone, Debug)]
-struct StoredCall {
-    call: CallId,
-    incarnation: Incarnation,
-    normalized: NormalizedCall,
-    before: CorrelationInput,
-    after: Option<CorrelationInput>,
-    durable: bool,
+pub struct AnsweredCall {
+    pub call: SurveyedCall,
+    pub answered: Instant,
+    pub kind: ReplyKind,
+    /// Whether the call may have made a change that survives a crash of the caller.
+    pub is_durable: bool,
+    /// The number of queue messages that the call received.
+    pub received: usize,
+    /// The number of queue messages that the call deleted or released.
+    pub settled: usize,
 }
 
-/// The data that is needed to correlate a call.
+/// A call at which a fault was triggered.
 #[derive(Clone, Debug)]
-struct CorrelationInput {
-    subjects: Vec<Subject>,
-    /// The caller's in-flight message at the time of the call, if there was exactly one.
-    in_flight: Option<MessageName>,
+pub struct Hit {
+    fault: FaultId,
+    pub incarnation: Incarnation,
+    pub at: Instant,
+}
+
+/// See [`SurveyedCall::values`].
+pub(super) fn values_digest(call: &Call) -> u64 {
+    const MAX_LEN: usize = 4096;
+    let payload = call.request.inner().payload().into_bytes();
+    let text = String::from_utf8_lossy(&payload[..payload.len().min(MAX_LEN)]);
+    FxBuildHasher.hash_one(mask_timestamps(&text))
+}
+
+/// Classifies a reply. Returns `None` if the connection broke before the reply arrived.
+pub(super) fn reply_kind(manifest: &Manifest, call: &Call, reply: &Reply) -> Option<ReplyKind> {
+    let response = reply.response()?;
+    let effects = call.confirmed_effects(manifest, reply);
+    let is_observed = |it: &ConfirmedEffect| !matches!(it, ConfirmedEffect::Unobservable { .. });
+    Some(if effects.iter().any(is_observed) {
+        ReplyKind::Messages
+    } else if response.is_empty() && !call.wrote(reply) {
+        ReplyKind::Empty
+    } else {
+        ReplyKind::Data
+    })
 }
 
 /// Returns whether `dependency` is the harness's checkpoint endpoint instead of a real dependency.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use nix::sys::signal::Signal;
 use rehearsal_checker::model::Delivery;
-use rehearsal_core::call::Side;
+use rehearsal_core::call::{ReplyKind, Side};
 use rehearsal_core::ids::{Caller, FaultId, MessageName, RoleName, StageName};
 use rehearsal_core::message_filter::MessageFilter;
 use rehearsal_core::normalized::NormalizedCall;
@@ -23,8 +23,8 @@ use super::message_tracker::MessageTracker;
 use super::pending_kill::Signals;
 use super::shared::{Shared, State};
 use super::stage_recorder::{HitAttribution, each_or_none};
-use super::survey::is_checkpoint;
-use crate::fault::{Effect, Point, inject};
+use super::survey::{Survey, is_checkpoint, reply_kind, values_digest};
+use crate::fault::{Effect, Point, Times, inject};
 use crate::rehearsal::correlation::Correlation;
 use crate::rehearsal::correlation::deferred::{ProvisionalInjection, RecordKind, UndecidedFault};
 use crate::stage;
@@ -36,6 +36,7 @@ pub(crate) struct Triggers {
     log: FaultLog,
     signals: Signals,
     messages: MessageTracker,
+    survey: Survey,
 }
 
 impl Triggers {
@@ -44,12 +45,14 @@ impl Triggers {
         log: FaultLog,
         signals: Signals,
         messages: MessageTracker,
+        survey: Survey,
     ) -> Self {
         Self {
             shared,
             log,
             signals,
             messages,
+            survey,
         }
     }
 
@@ -69,6 +72,9 @@ impl Triggers {
         hits.retain(|hit| is_bound_here(&manifest.stages[&hit.stage]));
         if awaited.call && !is_checkpoint(&call.dependency) {
             targets.extend(self.targeted_call(call, side, reply));
+        }
+        if awaited.exact {
+            targets.extend(self.exact_target(call, reply));
         }
         if awaited.submission
             && call
@@ -96,6 +102,21 @@ impl Triggers {
             Some(reply) => call.subjects_after(self.shared.manifest(), reply)?,
         };
         Some(Target::Call(normalized, subjects))
+    }
+
+    /// Returns a [`Target::Exact`] if `call` is the call of an active [`Point::Exact`].
+    fn exact_target(&self, call: &Call, reply: Option<&Reply>) -> Option<Target> {
+        let manifest = self.shared.manifest();
+        let normalized = call.normalize(manifest, self.shared.queues());
+        let is_targeted = self.shared.state().faults.waiting_for_hits().any(|armed| {
+            HitPoint::Exact(&normalized, None).matches(&armed.fault.scope.point, call)
+        });
+        let kind = match reply {
+            _ if !is_targeted => return None,
+            Some(reply) => Some(reply_kind(manifest, call, reply)?),
+            None => None,
+        };
+        Some(Target::Exact(normalized, kind))
     }
 
     /// Triggers the faults that are waiting for `target` at `side`.
@@ -141,6 +162,12 @@ impl Triggers {
                         let correlation = self.shared.state().correlator.correlate(call, subject);
                         self.trigger_each(call, hit_point, side, correlation)
                     });
+                }
+            }
+            Target::Exact(normalized, kind) => {
+                (triggered, _) = self.trigger(call, HitPoint::Exact(&normalized, kind), side, None);
+                for it in &triggered {
+                    self.survey.record_hit(it.fault, call);
                 }
             }
             Target::Submission => {
@@ -252,6 +279,9 @@ impl Triggers {
         let candidates =
             candidates.filter(|armed| !inject::is_replayed_call(&armed.fault.effect, call));
         for id in candidates.map(|armed| armed.id).collect::<Vec<_>>() {
+            if !is_counted(state, id, hit_point, call) {
+                continue;
+            }
             let is_targeted = is_targeted(state, id, call, message);
             let in_flight = in_flight(state, call, message);
             let armed = state.faults.get(id);
@@ -302,15 +332,18 @@ pub(super) enum Target {
     /// The call defines a stage that a fault targets.
     Stage(StageHit),
     Call(NormalizedCall, Vec<Subject>),
+    Exact(NormalizedCall, Option<ReplyKind>),
     Submission,
 }
 
 /// What the active faults are waiting for, from one caller at one [`Side`].
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct Awaited {
     stages: Vec<StageName>,
     any_stage: bool,
     call: bool,
+    exact: bool,
     submission: bool,
 }
 
@@ -327,6 +360,7 @@ impl Awaited {
                         .incarnation()
                         .is_some_and(|process| process.role == *role);
                 }
+                Point::Exact { .. } => awaited.exact = true,
                 Point::Submission => awaited.submission = *caller == Caller::Client,
                 Point::Dependency(_) | Point::Network(_) => {}
             }
@@ -340,6 +374,7 @@ impl Awaited {
 pub(super) enum HitPoint<'a> {
     Stage(&'a StageName),
     Call(&'a NormalizedCall),
+    Exact(&'a NormalizedCall, Option<ReplyKind>),
     Submission,
 }
 
@@ -364,6 +399,9 @@ impl HitPoint<'_> {
                     ..
                 },
             ) => is_role(role) && is_instance(instance) && expected.matches(normalized),
+            (Self::Exact(normalized, _), Point::Exact { role, call, .. }) => {
+                is_role(role) && normalized == call
+            }
             (Self::Submission, Point::Submission) => true,
             _ => false,
         }
@@ -374,10 +412,33 @@ impl fmt::Display for HitPoint<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Stage(stage) => write!(f, "{stage}"),
-            Self::Call(normalized) => write!(f, "\"{normalized}\""),
+            Self::Call(normalized) | Self::Exact(normalized, _) => write!(f, "\"{normalized}\""),
             Self::Submission => write!(f, "the submission"),
         }
     }
+}
+
+/// Returns whether a hit counts toward the `times` of `fault`.
+fn is_counted(state: &mut State, fault: FaultId, hit_point: HitPoint<'_>, call: &Call) -> bool {
+    let has_triggered = |fault| state.journal.fault_counts(fault).triggered > 0;
+    let scope = &state.faults.get(fault).fault.scope;
+    let (
+        HitPoint::Exact(_, kind),
+        Point::Exact {
+            reply,
+            except,
+            after,
+            ..
+        },
+    ) = (hit_point, &scope.point)
+    else {
+        return true;
+    };
+    // The retry of a write that already took effect can get a different kind of reply.
+    let is_retry = matches!(scope.times, Times::From(_)) && has_triggered(fault);
+    (kind == *reply || is_retry)
+        && after.is_none_or(has_triggered)
+        && (except.is_empty() || !except.contains(&values_digest(call)))
 }
 
 /// Returns whether `fault` targets `message`, or `None` if that cannot be determined yet.

@@ -172,11 +172,6 @@ impl Correlator {
         self.aliases.messages_of_values(values)
     }
 
-    /// Correlates a subject by its own and inherited IDs only (rules 1 and 2 in the module docs).
-    pub(crate) fn messages_of_subject(&self, subject: &Subject) -> BTreeSet<MessageName> {
-        self.aliases.messages_of_subject(subject)
-    }
-
     pub(crate) fn known_ids(&self) -> &KnownIds {
         self.aliases.known()
     }

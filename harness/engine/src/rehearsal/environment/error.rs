@@ -10,6 +10,8 @@ use rehearsal_proxy::dependency::ProvideError;
 /// A failure to set up the environment of a run.
 #[derive(Debug, thiserror::Error)]
 pub enum EnvironmentError {
+    #[error("cannot create the scratch directory: {0}")]
+    Scratch(std::io::Error),
     #[error(transparent)]
     Run(#[from] RunError),
     /// The container engine is unavailable.

@@ -15,7 +15,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use self::command::{display_command, run_command};
 pub use self::error::EnvironmentError;
 use super::dependencies::Dependencies;
+use super::external_requests::ExternalRequests;
 use super::plan::Plan;
+use super::scratch::{self, Scratch};
 use crate::encryption::Encryption;
 use crate::servers::Servers;
 use crate::servers::{ProvisionRequest, placeholders};
@@ -160,8 +162,10 @@ impl Environment {
         created.map_err(ProvideError::TlsSetup)?;
         if !self.manifest.prepare.is_empty() {
             report("preparing the database");
+            self.prepare(None, "prepare.log").await?;
+            self.servers.save_prepared().await?;
         }
-        self.prepare(None, "prepare.log").await
+        Ok(())
     }
 
     /// Validates the manifest's queries against the databases that the `prepare` commands have set
@@ -276,9 +280,15 @@ impl Environment {
     pub(super) async fn provision(
         &self,
         plan: &Plan,
-        settings: BTreeMap<String, String>,
+        mut settings: BTreeMap<String, String>,
         stubs: BTreeMap<DependencyName, Arc<Stub>>,
+        requests: ExternalRequests,
     ) -> Result<Dependencies, EnvironmentError> {
+        let scratch = (self.manifest.uses_scratch).then(|| Scratch::create(self.registry()));
+        let scratch = scratch.transpose().map_err(EnvironmentError::Scratch)?;
+        if let Some(directory) = &scratch {
+            settings.insert(scratch::NAME.to_owned(), directory.placeholder_value());
+        }
         let provision_request = ProvisionRequest {
             number: self.rehearsals.fetch_add(1, Ordering::Relaxed) + 1,
             dedicated: plan.dedicated_servers().clone(),
@@ -292,6 +302,8 @@ impl Environment {
             settings: provision_request.settings.clone(),
             manifest: Arc::clone(&context.manifest),
             encryption: Arc::clone(&self.servers.encryption),
+            requests,
+            scratch,
         };
         if let Err(error) = self
             .provision_each(&provision_request, &mut dependencies)
@@ -311,9 +323,11 @@ impl Environment {
         for name in self.manifest().dependencies.keys() {
             let server = self.servers.server_for(name, provision_request).await?;
             let provided = dependencies.provided.entry(name.clone()).or_insert(server);
-            // A dedicated server also needs a template database. Otherwise the `prepare` commands
-            // would be reported for bypassing the proxies.
+            // The data of an external or containerized server cannot be copied, so its dedicated
+            // replacement is prepared again. That needs a template database. Otherwise the
+            // `prepare` commands would be reported for bypassing the proxies.
             if provided.dedicated.is_some()
+                && !self.servers.starts_prepared(name)
                 && let Some(template) = self.servers.template(name, &*provided.server)
             {
                 template.create().await?;

@@ -150,3 +150,21 @@ fn truncates_list_but_blames_by_all_reasons() {
     assert_eq!(render(&reasons), format!("{all}; and 2 more"));
     assert_eq!(blame(reasons, false), Blame::System);
 }
+
+#[test]
+fn scheduled_job_is_not_stuck() {
+    let stored = |due_in_seconds| {
+        vec![Reason::Stored {
+            dependency: "redis".into(),
+            work: StoredWork {
+                location: "retry".to_owned(),
+                count: 1,
+                due_in_seconds,
+            },
+        }]
+    };
+    assert_eq!(blame(stored(Some(40)), false), Blame::Scenario);
+    assert_eq!(blame(stored(Some(-2)), false), Blame::Scenario);
+    assert_eq!(blame(stored(Some(-60)), false), Blame::System);
+    assert_eq!(blame(stored(None), false), Blame::System);
+}

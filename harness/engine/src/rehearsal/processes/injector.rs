@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use nix::sys::signal::Signal;
 use rehearsal_checker::history::ExitCause;
 use rehearsal_checker::model::Delivery;
-use rehearsal_core::ids::{FaultId, Incarnation};
+use rehearsal_core::ids::{DependencyName, FaultId, Incarnation};
 use rehearsal_process::{Child, ProcessState};
 use rehearsal_proxy::intercept::Call;
 
@@ -115,8 +115,13 @@ impl Injector for Processes {
         Box::pin(async move { processes.expire_all(orphans).await })
     }
 
+    fn wait_until_answering(&self, name: DependencyName) -> BoxFuture<'static, Result<(), String>> {
+        let dependencies = Arc::clone(&self.0.dependencies);
+        Box::pin(async move { dependencies.wait_until_answering(&name).await })
+    }
+
     fn force_visible(&self, deliveries: Vec<Delivery>) -> BoxFuture<'static, usize> {
         let processes = self.clone();
-        Box::pin(async move { processes.force_visible(deliveries).await })
+        Box::pin(async move { processes.force_visible(deliveries, Duration::ZERO).await })
     }
 }

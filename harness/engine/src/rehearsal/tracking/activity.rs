@@ -8,12 +8,14 @@
 //! If a table serves as a queue, a consumer receives a message by *claiming* a row with an ordinary
 //! SQL statement. The harness treats a statement as a poll if the same statement has claimed rows
 //! before. It also does so if the consumer repeats the statement with no effect in between.
+//! Statements that differ only in their literals, such as the current time, are the same statement.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Instant;
 
 use rehearsal_core::ids::{CallId, Caller, DependencyName, Incarnation, RoleName};
+use rehearsal_core::normalized::statement;
 use rehearsal_manifest::protocol::ReceiveMode;
 use rehearsal_manifest::{Manifest, Ready};
 use rehearsal_proxy::intercept::Call;
@@ -129,6 +131,13 @@ impl Activity {
 
     pub(crate) fn last_call_of(&self, caller: &Caller) -> Option<Instant> {
         self.last_calls.get(caller).copied()
+    }
+
+    /// Returns whether a process has made no call yet.
+    pub(crate) fn is_silent(&self, process: &Incarnation) -> bool {
+        let caller = Caller::Process(process.clone());
+        !self.last_calls.contains_key(&caller)
+            && self.receives.keys().all(|(other, ..)| other != process)
     }
 
     pub(crate) fn has_shown_readiness(&self, incarnation: &Incarnation) -> bool {
@@ -316,11 +325,11 @@ pub(crate) struct Receive {
     pub(crate) is_empty: bool,
 }
 
-/// The maximum number of statements to remember. If a system writes its values directly into the
-/// SQL, every statement has a different text, and memory use would grow without a limit.
+/// The maximum number of statements to remember. A system can generate any number of different
+/// statements, and memory use would grow without a limit.
 const MAX_TEXTS: usize = 4_096;
 
-/// The SHA-256 hash of a call's SQL text.
+/// The SHA-256 hash of a call's normalized SQL text.
 type SqlDigest = [u8; 32];
 
 /// The statements that have claimed rows.
@@ -349,5 +358,17 @@ impl ClaimStatements {
 }
 
 fn digest(text: &str) -> SqlDigest {
-    Sha256::digest(text).into()
+    Sha256::digest(statement::normalize(text)).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn polls_that_differ_in_literals_are_the_same_statement() {
+        let poll = |time: &str| digest(&format!("select * from jobs where run_at <= '{time}'"));
+        assert_eq!(poll("12:00:00.1"), poll("12:00:00.4"));
+        assert_ne!(poll("12:00:00.1"), digest("select * from orders"));
+    }
 }

@@ -9,6 +9,7 @@ pub(crate) mod consumers;
 pub(crate) mod interventions;
 pub(crate) mod journal;
 pub(crate) mod lifecycles;
+pub(crate) mod routine;
 pub(crate) mod terminal_stages;
 
 use std::collections::BTreeMap;

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use rehearsal_core::ids::{MessageName, StageName};
+use rehearsal_core::ids::{DependencyName, MessageName, StageName};
 use rehearsal_core::sql::{Found, Sql};
 use rehearsal_manifest::{Manifest, Pattern, Stage, StageTrigger};
 use rehearsal_proxy::call::{DurableStatement, Effect, Subject};
@@ -17,14 +17,18 @@ use rehearsal_proxy::intercept::{Call, Reply};
 use super::journal::Journal;
 use crate::stage;
 
+/// The stage of a write that finished a message, and the state that it left if it was idempotent.
+type FinishingWrite = (StageName, Option<Arc<str>>);
+
 /// The terminal stages that each message has reached.
 pub(crate) struct TerminalStages {
     manifest: Arc<Manifest>,
     journal: Journal,
     finished: BTreeSet<(StageName, MessageName)>,
-    /// Maps `(message, subscriber index)` to the stage and state of the last finishing write. There
-    /// is no entry if that write was not idempotent.
-    last_writes: BTreeMap<(MessageName, Option<usize>), (StageName, Arc<str>)>,
+    /// Maps `(message, subscriber index)` to the last finishing write.
+    last_writes: BTreeMap<(MessageName, Option<usize>), FinishingWrite>,
+    /// The idempotency keys under which a service has deduplicated a request.
+    repeated_keys: BTreeSet<(DependencyName, String)>,
     /// Warnings about terminal stages whose rows can be counted but not matched to messages.
     warnings: BTreeSet<String>,
 }
@@ -36,6 +40,7 @@ impl TerminalStages {
             journal,
             finished: BTreeSet::new(),
             last_writes: BTreeMap::new(),
+            repeated_keys: BTreeSet::new(),
             warnings: BTreeSet::new(),
         }
     }
@@ -106,9 +111,17 @@ impl TerminalStages {
         candidates
     }
 
-    /// Returns whether this write is idempotent and repeats the last terminal state of `message`.
+    /// Records that a service has deduplicated a request with this idempotency key.
+    pub(crate) fn record_repeated_key(&mut self, dependency: &DependencyName, key: &str) {
+        self.repeated_keys
+            .insert((dependency.clone(), key.to_owned()));
+    }
+
+    /// Returns whether `call` only repeats the last terminal state of `message`. This is the case
+    /// if the write is idempotent, or if the service has honored the call's idempotency key.
     pub(crate) fn is_repeat(
         &mut self,
+        call: &Call,
         stage: &StageName,
         subject: &Subject,
         message: Option<&MessageName>,
@@ -117,12 +130,19 @@ impl TerminalStages {
             return false;
         };
         let key = (message.clone(), self.manifest.subscriber_for_stage(stage));
-        let latest = match &subject.idempotent_state {
-            Some(value) => self.last_writes.insert(key, (stage.clone(), value.clone())),
-            None => self.last_writes.remove(&key),
+        let stored = &subject.idempotent_state;
+        let latest = self
+            .last_writes
+            .insert(key, (stage.clone(), stored.clone()));
+        let has_repeated_key = || {
+            let mut headers = call.request.inner().headers().iter();
+            headers.any(|(_, value)| {
+                let key = (call.dependency.clone(), value.clone());
+                self.repeated_keys.contains(&key)
+            })
         };
-        latest.is_some_and(|(terminal, value)| {
-            terminal == *stage && subject.idempotent_state.as_ref() == Some(&value)
+        latest.is_some_and(|(terminal, earlier)| {
+            terminal == *stage && (stored.is_some() && earlier == *stored || has_repeated_key())
         })
     }
 

@@ -11,7 +11,9 @@ use rehearsal_core::excerpt::TIMELINE_FILE;
 use serde::Serialize;
 
 use super::{Destination, Report, ReportError, RerunCommand, counts};
-use crate::{Evidence, Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds};
+use crate::{
+    Evidence, Exit, Fact, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds,
+};
 
 const PAGE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("page.css");
@@ -42,6 +44,8 @@ struct PageData<'a> {
     counts: BTreeMap<String, usize>,
     evidence: &'a [Evidence],
     warnings: &'a [String],
+    coverage: Option<&'a [Fact]>,
+    noun: &'static str,
     scenarios: Vec<PageScenario<'a>>,
 }
 
@@ -92,11 +96,13 @@ impl Html {
             directory: result.directory.display().to_string(),
             system: &run.system,
             exit: result.exit,
-            description: result.exit.description(),
+            description: result.description(),
             duration: result.duration,
             counts: counts(result),
             evidence: &result.evidence,
             warnings: &result.warnings,
+            coverage: result.coverage.as_deref(),
+            noun: result.noun(),
             scenarios: scenarios.collect(),
         };
         // Escape `<` so that the data cannot close its `<script>` element.

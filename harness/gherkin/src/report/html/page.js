@@ -19,16 +19,17 @@ function make(name, attributes = {}, ...children) {
 const plural = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
 const seconds = (duration) => `${duration.toFixed(2)} s`;
 const state = (scenario) => (scenario.ran ? scenario.verdict : "not run");
-const verdictLabel = (verdict) => make("span", { class: `verdict ${verdict.replace(" ", "-")}` }, `${SYMBOLS[verdict] || ""} ${verdict}`);
+const verdictLabel = (verdict, label) => make("span", { class: `verdict ${verdict.replace(" ", "-")}` }, `${SYMBOLS[verdict] || ""} ${label || verdict}`);
+const resultLabel = (scenario) => verdictLabel(state(scenario), scenario.label);
 const hueOf = (index) => Math.round((index * 137.5) % 360);
 
 function renderHeader() {
   const counts = Object.entries(run.counts).map(([name, count]) => `${count} ${name}`).join(", ");
   const theme = make("button", { type: "button", onclick: switchTheme }, "Toggle theme");
   document.getElementById("head").append(
-    make("h1", {}, `Rehearsal of ${run.system || "a system"}`),
+    make("h1", {}, `${run.coverage ? "Exploration" : "Rehearsal"} of ${run.system || "a system"}`),
     make("div", { class: "head" }, verdictLabel(run.exit || "interrupted"), make("span", {}, run.description),
-      make("span", {}, `${plural(run.scenarios.length, "scenario")}: ${counts}`), make("span", {}, seconds(run.duration)), theme),
+      make("span", {}, `${plural(run.scenarios.length, run.noun)}: ${counts}`), make("span", {}, seconds(run.duration)), theme),
     ...run.warnings.map((warning) => make("p", { class: "muted" }, warning)),
     make("p", { class: "muted" }, `run ${run.run}, seed ${run.seed}, reports in `, make("code", {}, run.directory)));
   if (run.evidence.length) {
@@ -36,6 +37,27 @@ function renderHeader() {
     section.hidden = false;
     section.lastElementChild.append(...run.evidence.map((item) => evidence(item, null)));
   }
+}
+
+// Renders one table per process, with a row for each crash point and a column for each fault.
+function renderExploration() {
+  document.getElementById("list-title").textContent = "Tests";
+  const [grid, coverage] = ["grid", "coverage"].map((id) => document.getElementById(id));
+  const distinct = (items, key) => [...new Set(items.map(key))];
+  const tests = run.scenarios.filter((test) => test.cell);
+  for (const process of distinct(tests, (test) => test.feature)) {
+    const own = tests.filter((test) => test.feature === process);
+    const faults = distinct(own, (test) => test.cell.fault);
+    const cell = (point, fault) => {
+      const test = own.find(({ cell }) => cell.point === point && cell.fault === fault);
+      return make("td", {}, test ? make("a", { href: `#s${test.id}`, title: test.name }, resultLabel(test)) : "·");
+    };
+    const rows = distinct(own, (test) => test.cell.point).map((point) => make("tr", {}, make("th", { scope: "row" }, point), faults.map((fault) => cell(point, fault))));
+    const heading = make("tr", {}, [process, ...faults].map((name) => make("th", { scope: "col" }, name)));
+    grid.append(make("div", { class: "grid" }, make("table", {}, make("thead", {}, heading), make("tbody", {}, rows))));
+  }
+  coverage.lastElementChild.append(...run.coverage.flatMap((fact) => [make("dt", {}, fact.label), make("dd", {}, fact.text)]));
+  [grid.hidden, coverage.hidden] = [!tests.length, !run.coverage.length];
 }
 
 function switchTheme() {
@@ -51,7 +73,7 @@ function renderList() {
     if (scenario.feature !== feature) container.append(make("h3", { class: "feature" }, (feature = scenario.feature)));
     const reason = scenario.evidence.length ? scenario.evidence[0].message.split("\n")[0] : "";
     const details = make("details", { class: "scenario", id: `s${index}`, ontoggle: () => details.open && open(index) },
-      make("summary", {}, verdictLabel(state(scenario)), make("span", { class: "name" }, scenario.name),
+      make("summary", {}, resultLabel(scenario), make("span", { class: "name" }, scenario.name),
         make("span", { class: "muted" }, seconds(scenario.duration)),
         scenario.verdict === "passed" ? null : make("span", { class: "reason" }, reason)),
       make("div", { class: "body" }));
@@ -77,7 +99,7 @@ function applyFilter() {
   const wanted = new Set([...document.querySelectorAll("#verdicts [aria-pressed=true]")].map((item) => item.dataset.verdict));
   let count = 0;
   for (const [index, scenario] of run.scenarios.entries()) {
-    const text = [scenario.name, scenario.feature, scenario.location, ...scenario.tags.map((tag) => `@${tag}`), ...scenario.evidence.map((item) => item.message)].join("\n").toLowerCase();
+    const text = [scenario.name, scenario.label, scenario.feature, scenario.location, ...scenario.tags.map((tag) => `@${tag}`), ...scenario.evidence.map((item) => item.message)].join("\n").toLowerCase();
     const shown = wanted.has(state(scenario)) && words.every((word) => text.includes(word));
     document.getElementById(`s${index}`).hidden = !shown;
     count += shown;
@@ -88,7 +110,7 @@ function applyFilter() {
     for (; next && next.tagName === "DETAILS"; next = next.nextElementSibling) any ||= !next.hidden;
     title.hidden = !any;
   }
-  document.getElementById("shown").textContent = `${count} of ${plural(run.scenarios.length, "scenario")}`;
+  document.getElementById("shown").textContent = `${count} of ${plural(run.scenarios.length, run.noun)}`;
 }
 
 function evidence(item, index) {
@@ -103,7 +125,7 @@ function evidence(item, index) {
     step ? make("div", { class: "muted" }, `in ${step.text} (${scenario.path}:${step.line})`) : null,
     make("pre", {}, item.message),
     rows.length ? make("table", {}, make("thead", {}, make("tr", {}, make("th", {}, "total"), make("th", {}, "expected"), make("th", {}, "actual"))), make("tbody", {}, rows)) : null,
-    item.help ? make("div", {}, `help: ${item.help}`) : null,
+    item.help ? make("div", { class: "help" }, `help: ${item.help}`) : null,
     isFirstWithId ? make("div", {}, "help: run ", make("code", {}, `rehearse explain ${idOf(item)}`)) : null,
     links.length && index !== null ? make("div", {}, "history entries:", links) : null);
 }
@@ -131,12 +153,12 @@ async function open(index) {
 async function renderDetails(index) {
   const scenario = run.scenarios[index];
   const body = document.querySelector(`#s${index} > .body`);
-  body.append(make("p", { class: "muted" }, `${scenario.location} `, scenario.tags.map((tag) => `@${tag} `)),
-    ...scenario.evidence.map((item) => evidence(item, index)),
+  if (!run.coverage) body.append(make("p", { class: "muted" }, `${scenario.location} `, scenario.tags.map((tag) => `@${tag} `)));
+  body.append(...scenario.evidence.map((item) => evidence(item, index)),
     ...(scenario.warnings || []).map((item) => evidence({ ...item, verdict: "warning" }, index)));
   if (scenario.rerun) body.append(command("Rerun:", scenario.rerun));
   if (scenario.show) body.append(command("View history:", scenario.show));
-  body.append(...steps(scenario));
+  if (scenario.steps.length) body.append(...steps(scenario));
   const timelineArea = make("div");
   body.append(timelineArea);
   let record = null;
@@ -181,6 +203,7 @@ function handleShortcut(event) {
 }
 
 renderHeader();
+if (run.coverage) renderExploration();
 renderList();
 renderFilters();
 applyFilter();

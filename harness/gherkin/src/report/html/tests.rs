@@ -38,6 +38,7 @@ fn large_run(directory: &Path) -> (RunInfo, RunResult) {
             tags: vec!["slow".to_owned()],
             seed: 1,
             repetition: None,
+            cell: None,
         };
         let step = StepRecord {
             text: "Given the messages M1 to M5, each with different content".to_owned(),
@@ -62,6 +63,7 @@ fn large_run(directory: &Path) -> (RunInfo, RunResult) {
         warnings: Vec::new(),
         scenarios: scenarios.collect(),
         duration: Duration::from_secs(100),
+        coverage: None,
         directory: directory.to_owned(),
     };
     (run, result)

@@ -33,7 +33,9 @@ function timeline(index, scenario, record, container) {
   const cited = new Set(scenario.evidence.flatMap((item) => item.entries || []));
   const view = { index, record, cited, message: null, current: null, zoom: 1 };
   view.names = record.messages;
-  container.append(make("h3", {}, "Final message locations"), locationList(view), ...totalsTable(record), make("h3", {}, "Timeline"), messagePicker(view));
+  // An exploration does not need to correlate calls with messages, so their locations may be unknown.
+  if (!run.coverage) container.append(make("h3", {}, "Final message locations"), locationList(view), ...totalsTable(record));
+  container.append(make("h3", {}, "Timeline"), messagePicker(view));
   if (record.drawn_messages) container.append(make("p", { class: "hint" }, `Showing ${record.drawn_messages} of ${record.messages.length} messages, starting with those cited as evidence. Run "rehearse show" to see all of them.`));
   view.detail = make("p", { class: "entry-detail", role: "status", "aria-live": "polite" }, "Select a marker in the chart or an entry in the table.");
   view.chart = make("div", { class: "timeline" });

@@ -306,6 +306,7 @@ mod tests {
             tags: Vec::new(),
             seed: 1,
             repetition: None,
+            cell: None,
         })
     }
 

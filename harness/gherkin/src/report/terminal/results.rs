@@ -219,6 +219,7 @@ mod tests {
             tags: Vec::new(),
             seed: 1,
             repetition: None,
+            cell: None,
         };
         let mut outcome = ScenarioOutcome::skipped();
         let mut outcome_at = |line| {

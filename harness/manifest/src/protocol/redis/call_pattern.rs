@@ -1,6 +1,6 @@
 //! Parses call patterns for Redis commands, such as `LPUSH jobs` or `HSET job:{}`.
 
-use rehearsal_core::normalized::commands::without_ids;
+use rehearsal_core::normalized::commands::normalize;
 
 use super::commands::is_known;
 
@@ -30,9 +30,7 @@ pub fn are_commands(written: &str) -> bool {
 pub fn parse_commands(written: &str) -> Vec<String> {
     let commands = written.split(SEPARATOR).map(|command| {
         let mut words = command.split_whitespace();
-        let name = words.next().map(str::to_owned);
-        let keys = words.map(without_ids);
-        name.into_iter().chain(keys).collect::<Vec<_>>().join(" ")
+        normalize(words.next().unwrap_or_default(), words)
     });
     commands.collect()
 }

@@ -60,6 +60,10 @@ impl Protocol for Sqs {
             .ok_or("not a valid SQS error; use a name such as InternalError")
     }
 
+    fn images_keep_data(&self) -> bool {
+        false
+    }
+
     fn capabilities(&self) -> &'static [Capability] {
         &[
             Capability::ErrorStatus,

@@ -55,6 +55,8 @@ struct Profile {
     calls: Option<OneOrMany>,
     insert: Option<String>,
     expire: Option<String>,
+    #[serde(default)]
+    bookkeeping: Vec<String>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -194,6 +196,7 @@ fn read_queue<'n>(
         calls: calls.unwrap_or_default(),
         insert,
         expire: optional(cx, TableQueueKeys::EXPIRE)?.or(profile.expire),
+        bookkeeping: profile.bookkeeping,
         dead_letter,
         unconsumed: !table.flag(cx, TableQueueKeys::CONSUMED)?,
     })

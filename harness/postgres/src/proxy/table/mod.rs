@@ -35,7 +35,7 @@ mod watcher;
 use serde_json::Value;
 
 pub(crate) use self::evidence::ReturnedValues;
-pub(crate) use self::watcher::{ReplySummary, TableWatcher};
+pub(crate) use self::watcher::{LIMIT_LOCK_WAITS, ReplySummary, TableWatcher};
 use crate::proxy::Statement;
 pub(crate) use rehearsal_manifest::protocol::postgres::TableQueue;
 use rehearsal_proxy::call::{IdCandidate, Item, is_distinctive};

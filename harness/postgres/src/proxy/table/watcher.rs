@@ -15,6 +15,7 @@ use rehearsal_manifest::protocol::postgres::TableQueue;
 use rehearsal_proxy::call::{Item, QueueEffect};
 use rehearsal_proxy::dependency::Expiry;
 use rehearsal_proxy::intercept::{Call, Interceptor};
+use sqlx::error::DatabaseError;
 use sqlx::postgres::PgRow;
 use sqlx::{PgExecutor, PgPool, Row as _};
 
@@ -28,6 +29,10 @@ use crate::proxy::PgRequest;
 
 /// The time allowed for a scan.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Limits how long the watcher's own statements wait for a lock. Replies wait for the watcher, so a
+/// process that holds the lock could not release it in the meantime.
+pub(crate) const LIMIT_LOCK_WAITS: &str = "SET lock_timeout = '100ms'";
 
 /// Queue effects, grouped by the call that caused them.
 pub(crate) type CallEffects = Vec<(Arc<Call>, Vec<QueueEffect>)>;
@@ -396,11 +401,17 @@ impl TableWatcher {
     }
 
     /// Scans all queues and updates the local copies of their rows.
-    async fn scan(&self, state: &mut WatcherState) -> Result<(), String> {
+    async fn scan(&self, state: &mut WatcherState) -> Result<(), sqlx::Error> {
         for (name, queue) in &self.queues {
-            let pool = self.pool.as_ref().ok_or("no connection")?;
+            let pool = self.pool.as_ref().ok_or(sqlx::Error::PoolClosed)?;
             let (rows, mirror) = state.queue_mut(name);
-            self.scan_queue(pool, (name, queue), rows, mirror).await?;
+            match self.scan_queue(pool, (name, queue), rows, mirror).await {
+                // The server has crashed. The pool waits for it to restart.
+                Err(sqlx::Error::Io(_)) => {
+                    self.scan_queue(pool, (name, queue), rows, mirror).await?;
+                }
+                scanned => scanned?,
+            }
         }
         Ok(())
     }
@@ -411,7 +422,7 @@ impl TableWatcher {
         (name, queue): (&str, &TableQueue),
         rows: &TrackedRows,
         mirror: &mut Mirror,
-    ) -> Result<(), String> {
+    ) -> Result<(), sqlx::Error> {
         mirror.prepare_scan(queue, rows);
         let (buckets, digests) = mirror.digests();
         let sql = crate::proxy::table::scan_sql(queue, self.queues.values());
@@ -421,10 +432,8 @@ impl TableWatcher {
             .fetch_all(connection);
         let result_rows = tokio::time::timeout(SCAN_TIMEOUT, query)
             .await
-            .map_err(|_| "the query timed out".to_owned())?;
-        let (buckets, others) = result_rows
-            .and_then(|result_rows| parse_scan(&result_rows))
-            .map_err(|error| error.to_string())?;
+            .map_err(|_| sqlx::Error::Protocol("the query timed out".to_owned()))??;
+        let (buckets, others) = parse_scan(&result_rows)?;
         self.unrelated_rows()
             .extend(others.iter().map(|id| message_id(name, id)));
         for (at, bucket) in buckets {
@@ -475,6 +484,10 @@ impl TableWatcher {
     /// Fails if the table cannot be read. Also fails if a row has changed but the harness cannot
     /// tell which call changed it, because an earlier scan failed.
     pub(crate) async fn counts(&self, queue: &str) -> Result<(i64, i64, i64), sqlx::Error> {
+        retry_while_locked(|| self.try_counts(queue)).await
+    }
+
+    async fn try_counts(&self, queue: &str) -> Result<(i64, i64, i64), sqlx::Error> {
         self.rescan().await?;
         let (Some(pool), Some(queue)) = (&self.pool, self.queues.get(queue)) else {
             return Ok((0, 0, 0));
@@ -491,7 +504,7 @@ impl TableWatcher {
         if state.unscanned.is_empty() {
             return Ok(());
         }
-        self.scan(&mut state).await.map_err(sqlx::Error::Protocol)?;
+        self.scan(&mut state).await?;
         let unscanned = &state.unscanned;
         let unknown = self.queues.iter().find(|(name, queue)| {
             state.queues.get(*name).is_some_and(|(rows, mirror)| {
@@ -516,6 +529,10 @@ impl TableWatcher {
 
     /// Inserts a row on behalf of the harness and returns its queue message ID.
     pub(crate) async fn put(&self, name: &str, body: &str) -> Result<String, sqlx::Error> {
+        retry_while_locked(|| self.try_put(name, body)).await
+    }
+
+    async fn try_put(&self, name: &str, body: &str) -> Result<String, sqlx::Error> {
         let (Some(pool), Some(queue)) = (&self.pool, self.queues.get(name)) else {
             return Err(sqlx::Error::RowNotFound);
         };
@@ -533,8 +550,7 @@ impl TableWatcher {
         let (rows, mirror) = state.queue_mut(name);
         mirror.force_read(&id);
         self.scan_queue(&mut *transaction, (name, queue), rows, mirror)
-            .await
-            .map_err(sqlx::Error::Protocol)?;
+            .await?;
         transaction.commit().await?;
         mirror.mark_dirty(id.clone());
         if let Some(row) = mirror.get(&id) {
@@ -543,7 +559,7 @@ impl TableWatcher {
         Ok(message_id(name, &id))
     }
 
-    /// Tries to make a row available again after the consumer that received it has died.
+    /// Tries to make a delivered row available to other consumers.
     pub(crate) async fn expire(&self, name: &str, receipt: &str) -> Result<Expiry, sqlx::Error> {
         let (Some(pool), Some(queue)) = (&self.pool, self.queues.get(name)) else {
             return Ok(Expiry::Unchanged);
@@ -554,26 +570,30 @@ impl TableWatcher {
         let Some(tracked) = all_tracked.find(|tracked| tracked.receipt() == receipt) else {
             return Ok(Expiry::Unchanged);
         };
-        tracked.owner = None;
-        match tracked.state {
-            RowState::Waiting => return Ok(Expiry::Visible),
-            RowState::Locked(..) => {
-                tracked.state = RowState::Waiting;
+        let expire = match (&tracked.state, &queue.expire) {
+            // The row is released when the consumer's transaction ends. `on_close` reports that.
+            (RowState::Locked(..), _) => return Ok(Expiry::Unchanged),
+            (RowState::Waiting, _) => {
+                tracked.owner = None;
                 return Ok(Expiry::Visible);
             }
-            RowState::InFlight => {}
-        }
-        let Some(expire) = &queue.expire else {
-            return Ok(Expiry::Unchanged);
+            (RowState::InFlight, None) => {
+                tracked.owner = None;
+                return Ok(Expiry::Unchanged);
+            }
+            (RowState::InFlight, Some(expire)) => expire,
         };
         let id = tracked.row_id.clone();
-        sqlx::query(sqlx::AssertSqlSafe(expire.clone()))
-            .bind(id.clone())
-            .execute(pool)
-            .await?;
-        self.scan_queue(pool, (name, queue), rows, mirror)
-            .await
-            .map_err(sqlx::Error::Protocol)?;
+        let statement = sqlx::query(sqlx::AssertSqlSafe(expire.clone())).bind(id.clone());
+        match statement.execute(pool).await {
+            Err(error) if is_lock_timeout(&error) => return Ok(Expiry::Locked),
+            executed => executed?,
+        };
+        tracked.owner = None;
+        match self.scan_queue(pool, (name, queue), rows, mirror).await {
+            Err(error) if is_lock_timeout(&error) => return Ok(Expiry::Locked),
+            scanned => scanned?,
+        }
         let row = mirror.get(&id).filter(|row| !row.in_flight);
         let (Some(tracked), Some(row)) = (rows.tracked.get_mut(&id), row) else {
             return Ok(Expiry::Unchanged);
@@ -581,6 +601,25 @@ impl TableWatcher {
         tracked.state = RowState::Waiting;
         tracked.last_scan = row.clone();
         Ok(Expiry::Visible)
+    }
+}
+
+fn is_lock_timeout(error: &sqlx::Error) -> bool {
+    let code = error.as_database_error().and_then(DatabaseError::code);
+    code.is_some_and(|code| code == "55P03")
+}
+
+/// Repeats `attempt` until it no longer fails on a lock. Replies can be delivered between attempts,
+/// so the process that holds the lock can finish its transaction.
+async fn retry_while_locked<T, F>(attempt: impl Fn() -> F) -> Result<T, sqlx::Error>
+where
+    F: Future<Output = Result<T, sqlx::Error>>,
+{
+    loop {
+        match attempt().await {
+            Err(error) if is_lock_timeout(&error) => {}
+            result => return result,
+        }
     }
 }
 

@@ -1,4 +1,5 @@
-//! Idempotency keys. A stub performs at most one write for each key.
+//! Deduplicates writes. A stub performs at most one write for each idempotency key. On a route
+//! without keys, repeating a `PUT` or `DELETE` is not another write.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -35,6 +36,7 @@ impl IdempotencyKeys {
                     return RouteOutcome {
                         is_write: false,
                         is_deduplicated: true,
+                        repeated_key: Some(key.to_owned()),
                         ..first_outcome.clone()
                     };
                 }
@@ -55,6 +57,35 @@ impl IdempotencyKeys {
         let before = entries.len();
         entries.retain(|_, (_, outcome)| !predicate(outcome));
         before - entries.len()
+    }
+}
+
+/// The latest write to each path and query, if that write was a `PUT` or `DELETE`. These methods are
+/// idempotent (RFC 9110, 9.2.2).
+#[derive(Default)]
+pub(super) struct LatestWrites(Mutex<HashMap<Resource, (HttpRequest, Option<String>)>>);
+
+/// The path and query of a request.
+type Resource = (String, Option<String>);
+
+impl LatestWrites {
+    /// Returns the outcome of a write request. The request is not another write if it repeats the
+    /// latest write to its resource, for the same job.
+    pub(super) fn deduplicate(&self, request: &HttpRequest, outcome: RouteOutcome) -> RouteOutcome {
+        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let resource = (request.path.clone(), request.query.clone());
+        if request.is_truncated || !matches!(request.method.as_str(), "PUT" | "DELETE") {
+            entries.remove(&resource);
+            return outcome;
+        }
+        let is_repeat = entries
+            .insert(resource, (request.clone(), outcome.job.clone()))
+            .is_some_and(|(latest, job)| is_same_request(&latest, request) && job == outcome.job);
+        RouteOutcome {
+            is_write: !is_repeat,
+            is_deduplicated: is_repeat,
+            ..outcome
+        }
     }
 }
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::contents::ContentSource;
-use super::request_log::HandledRequest;
+use super::request_log::{HandledRequest, RequestCallback};
 use super::routes::{Routes, StubRoute};
 use crate::call::{Reply, Request};
 use crate::http::{self, HttpReply, HttpRequest};
@@ -14,6 +14,7 @@ use crate::http::{self, HttpReply, HttpRequest};
 pub struct ObservedService {
     routes: Routes,
     is_internal: bool,
+    on_request: RequestCallback,
 }
 
 impl ObservedService {
@@ -25,12 +26,23 @@ impl ObservedService {
         Self {
             routes: Routes::new(routes, contents),
             is_internal,
+            on_request: Box::new(|_| {}),
+        }
+    }
+
+    /// Sets a function that is called with each outcome of [`Self::observe_call`].
+    #[must_use]
+    pub fn on_request(self, callback: impl Fn(&HandledRequest) + Send + Sync + 'static) -> Self {
+        Self {
+            on_request: Box::new(callback),
+            ..self
         }
     }
 
     /// Returns the outcome of a call, according to its reply.
     pub fn observe_call(&self, request: &Request, reply: &Reply) -> Option<HandledRequest> {
         self.observe(request.get()?, reply.get::<HttpReply>()?.status)
+            .inspect(|handled| (self.on_request)(handled))
     }
 
     /// Returns the outcome of a request to which the service responded with `status`.
@@ -46,7 +58,7 @@ impl ObservedService {
         let outcome = self.routes.outcome(request);
         let expects_routes = !self.is_internal || !self.routes.is_empty();
         let is_relevant =
-            !outcome.is_unmatched || expects_routes && !http::is_read_only(&request.method);
+            outcome.route.is_some() || expects_routes && !http::is_read_only(&request.method);
         is_relevant.then(|| HandledRequest::new(request.clone(), &outcome, status))
     }
 }
@@ -120,10 +132,10 @@ mod tests {
         let charge = request("POST", "/charges", "k");
         let service = ObservedService::new(vec![route(None)], Arc::new(NoContents), false);
         let handled = service.observe(&charge, 201).unwrap();
-        assert!(handled.is_unmatched && !handled.is_write);
+        assert!(handled.is_unmatched() && !handled.is_write);
         assert!(service.observe(&charge, 500).is_none());
         let without_routes = ObservedService::new(Vec::new(), Arc::new(NoContents), false);
-        assert!(without_routes.observe(&charge, 201).unwrap().is_unmatched);
+        assert!(without_routes.observe(&charge, 201).unwrap().is_unmatched());
     }
 
     #[test]
@@ -132,7 +144,33 @@ mod tests {
         let internal = ObservedService::new(Vec::new(), Arc::new(NoContents), true);
         assert!(internal.observe(&charge, 201).is_none());
         let with_routes = ObservedService::new(vec![route(None)], Arc::new(NoContents), true);
-        assert!(with_routes.observe(&charge, 201).unwrap().is_unmatched);
+        assert!(with_routes.observe(&charge, 201).unwrap().is_unmatched());
+    }
+
+    #[test]
+    fn identical_put_or_delete_is_one_write() {
+        let mut any_method = route(None).route;
+        any_method.method = "*".to_owned();
+        let routes = vec![StubRoute::new(any_method, &|_| None).unwrap()];
+        let service = ObservedService::new(routes, Arc::new(NoContents), false);
+        for (method, path, body, is_write) in [
+            ("PUT", "/payments/j1", "a", true),
+            ("PUT", "/payments/j2", "a", true),
+            ("PUT", "/payments/j1", "a", false),
+            ("PUT", "/payments/j1", "b", true),
+            ("POST", "/payments/j1", "b", true),
+            ("PUT", "/payments/j1", "b", true),
+            ("DELETE", "/payments/j1", "", true),
+            ("DELETE", "/payments/j1", "", false),
+        ] {
+            let request = HttpRequest {
+                body: body.into(),
+                ..request(method, path, "")
+            };
+            let handled = service.observe(&request, 200).unwrap();
+            assert_eq!(handled.is_write, is_write, "{method} {path} {body}");
+            assert_eq!(handled.is_deduplicated, !is_write);
+        }
     }
 
     #[test]
@@ -147,6 +185,7 @@ mod tests {
         assert!(service.observe(&payment, 201).unwrap().is_write);
         let again = service.observe(&payment, 201).unwrap();
         assert!(again.is_deduplicated && !again.is_write);
+        assert_eq!(again.repeated_key.as_deref(), Some("k"));
         let other = request("POST", "/payments/j1", "l");
         assert!(service.observe(&other, 201).unwrap().is_write);
     }

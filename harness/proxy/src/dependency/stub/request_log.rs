@@ -25,12 +25,15 @@ pub struct HandledRequest {
     /// Whether the request performed a write. The request counts as an external write only if this
     /// is `true`.
     pub is_write: bool,
-    /// Whether the write was skipped because an earlier write had the same idempotency key.
+    /// Whether the request only repeated an earlier write. Either it had the same idempotency key,
+    /// or it was an identical `PUT` or `DELETE`.
     pub is_deduplicated: bool,
+    /// The idempotency key that the request shares with an earlier write.
+    pub repeated_key: Option<String>,
     /// The response status.
     pub status: u16,
-    /// Whether no route matched. A stub responds to such a request with 404.
-    pub is_unmatched: bool,
+    /// Whether the response has an error status that the manifest gives the route.
+    pub is_configured_error: bool,
 }
 
 /// Generic headers that cannot identify a job.
@@ -48,6 +51,11 @@ const GENERIC_HEADERS: [&str; 10] = [
 ];
 
 impl HandledRequest {
+    /// Returns whether no route matched. A stub responds to such a request with 404.
+    pub fn is_unmatched(&self) -> bool {
+        self.route.is_none()
+    }
+
     pub(super) fn new(request: HttpRequest, outcome: &RouteOutcome, status: u16) -> Self {
         Self {
             sequence: 0,
@@ -59,7 +67,8 @@ impl HandledRequest {
             message: outcome.message.clone(),
             is_write: outcome.is_write,
             is_deduplicated: outcome.is_deduplicated,
-            is_unmatched: outcome.is_unmatched,
+            repeated_key: outcome.repeated_key.clone(),
+            is_configured_error: outcome.is_configured_error && status >= 400,
             status,
         }
     }
@@ -81,7 +90,7 @@ impl HandledRequest {
     }
 }
 
-type RequestCallback = Box<dyn Fn(&HandledRequest) + Send + Sync>;
+pub(super) type RequestCallback = Box<dyn Fn(&HandledRequest) + Send + Sync>;
 
 /// Counts requests and reports each one to a callback.
 pub(super) struct RequestLog {

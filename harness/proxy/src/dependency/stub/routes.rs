@@ -9,7 +9,7 @@ use rehearsal_manifest::{Lookup, Selector, UnknownPlaceholder};
 use reqwest::header::HeaderName;
 
 use super::contents::{ContentSource, StubContent};
-use super::keys::IdempotencyKeys;
+use super::keys::{IdempotencyKeys, LatestWrites};
 use super::store::{self, Store};
 use crate::http::message::ResponseMessage;
 use crate::http::{HttpRequest, lookup, lookup_header};
@@ -17,7 +17,7 @@ use crate::http::{HttpRequest, lookup, lookup_header};
 /// A route from the manifest, with its placeholders replaced by the values for one rehearsal.
 #[derive(Debug)]
 pub struct StubRoute {
-    route: Route,
+    pub(super) route: Route,
     key_header: Option<HeaderName>,
     /// The number of requests served so far.
     request_count: AtomicUsize,
@@ -102,10 +102,12 @@ pub(super) struct RouteOutcome {
     pub(super) group: Option<String>,
     pub(super) message: Option<String>,
     pub(super) is_write: bool,
-    /// Whether the request repeated an earlier write and got the same response.
+    /// Whether the request only repeated an earlier write.
     pub(super) is_deduplicated: bool,
-    /// Whether no route matched.
-    pub(super) is_unmatched: bool,
+    /// The idempotency key that the request shares with an earlier write.
+    pub(super) repeated_key: Option<String>,
+    /// Whether the manifest gives the route an error status for this request.
+    pub(super) is_configured_error: bool,
     pub(super) response: ResponseMessage,
 }
 
@@ -120,6 +122,7 @@ pub(super) struct Routes {
     declared: Vec<StubRoute>,
     contents: Arc<dyn ContentSource>,
     keys: IdempotencyKeys,
+    latest_writes: LatestWrites,
     store: Store,
 }
 
@@ -141,6 +144,7 @@ impl Routes {
             declared: routes,
             contents,
             keys: IdempotencyKeys::default(),
+            latest_writes: LatestWrites::default(),
             store: Store::default(),
         }
     }
@@ -162,8 +166,9 @@ impl Routes {
                     .and_then(|header| lookup_header(&request.headers, header.as_str()))
                     .filter(|key| !key.is_empty());
                 match key {
-                    Some(key) if outcome.is_write => self.keys.deduplicate(key, request, outcome),
-                    _ => outcome,
+                    _ if !outcome.is_write => outcome,
+                    Some(key) => self.keys.deduplicate(key, request, outcome),
+                    None => self.latest_writes.deduplicate(request, outcome),
                 }
             }
             None => RouteOutcome {
@@ -174,7 +179,8 @@ impl Routes {
                 message: None,
                 is_write: false,
                 is_deduplicated: false,
-                is_unmatched: true,
+                repeated_key: None,
+                is_configured_error: false,
                 response: self.no_route_response(request),
             },
         }
@@ -219,7 +225,8 @@ impl Routes {
             message: message.clone(),
             is_write,
             is_deduplicated: false,
-            is_unmatched: false,
+            repeated_key: None,
+            is_configured_error: reply.status >= 400,
             response,
         };
         let name = message.as_deref().or(job.as_deref());

@@ -20,6 +20,7 @@
 //! process pushes an element, so the proxy may see the reply to `BLPOP` before the reply to the
 //! push. A push or move whose reply is late in this way is called *overtaken*.
 
+mod copies;
 mod element;
 mod removed;
 mod scripts;
@@ -27,6 +28,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod text_index;
+mod undeclared;
 
 use std::cell::LazyCell;
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -40,9 +42,10 @@ use tokio::sync::OwnedMutexGuard;
 
 use self::element::{Location, TrackedElement};
 use self::removed::Removed;
-use self::scripts::{Executions, addition, difference, is_popped, removal};
+use self::scripts::{Executions, addition, difference, is_popped, removal, take_copy};
 use self::table::{ElementTable, IndexKey};
 use self::text_index::{TextIndex, appears_in};
+use self::undeclared::UndeclaredKeys;
 use super::call::{RedisReply, RedisRequest};
 use super::command::Command;
 use super::correlation::entry_id;
@@ -90,6 +93,8 @@ impl QueueView {
                 state.push(queue, text, (caller, call), removed);
             }
             state.record_move(call, command);
+            let is_queue = |key: &[u8]| self.queue_at(key).is_some();
+            state.undeclared.record_command(command, is_queue);
         }
     }
 
@@ -113,7 +118,25 @@ impl QueueView {
         let mut effects = self.finish_popped(&mut state, (caller, connection), request);
         effects.extend(self.apply(&mut state, (caller, call, connection), request, reply));
         state.undo(call);
+        for effect in &effects {
+            if let QueueEffect::Delivered(item, _) = effect {
+                let fields = item.fields.iter().map(|(_, value)| value);
+                let content = fields.chain([&item.body]).max_by_key(|text| text.len());
+                state
+                    .undeclared
+                    .record_delivery(content.cloned().unwrap_or_default());
+            }
+        }
         effects
+    }
+
+    /// Returns whether the manifest names `key` as a queue or as a processing key.
+    pub(crate) fn is_declared(&self, key: &[u8]) -> bool {
+        self.queue_at(key).is_some() || !self.queues_processing_at(key).is_empty()
+    }
+
+    pub(crate) fn with_undeclared<T>(&self, f: impl FnOnce(&mut UndeclaredKeys) -> T) -> T {
+        f(&mut self.state().undeclared)
     }
 
     /// Records an element that the harness adds to a queue, and returns its ID.
@@ -433,8 +456,8 @@ impl QueueView {
     /// Returns ordinary commands, such as `LPOP` and `RPUSH`, that have the same effect as the
     /// change between two snapshots.
     ///
-    /// Returns `None` if the change is ambiguous. For example, a script removes `a` from a queue
-    /// and adds `b` to a processing key. The proxy cannot tell whether `b` represents `a`.
+    /// Returns `None` if the change is ambiguous. For example, a script removes `a` and `b` from a
+    /// queue and adds `c` to a processing key. The proxy cannot tell which element `c` represents.
     fn diff_to_commands(
         &self,
         caller: &Caller,
@@ -450,9 +473,11 @@ impl QueueView {
         let removed = difference(before, after, identity);
         let removed_names = TextIndex::from_texts(removed.iter().map(|removed| &removed.name));
         let matches_no_removed = |text: &Bytes| removed_names.first(text).is_none();
-        let has_unmatched_value = kept
-            .iter()
-            .any(|kept| matches_no_removed(&kept.name) && matches_no_removed(&kept.value));
+        let mut altered = kept.clone();
+        altered.retain(|kept| matches_no_removed(&kept.name) && matches_no_removed(&kept.value));
+        let has_altered = !altered.is_empty();
+        let pops = removed.iter().filter(|it| self.queue_at(&it.key).is_some());
+        let is_only_pop = pops.count() == 1;
         let kept_texts =
             TextIndex::from_texts(kept.iter().flat_map(|kept| [&kept.name, &kept.value]));
         let stored_as = |name: &Bytes| kept.get(usize::try_from(kept_texts.first(name)? / 2).ok()?);
@@ -499,7 +524,13 @@ impl QueueView {
                         }));
                     }
                 }
-                (Some(_), None) if has_unmatched_value => return None,
+                // The script stored an altered copy. `HSET` tracks the element under the copy's
+                // name, whatever the type of the processing key.
+                (Some(from), None) if has_altered => {
+                    let copy = take_copy(&mut altered, (from, name), is_only_pop)?;
+                    steps.push(take_step(&[b"LPOP", key]));
+                    steps.push(take_step(&[b"HSET", &copy.key, &copy.name, name]));
+                }
                 (Some(from), None) if is_in_reply || from.processing.is_empty() => {
                     steps.push(take_step(&[b"LPOP", key]));
                 }
@@ -971,6 +1002,7 @@ struct ViewState {
     overtaken: Vec<OvertakenMove>,
     /// The scores of sorted set members, by key.
     scores: HashMap<Bytes, Scores>,
+    undeclared: UndeclaredKeys,
 }
 
 impl ViewState {
@@ -1448,6 +1480,6 @@ fn bound(text: &[u8]) -> Option<(f64, bool)> {
     }
 }
 
-fn number(text: &[u8]) -> Option<f64> {
+pub(super) fn number(text: &[u8]) -> Option<f64> {
     std::str::from_utf8(text).ok()?.parse().ok()
 }

@@ -6,6 +6,7 @@ use std::hash::Hash;
 
 use rehearsal_manifest::protocol::redis::{KeyKind, RedisQueue};
 
+use super::copies::is_copy;
 use crate::proxy::command::Command;
 use crate::proxy::script::Member;
 use crate::proxy::value::RespValue;
@@ -36,6 +37,22 @@ pub(super) fn difference<'m, K: Eq + Hash>(
         *count < 0
     };
     members.iter().filter(is_extra).collect()
+}
+
+/// Removes and returns the member of `altered` that represents an element that a script popped from
+/// `queue`. If the script popped only that element, the member does not have to resemble it.
+pub(super) fn take_copy<'m>(
+    altered: &mut Vec<&'m Member>,
+    (queue, element): (&RedisQueue, &[u8]),
+    is_only_pop: bool,
+) -> Option<&'m Member> {
+    let is_only_pair = is_only_pop && altered.len() == 1;
+    let position = altered.iter().position(|member| {
+        let key = String::from_utf8_lossy(&member.key);
+        queue.processing.iter().any(|it| it.matches(&key).is_some())
+            && (is_only_pair || is_copy(element, &member.name) || is_copy(element, &member.value))
+    })?;
+    Some(altered.remove(position))
 }
 
 pub(super) fn addition(member: &Member) -> Command {
@@ -191,8 +208,38 @@ mod tests {
     }
 
     #[test]
+    fn tracks_altered_copy() {
+        let states = [
+            "list jobs a",
+            "zset kept b",
+            "list jobs b",
+            "zset kept c",
+            "",
+        ];
+        assert_eq!(
+            effects(&states)[1..],
+            [
+                "jobs delivered jobs-1~1",
+                "jobs-1~1 released",
+                "jobs delivered jobs-1~2",
+                "jobs-1~2 deleted"
+            ]
+        );
+    }
+
+    #[test]
+    fn matches_several_altered_copies_by_content() {
+        let seen = effects(&[
+            "list jobs first:0, list jobs second:0",
+            "zset kept second:1, zset kept first:1",
+            "zset kept first:1",
+        ]);
+        assert_eq!(seen[2], "jobs-2~1 deleted");
+    }
+
+    #[test]
     fn altered_element_is_ambiguous() {
-        let seen = effects(&["list jobs a", "set kept b"]);
+        let seen = effects(&["list jobs a, list jobs b", "set kept c"]);
         insta::assert_snapshot!(seen[1]);
     }
 }

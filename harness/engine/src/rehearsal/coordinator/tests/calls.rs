@@ -114,18 +114,17 @@ async fn optional_fault_is_not_reported() {
 }
 
 #[tokio::test]
-async fn survey_records_message_and_durability() {
+async fn survey_records_answered_calls() {
     let fixture = Fixture::new();
-    fixture.coordinator.call_survey().start();
-    let call = fixture.insert("boxes", "job-M1");
-    fixture.complete_call(&call).await;
-    // The job ID becomes known only after the call.
-    let fixture = fixture.with_messages(&["M1"]);
-    let survey = fixture.coordinator.call_survey().calls();
-    let [site] = survey.as_slice() else {
-        panic!("{survey:?}")
+    let survey = fixture.coordinator.call_survey();
+    survey.start();
+    fixture.complete_call(&fixture.insert("boxes", "7")).await;
+    let answered = survey.answered(0);
+    let [insert] = answered.as_slice() else {
+        panic!("{answered:?}")
     };
-    assert_eq!(site.normalized.to_string(), "insert into boxes values (?)");
-    assert_eq!(site.messages(), ["M1".into()]);
-    assert!(site.durable && site.after.is_some());
+    let normalized = insert.call.normalized.to_string();
+    assert_eq!(normalized, "insert into boxes values (?)");
+    assert!(insert.is_durable);
+    assert!(survey.answered(1).is_empty() && survey.open().is_empty());
 }

@@ -19,7 +19,7 @@ impl Fixture {
         let post = self.post(body);
         let request = post.request.get::<HttpRequest>().unwrap();
         let performed = HandledRequest {
-            route: None,
+            route: Some("POST /parcels".to_owned()),
             sequence: 1,
             request: request.clone(),
             job: job.map(str::to_owned),
@@ -28,8 +28,9 @@ impl Fixture {
             message: None,
             is_write: true,
             is_deduplicated: false,
+            repeated_key: None,
             status: 202,
-            is_unmatched: false,
+            is_configured_error: false,
         };
         let job = performed.job.clone();
         let request = "POST /parcels".to_owned();

@@ -5,4 +5,5 @@ pgqueuer:
   in_flight: status = 'picked'
   due: execute_after <= now()
   claim: queue_manager_id
+  bookkeeping: [pgqueuer_log, pgqueuer_statistics]
 pgqueuer/failed: { table: pgqueuer, waiting: status = 'failed' }

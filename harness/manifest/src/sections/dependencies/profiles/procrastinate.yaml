@@ -8,4 +8,10 @@ procrastinate:
   due: scheduled_at is null or scheduled_at <= now()
   claim: worker_id || ' ' || attempts
   calls: procrastinate_
+  bookkeeping:
+    - procrastinate_events
+    - procrastinate_workers
+    - procrastinate_jobs.attempts
+    - procrastinate_jobs.scheduled_at
+    - procrastinate_jobs.worker_id
 procrastinate/failed: { table: procrastinate_jobs, where: *own, waiting: status = 'failed' }

@@ -1,0 +1,23 @@
+//! Compares the durable state after a fault with the state of the fault-free runs.
+//!
+//! ```text
+//! stores ─▶ State ─▶ without bookkeeping ─▶ Expected (fault-free runs) ─▶ differences
+//!           item      filter                 expected, pattern            difference
+//! ```
+//!
+//! Nothing here knows which message a record belongs to. Every record is compared unless a control
+//! run or the manifest gives a reason to leave it out.
+
+mod difference;
+mod expected;
+mod filter;
+mod item;
+mod pattern;
+
+pub use self::difference::{Change, Difference, DifferenceKind, Direction};
+pub(super) use self::expected::{Comparison, Expected};
+pub(super) use self::filter::Filter;
+pub(super) use self::item::State;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,350 @@
+//! Derives a pattern from the values that one leaf has in several runs. The pattern is as narrow as
+//! those values allow: only the words that differ become wildcards.
+
+use std::sync::LazyLock;
+
+use regex::Regex;
+use serde_json::Value;
+use time::OffsetDateTime;
+use time::format_description::well_known::{Rfc2822, Rfc3339};
+
+use super::item::{Period, text};
+
+const ISO_TIME: &str =
+    r"(\d{4}-\d\d-\d\d)[ T](\d\d:\d\d)(:\d\d(?:\.\d+)?)?(?: ?(Z|UTC|[+-]\d\d(?::?\d\d)?))?";
+const HTTP_TIME: &str = r"\w{3}, \d\d? \w{3} \d{4} \d\d:\d\d:\d\d (?:GMT|[+-]\d{4})";
+const UUID: &str = r"[[:xdigit:]]{8}(?:-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}";
+
+/// Matches the word at the start of a text: a time, a UUID, a number or a run of letters and
+/// digits.
+static WORD: LazyLock<Regex> = LazyLock::new(|| {
+    let word = format!(
+        r"(?-u)^(?:{ISO_TIME}|{HTTP_TIME}|{UUID}|\d\d:\d\d:\d\d(?:\.\d+)?|\d+\.\d+\b|[[:alnum:]]+)"
+    );
+    Regex::new(&word).expect("the regex is valid")
+});
+static ISO: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(&format!("(?-u)^{ISO_TIME}$")).expect("the regex is valid"));
+
+/// A number counts as a Unix timestamp if it is within this many seconds of the present.
+const MAX_EPOCH_DISTANCE: f64 = 10.0 * 365.0 * 86_400.0;
+/// Allows for timestamps that are rounded to whole seconds.
+const ROUNDING: f64 = 1.0;
+/// A shorter generated value can equal an unrelated one by chance.
+const MIN_DISTINCTIVE_LEN: usize = 5;
+
+/// The values that a leaf may have.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Pattern {
+    Exact(Value),
+    /// A text or number that consists of these parts.
+    Parts(Vec<Part>),
+    /// Any value, including null.
+    Any,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Part {
+    Literal(String),
+    /// A time at this offset from the run's clock, in seconds. The offset is a range, because the
+    /// value may have been written at any moment of the run.
+    Time(Period),
+    /// A generated value.
+    Variable(Variable),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Variable {
+    alphabet: Alphabet,
+    max_len: usize,
+    /// Variables with the same name had the same value in the fault-free runs, so they must have
+    /// the same value in a test too.
+    pub(super) name: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Alphabet {
+    Number,
+    /// Letters, digits and the punctuation of Base64.
+    Id,
+    Any,
+}
+
+/// The names of variables, each with the text that it matched.
+pub(super) type Bindings<'p> = Vec<(&'p str, String)>;
+
+impl Pattern {
+    /// Derives a pattern from the leaf's value in each run. `samples` must not be empty.
+    pub(super) fn derive(samples: &[(&Value, &Period)]) -> Self {
+        let (first, _) = samples[0];
+        if samples.iter().all(|(value, _)| *value == first) {
+            return Self::Exact(first.clone());
+        }
+        if samples.iter().any(|(value, _)| value.is_null()) {
+            return Self::Any;
+        }
+        let texts: Vec<String> = samples.iter().map(|(value, _)| text(value)).collect();
+        let split = |(text, (value, _)): (_, &(&Value, _))| match value {
+            Value::Number(_) => vec![text],
+            _ => words(text),
+        };
+        let texts = texts.iter().map(String::as_str);
+        let words: Vec<Vec<&str>> = texts.zip(samples).map(split).collect();
+        let periods: Vec<&Period> = samples.iter().map(|(_, period)| *period).collect();
+        let parts = align(&words).into_iter();
+        Self::Parts(
+            parts
+                .map(|column| Part::derive(&column, &periods))
+                .collect(),
+        )
+    }
+
+    /// Returns a pattern in which every word of `value` that contains a digit is a wildcard.
+    pub(super) fn without_numbers(value: &Value) -> Self {
+        let text = text(value);
+        if !has_digit(&text) {
+            return Self::Exact(value.clone());
+        }
+        let part = |word: &str| {
+            if has_digit(word) {
+                Part::Variable(Variable::unnamed(&[word.to_owned()]))
+            } else {
+                Part::Literal(word.to_owned())
+            }
+        };
+        Self::Parts(words(&text).into_iter().map(part).collect())
+    }
+
+    /// Returns the values of the named variables if `value` matches. `period` is the run from which
+    /// `value` comes.
+    pub(super) fn matches(&self, value: &Value, period: &Period) -> Option<Bindings<'_>> {
+        match self {
+            Self::Exact(expected) => (expected == value).then(Vec::new),
+            Self::Any => Some(Vec::new()),
+            Self::Parts(_) if value.is_null() => None,
+            Self::Parts(parts) => match_parts(parts, &text(value), period),
+        }
+    }
+
+    pub(super) fn parts_mut(&mut self) -> &mut [Part] {
+        match self {
+            Self::Parts(parts) => parts,
+            _ => &mut [],
+        }
+    }
+
+    /// Returns whether the only varying parts are times.
+    pub(super) fn is_time(&self) -> bool {
+        let is_variable = |part: &Part| matches!(part, Part::Variable(_));
+        matches!(self, Self::Parts(parts) if !parts.iter().any(is_variable))
+    }
+
+    /// Formats the pattern, such as `"order-<generated>"`.
+    pub(super) fn describe(&self) -> String {
+        let describe = |part: &Part| match part {
+            Part::Literal(text) => text.clone(),
+            Part::Variable(_) => "<generated>".to_owned(),
+            Part::Time(offset) if offset.contains(&0.0) => "<now>".to_owned(),
+            Part::Time(offset) => format!("<now {:+.0} s>", offset.start().midpoint(*offset.end())),
+        };
+        match self {
+            Self::Exact(value) => value.to_string(),
+            Self::Any => "<any>".to_owned(),
+            Self::Parts(parts) if parts.len() == 1 => describe(&parts[0]),
+            Self::Parts(parts) => format!("{:?}", parts.iter().map(describe).collect::<String>()),
+        }
+    }
+}
+
+impl Part {
+    /// Derives a part from its text in each run.
+    fn derive(column: &[String], periods: &[&Period]) -> Self {
+        if column.iter().all(|text| *text == column[0]) {
+            return Self::Literal(column[0].clone());
+        }
+        let offsets = column.iter().zip(periods);
+        let offsets: Option<Vec<Period>> = offsets.map(|(text, run)| offset(text, run)).collect();
+        let common = offsets.and_then(|offsets| offsets.into_iter().reduce(intersect));
+        if let Some(offset) = common.filter(|offset| !offset.is_empty()) {
+            return Self::Time(offset);
+        }
+        let name = match bare_id(&column[0]) {
+            id if id.len() >= MIN_DISTINCTIVE_LEN => id.to_owned(),
+            _ => column.join(" "),
+        };
+        let is_distinctive = column.iter().any(|text| text.len() > 1);
+        Self::Variable(Variable {
+            name: is_distinctive.then_some(name),
+            ..Variable::unnamed(column)
+        })
+    }
+
+    /// Turns a time or a named variable into a plain wildcard.
+    pub(super) fn loosen(&mut self) {
+        match self {
+            Self::Literal(_) => {}
+            Self::Variable(variable) => variable.name = None,
+            Self::Time(_) => *self = Self::Time(f64::NEG_INFINITY..=f64::INFINITY),
+        }
+    }
+}
+
+impl Variable {
+    fn unnamed(samples: &[String]) -> Self {
+        let fits = |alphabet: &Alphabet| {
+            let mut chars = samples.iter().flat_map(|sample| sample.chars());
+            chars.all(|c| alphabet.contains(c))
+        };
+        let is_number = samples.iter().all(|it| it.parse::<f64>().is_ok());
+        let alphabet = [Alphabet::Number, Alphabet::Id]
+            .into_iter()
+            .skip(usize::from(!is_number))
+            .find(fits)
+            .unwrap_or(Alphabet::Any);
+        // The limit keeps a generated ID from matching two such IDs in a row.
+        let max_len = match samples.iter().map(String::len).max().unwrap_or_default() {
+            len @ 8.. if alphabet != Alphabet::Number => 2 * len - 1,
+            _ => usize::MAX,
+        };
+        Self {
+            alphabet,
+            max_len,
+            name: None,
+        }
+    }
+}
+
+impl Alphabet {
+    fn contains(self, c: char) -> bool {
+        match self {
+            Self::Number => c.is_ascii_digit() || ".-e".contains(c),
+            Self::Id => c.is_ascii_alphanumeric() || "-_+/=".contains(c),
+            Self::Any => true,
+        }
+    }
+}
+
+/// Splits the runs' texts into corresponding pieces. Returns one column per piece, which holds the
+/// text of that piece in each run.
+fn align(runs: &[Vec<&str>]) -> Vec<Vec<String>> {
+    let shortest = runs.iter().map(Vec::len).min().unwrap_or_default();
+    let column = |word: &dyn Fn(&Vec<&str>) -> String| runs.iter().map(word).collect::<Vec<_>>();
+    let is_constant = |column: &Vec<String>| column.iter().all(|text| *text == column[0]);
+    let leading: Vec<_> = (0..shortest)
+        .map(|index| column(&|run| run[index].to_owned()))
+        .collect();
+    let is_word = |text: &String| text.starts_with(|c: char| c.is_ascii_alphanumeric());
+    let is_aligned = |column: &Vec<String>| is_constant(column) || column.iter().all(is_word);
+    if runs.iter().all(|run| run.len() == shortest) && leading.iter().all(is_aligned) {
+        return leading;
+    }
+    // Random text can contain punctuation, so only a common start and end can be relied on.
+    let mut columns: Vec<_> = leading.into_iter().take_while(is_constant).collect();
+    let start = columns.len();
+    let trailing =
+        (1..=shortest - start).map(|back| column(&|run| run[run.len() - back].to_owned()));
+    let trailing: Vec<_> = trailing.take_while(is_constant).collect();
+    columns.push(column(&|run| {
+        run[start..run.len() - trailing.len()].concat()
+    }));
+    columns.extend(trailing.into_iter().rev());
+    columns
+}
+
+fn match_parts<'p>(parts: &'p [Part], text: &str, period: &Period) -> Option<Bindings<'p>> {
+    let Some((part, rest)) = parts.split_first() else {
+        return text.is_empty().then(Vec::new);
+    };
+    match part {
+        Part::Literal(literal) => match_parts(rest, text.strip_prefix(literal.as_str())?, period),
+        Part::Time(expected) => {
+            let word = WORD.find(text)?;
+            let common = intersect(offset(word.as_str(), period)?, expected.clone());
+            (!common.is_empty()).then(|| match_parts(rest, &text[word.end()..], period))?
+        }
+        Part::Variable(variable) => {
+            let longest = text.find(|c| !variable.alphabet.contains(c));
+            let longest = longest.unwrap_or(text.len()).min(variable.max_len);
+            (1..=longest).rev().find_map(|len| {
+                let (value, tail) = text.split_at_checked(len)?;
+                let mut bindings = match_parts(rest, tail, period)?;
+                bindings.extend(
+                    variable
+                        .name
+                        .as_deref()
+                        .map(|name| (name, bare_id(value).to_owned())),
+                );
+                Some(bindings)
+            })
+        }
+    }
+}
+
+/// Returns a serial number without its prefix and padding, such as `701002` for `INV0000701002`.
+/// Returns any other word unchanged.
+pub(super) fn bare_id(word: &str) -> &str {
+    let digits = word.trim_start_matches(|c: char| c.is_ascii_alphabetic());
+    let number = digits.trim_start_matches('0');
+    if number.len() >= MIN_DISTINCTIVE_LEN && number.bytes().all(|it| it.is_ascii_digit()) {
+        number
+    } else {
+        word
+    }
+}
+
+/// Splits a text into words and single characters.
+pub(super) fn words(mut text: &str) -> Vec<&str> {
+    let mut words = Vec::new();
+    while let Some(first) = text.chars().next() {
+        let word = first.is_ascii_alphanumeric().then(|| WORD.find(text));
+        let len = word.flatten().map_or(first.len_utf8(), |word| word.end());
+        words.push(&text[..len]);
+        text = &text[len..];
+    }
+    words
+}
+
+/// Replaces each run of ID characters that looks generated with `*`.
+pub(super) fn skeleton(text: &str) -> String {
+    static ID: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"(?-u)[\w-]*\d[\w-]*|[[:alpha:]]{20,}").expect("the regex is valid")
+    });
+    ID.replace_all(text, "*").into_owned()
+}
+
+fn has_digit(text: &str) -> bool {
+    text.contains(|c: char| c.is_ascii_digit())
+}
+
+fn intersect(one: Period, other: Period) -> Period {
+    let ((start, end), (other_start, other_end)) = (one.into_inner(), other.into_inner());
+    start.max(other_start)..=end.min(other_end)
+}
+
+/// Returns the possible distances between the time `word` and the moment when it was written.
+fn offset(word: &str, run: &Period) -> Option<Period> {
+    let time = parse_time(word, *run.end())?;
+    Some(time - run.end() - ROUNDING..=time - run.start() + ROUNDING)
+}
+
+/// Parses a date with a time of day, or a Unix timestamp in any unit. Returns Unix seconds.
+pub(super) fn parse_time(word: &str, now: f64) -> Option<f64> {
+    if let Ok(number) = word.parse::<f64>() {
+        let mut times = [1.0, 1e3, 1e6, 1e9].into_iter().map(|unit| number / unit);
+        return times.find(|time| (time - now).abs() < MAX_EPOCH_DISTANCE);
+    }
+    let time = match ISO.captures(word) {
+        Some(iso) => {
+            let part = |index, default| iso.get(index).map_or(default, |it| it.as_str());
+            let zone = match part(4, "Z") {
+                "Z" | "UTC" => "Z".to_owned(),
+                zone if zone.len() == 3 => format!("{zone}:00"),
+                zone => format!("{}:{}", &zone[..3], &zone[zone.len() - 2..]),
+            };
+            let text = format!("{}T{}{}{zone}", part(1, ""), part(2, ""), part(3, ":00"));
+            OffsetDateTime::parse(&text, &Rfc3339)
+        }
+        None => OffsetDateTime::parse(word, &Rfc2822),
+    };
+    Some((time.ok()? - OffsetDateTime::UNIX_EPOCH).as_seconds_f64())
+}

@@ -1,0 +1,158 @@
+//! The facts that say how much a pass means: what was compared, what was left out and why, and
+//! which faults were not tried.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rehearsal_core::call::ReplyKind;
+use rehearsal_core::state::StoreKind;
+use rehearsal_core::text::{plural, short_list};
+use serde::{Deserialize, Serialize};
+
+use super::baseline::Baseline;
+use super::deployment::Context;
+use super::trace::Trace;
+
+/// What an exploration compared and what it left out.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Coverage {
+    /// The names of the compared stores of each kind.
+    pub compared: BTreeMap<StoreKind, Vec<String>>,
+    /// The values that differ between fault-free runs. Only their form and their references to each
+    /// other are compared.
+    pub generated: BTreeSet<String>,
+    /// The times that are compared as an offset from the clock.
+    pub times: BTreeSet<String>,
+    /// The state that also changes while the system is idle or when it restarts.
+    pub bookkeeping: BTreeSet<String>,
+    /// The bookkeeping of queue tables and queue libraries.
+    pub queue_bookkeeping: BTreeSet<String>,
+    /// The entries of `explore.ignore`.
+    pub ignored: Vec<String>,
+    /// Whether the system leaves Redis keys that expire, whose differences are only notes.
+    pub has_expiring_keys: bool,
+    /// The processes whose work left nothing to compare, each with the reason.
+    pub unobserved: Vec<String>,
+    /// The requested faults that were not injected, each with the reason.
+    pub not_tried: Vec<String>,
+}
+
+impl Coverage {
+    /// Records what `baseline` compares. Call this again after the tests, because a test can cause
+    /// further control runs.
+    pub(super) fn record_comparison(&mut self, context: &Context, baseline: &Baseline) {
+        self.compared.clear();
+        let workloads = || baseline.workloads.values();
+        for store in workloads().take(1).flat_map(|it| &it.runs[0].state.stores) {
+            if !baseline.filter.ignores(&store.name) {
+                let names = self.compared.entry(store.kind).or_default();
+                names.push(store.name.clone());
+            }
+        }
+        for expected in workloads().flat_map(super::baseline::Workload::expected) {
+            let [generated, times] = expected.masked();
+            self.generated.extend(generated);
+            self.times.extend(times);
+            self.has_expiring_keys |= expected.has_expiring_keys();
+        }
+        self.bookkeeping = baseline.filter.bookkeeping();
+        self.bookkeeping.retain(|it| !baseline.filter.ignores(it));
+        self.queue_bookkeeping
+            .clone_from(&baseline.queue_bookkeeping);
+        self.ignored.clone_from(&context.manifest().explore.ignore);
+    }
+
+    /// Records the processes that did no visible work in `trace`, and the irregular calls.
+    pub(super) fn record_trace(&mut self, context: &Context, trace: &Trace, has_files: bool) {
+        let processes = context.manifest().processes.iter();
+        let processes =
+            processes.filter(|(role, it)| it.instances > 0 && context.request.selects(role));
+        for (role, process) in processes {
+            let own = || trace.steps.iter().filter(|it| it.point.process == *role);
+            let after = |kind| own().filter(move |it| it.point.reply == Some(kind));
+            // One call receives the message and one deletes it. A table's rows are compared anyway.
+            let has_effect = has_files
+                || after(ReplyKind::Data).any(|step| step.is_durable)
+                || after(ReplyKind::Messages).count() > 2
+                || after(ReplyKind::Messages).any(|step| {
+                    context
+                        .manifest()
+                        .protocol_of(&step.point.call.dependency)
+                        .is_database()
+                });
+            if own().next().is_none() && (!process.listens || !process.consumes.is_empty()) {
+                let text = format!("`{role}` made no call for the workload, so it was not tested");
+                self.unobserved.push(text);
+            } else if !process.consumes.is_empty() && !has_effect {
+                let text = format!("`{role}` consumed a message but left no observable effect");
+                self.unobserved.push(text);
+            }
+        }
+        let irregular = trace.irregular.iter();
+        let irregular = irregular.filter(|point| context.request.selects(&point.process));
+        let calls: BTreeSet<String> = irregular.map(|it| format!("\"{}\"", it.call)).collect();
+        if !calls.is_empty() {
+            self.not_tried.push(format!(
+                "faults at {}, which only one fault-free run made",
+                short_list(calls)
+            ));
+        }
+    }
+
+    /// Returns whether every requested fault could be tried, and every process had an effect.
+    pub fn is_complete(&self) -> bool {
+        self.unobserved.is_empty() && self.not_tried.is_empty()
+    }
+
+    /// Returns each fact as a label and its text. Long lists are shortened unless `in_full`.
+    pub fn facts(&self, in_full: bool) -> Vec<(&'static str, String)> {
+        let list = |items: &mut dyn Iterator<Item = &String>| {
+            if in_full {
+                items.cloned().collect::<Vec<_>>().join(", ")
+            } else {
+                short_list(items)
+            }
+        };
+        let compared = self.compared.iter().map(|(kind, names)| {
+            let (count, names) = (names.len(), list(&mut names.iter()));
+            match kind {
+                StoreKind::Table => format!("{} ({names})", plural(count, "table")),
+                StoreKind::Queue => format!("{} ({names})", plural(count, "queue")),
+                StoreKind::Keys => format!("all Redis keys ({names})"),
+                StoreKind::Requests => format!("the requests to {names}"),
+                StoreKind::Files => format!("the files in {names}"),
+            }
+        });
+        let expiring = self
+            .has_expiring_keys
+            .then_some("Redis keys that expire within 31 days");
+        let mut facts = vec![
+            ("compared", compared.collect::<Vec<_>>().join(", ")),
+            ("compared with the clock", list(&mut self.times.iter())),
+            (
+                "masked (varies without faults)",
+                list(&mut self.generated.iter()),
+            ),
+            (
+                "ignored (changes without work)",
+                list(&mut self.bookkeeping.iter()),
+            ),
+            (
+                "ignored (queue bookkeeping)",
+                list(&mut self.queue_bookkeeping.iter()),
+            ),
+            ("ignored (`explore.ignore`)", list(&mut self.ignored.iter())),
+            (
+                "only noted (caches and locks)",
+                expiring.unwrap_or_default().to_owned(),
+            ),
+        ];
+        facts.retain(|(_, text)| !text.is_empty());
+        facts.extend(
+            self.unobserved
+                .iter()
+                .map(|it| ("not observed", it.clone())),
+        );
+        facts.extend(self.not_tried.iter().map(|it| ("not tried", it.clone())));
+        facts
+    }
+}

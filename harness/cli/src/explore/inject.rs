@@ -1,0 +1,413 @@
+//! Submits the workload of a test and injects its faults.
+//!
+//! The engine injects a fault that affects a single call. A longer fault holds the call, and this
+//! module then acts while the process waits.
+
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::Signal;
+use rehearsal_core::call::ReplyKind;
+use rehearsal_core::ids::{FaultId, Incarnation};
+use rehearsal_engine::fault::{Effect, Fault, MessageFilter, Point, Times};
+use rehearsal_engine::rehearsal::{AnsweredCall, ExpectedExit, Hit, Plan, Reason, RehearsalError};
+use rehearsal_gherkin::Slot;
+use rehearsal_manifest::Manifest;
+
+use super::deployment::{Deployment, Rejection, TICK};
+use super::fault_kind::FaultKind;
+use super::point::{Phase, Site, TestCase};
+use super::routine::Routine;
+
+/// The ID of the first fault that is armed.
+const FIRST_FAULT: FaultId = FaultId(1);
+/// A client that retries more often than this is assumed to retry forever.
+const MAX_RETRIES: usize = 50;
+/// A call that has had no reply for this long is waiting for a lock.
+const BLOCKED: Duration = Duration::from_secs(1);
+/// The shortest time without work after which another instance counts as finished.
+const MIN_PAUSE: Duration = Duration::from_millis(300);
+
+/// Runs the part of a test that precedes its recovery.
+pub(super) struct Injector<'a> {
+    pub(super) deployment: &'a Deployment,
+    pub(super) slot: &'a Slot,
+    /// The longest time that the system was silent in the middle of its fault-free work.
+    pub(super) longest_pause: Duration,
+}
+
+/// What happened while the faults were injected.
+#[derive(Default)]
+pub(super) struct Injected {
+    /// The engine's faults, one for each part of the test that is injected at a call.
+    pub(super) faults: Vec<FaultId>,
+    pub(super) rejection: Option<Rejection>,
+    /// The reason why the fault could not have its full effect.
+    pub(super) shortfall: Option<String>,
+}
+
+/// Adds to `plan` what a test needs before its deployment starts.
+pub(super) fn prepare(test: &TestCase, manifest: &Manifest, plan: &mut Plan) {
+    if test.fault == FaultKind::Restart {
+        let prepared = plan.prepare_restart(manifest, test.site.dependency());
+        prepared.expect("only possible restarts are planned");
+    }
+    let Some(point) = test.site.crash_point() else {
+        return;
+    };
+    let role = point.process.clone();
+    if test.fault.overlaps() {
+        plan.set_instances(role.clone(), manifest.processes[&role].instances.max(2));
+    }
+    if let Some(fault) = engine_fault(test, manifest, &Routine::default(), None)
+        .filter(|_| point.phase == Phase::Startup)
+    {
+        plan.arm(fault).expect("the fault names no message");
+        let instance = None;
+        plan.expect_exit(ExpectedExit { role, instance });
+    }
+}
+
+/// Returns the engine's fault for one part of a test, if its site is a call.
+fn engine_fault(
+    part: &TestCase,
+    manifest: &Manifest,
+    routine: &Routine,
+    after: Option<FaultId>,
+) -> Option<Fault> {
+    let point = part.site.crash_point()?;
+    let effect = match part.fault {
+        FaultKind::Kill => Effect::Signal(Signal::SIGKILL),
+        FaultKind::Terminate => Effect::Signal(Signal::SIGTERM),
+        FaultKind::LostRequest => Effect::LoseRequest,
+        FaultKind::LostReply | FaultKind::Unanswered => Effect::LoseReply,
+        FaultKind::Rejected | FaultKind::Unavailable => {
+            let protocol = manifest.protocol_of(&point.call.dependency);
+            Effect::ErrorReply(protocol.terms().transient_error.to_owned())
+        }
+        FaultKind::Duplicated => Effect::Duplicate,
+        FaultKind::Redelivered | FaultKind::Delayed | FaultKind::Paused | FaultKind::Restart => {
+            Effect::Hold(None)
+        }
+    };
+    let times = match point.nth {
+        _ if part.every => Times::Every,
+        nth if part.fault.hits_retries() => Times::From(nth),
+        nth => Times::Nth(nth),
+    };
+    let idle_values = routine.idle_values(&point.process, &point.call, point.reply);
+    let idle_values = idle_values.filter(|_| point.phase != Phase::Idle);
+    let point = Point::Exact {
+        except: idle_values.into_iter().flatten().copied().collect(),
+        role: point.process.clone(),
+        call: point.call.clone(),
+        reply: point.reply,
+        after,
+    };
+    // The explorer itself reports a fault that was never triggered.
+    Some(Fault::new(effect, point, MessageFilter::Any, times).with_optional(true))
+}
+
+/// Waits until a process has exited after SIGTERM. Like an orchestrator, kills the process if that
+/// takes longer than its `stop_within`.
+pub(super) async fn kill_if_slow_to_exit(
+    deployment: &Deployment,
+    process: &Incarnation,
+) -> Result<(), RehearsalError> {
+    let rehearsal = deployment.rehearsal();
+    let has_exited = || !rehearsal.incarnations().contains(process);
+    let grace = deployment.manifest().processes[&process.role].stop_within;
+    if !wait_until(grace, has_exited).await {
+        let killed = rehearsal.signal_one(process.clone(), Signal::SIGKILL).await;
+        killed.or_else(|error| if has_exited() { Ok(()) } else { Err(error) })?;
+    }
+    deployment.disturb();
+    Ok(())
+}
+
+/// Returns whether `condition` became true within `timeout`.
+async fn wait_until(timeout: Duration, mut condition: impl FnMut() -> bool) -> bool {
+    let deadline = Instant::now() + timeout;
+    while !condition() {
+        if Instant::now() >= deadline {
+            return false;
+        }
+        tokio::time::sleep(TICK).await;
+    }
+    true
+}
+
+impl Injector<'_> {
+    /// Submits `messages` messages at once, and injects the faults of `test`, if there is one.
+    pub(super) async fn run(
+        &self,
+        test: Option<&TestCase>,
+        messages: u32,
+    ) -> Result<Injected, RehearsalError> {
+        let mut injected = Injected::default();
+        let Some(test) = test else {
+            injected.rejection = self.submit(1, messages).await?;
+            return Ok(injected);
+        };
+        let Site::Call(point) = &test.site else {
+            injected.rejection = self.restart_around_workload(test).await?;
+            return Ok(injected);
+        };
+        let rehearsal = self.deployment.rehearsal();
+        let parts = test.parts();
+        if point.phase == Phase::Startup {
+            injected.faults.push(FIRST_FAULT);
+        }
+        for part in &parts[injected.faults.len()..] {
+            let fault = engine_fault(
+                part,
+                rehearsal.manifest(),
+                &self.deployment.routine(),
+                injected.faults.last().copied(),
+            );
+            injected.faults.extend(fault.map(|it| rehearsal.arm(it)));
+        }
+        let follow_up = async {
+            let mut shortfall = None;
+            for (part, fault) in parts.iter().zip(&injected.faults) {
+                if let Some(hit) = self.wait_for_hit(*fault).await? {
+                    shortfall = shortfall.or(self.follow_up(part, *fault, &hit).await?);
+                    self.deployment.disturb();
+                }
+            }
+            Ok::<_, RehearsalError>(shortfall)
+        };
+        (injected.rejection, injected.shortfall) = if point.phase == Phase::Work {
+            // The other messages of an overlap are submitted while the first one is held.
+            let last = if test.fault.overlaps() { 1 } else { messages };
+            tokio::try_join!(self.submit(1, last), follow_up)?
+        } else {
+            let shortfall = follow_up.await?;
+            (self.submit(1, messages).await?, shortfall)
+        };
+        let is_held = !rehearsal.hits(injected.faults[0]).is_empty();
+        if test.fault.overlaps() && !is_held {
+            self.submit(2, messages).await?;
+        }
+        Ok(injected)
+    }
+
+    async fn submit(&self, first: u32, last: u32) -> Result<Option<Rejection>, RehearsalError> {
+        let mut rejection = None;
+        for number in first..=last {
+            rejection = rejection.or(self.deployment.submit(number).await?);
+        }
+        Ok(rejection)
+    }
+
+    async fn restart_around_workload(
+        &self,
+        test: &TestCase,
+    ) -> Result<Option<Rejection>, RehearsalError> {
+        let restart = async || {
+            let rehearsal = self.deployment.rehearsal();
+            let restarted = rehearsal.restart_dependency(test.site.dependency()).await;
+            self.deployment.disturb();
+            restarted
+        };
+        if matches!(test.site, Site::BeforeWorkload(_)) {
+            restart().await?;
+            return self.submit(1, test.messages).await;
+        }
+        let rejection = self.submit(1, test.messages).await?;
+        let is_done =
+            async |pending: &[Reason], quiet| Ok(pending.is_empty() && quiet > self.pause());
+        self.deployment.watch(is_done).await?;
+        restart().await?;
+        Ok(rejection)
+    }
+
+    /// Returns the time without work after which a process counts as finished.
+    fn pause(&self) -> Duration {
+        MIN_PAUSE + self.longest_pause.mul_f64(1.5)
+    }
+
+    /// Waits until `fault` is triggered. Gives up once the system has finished its work.
+    async fn wait_for_hit(&self, fault: FaultId) -> Result<Option<Hit>, RehearsalError> {
+        let hit = || self.deployment.rehearsal().hits(fault).into_iter().next();
+        let observe = self.deployment.manifest().limits.observe + self.pause();
+        let finished = self.deployment.watch(async |pending, quiet| {
+            if quiet > self.pause() {
+                self.slot.release();
+            }
+            Ok(pending.is_empty() && quiet > observe)
+        });
+        let triggered = async {
+            while hit().is_none() {
+                tokio::time::sleep(TICK / 4).await;
+            }
+        };
+        tokio::select! {
+            () = triggered => {}
+            finished = finished => drop(finished?),
+        }
+        Ok(hit())
+    }
+
+    /// Completes a fault that has been triggered. Returns the reason if it fell short.
+    async fn follow_up(
+        &self,
+        part: &TestCase,
+        fault: FaultId,
+        hit: &Hit,
+    ) -> Result<Option<String>, RehearsalError> {
+        let rehearsal = self.deployment.rehearsal();
+        let result = match part.fault {
+            FaultKind::Terminate => {
+                return kill_if_slow_to_exit(self.deployment, &hit.incarnation)
+                    .await
+                    .map(|()| None);
+            }
+            FaultKind::Unavailable | FaultKind::Unanswered => {
+                self.wait_until_given_up(part, fault, hit).await;
+                Ok(None)
+            }
+            FaultKind::Restart => {
+                let restarted = rehearsal.restart_dependency(part.site.dependency()).await;
+                restarted.map(|()| None)
+            }
+            kind if kind.overlaps() => self.overlap(part, hit).await,
+            _ => return Ok(None),
+        };
+        // This also releases a call that the fault holds.
+        rehearsal.disarm(fault);
+        result
+    }
+
+    /// Waits until the caller stops retrying: it exits, turns to its queue or falls silent.
+    async fn wait_until_given_up(&self, part: &TestCase, fault: FaultId, first: &Hit) {
+        let limits = &self.deployment.manifest().limits;
+        let failing = part.site.crash_point().map(|point| &point.call);
+        let has_given_up = || {
+            let hits = self.deployment.rehearsal().hits(fault);
+            let calls = self.deployment.calls();
+            let later = calls.answered.iter().rev();
+            let mut later = later.take_while(|it| it.answered > first.at);
+            hits.len() > MAX_RETRIES
+                || hits
+                    .last()
+                    .is_some_and(|it| it.at.elapsed() > limits.observe)
+                || !calls.running.contains_key(&first.incarnation)
+                || later.any(|it| {
+                    it.kind == ReplyKind::Messages
+                        && it.call.incarnation == first.incarnation
+                        && Some(&*it.call.normalized) != failing
+                })
+        };
+        if !wait_until(self.pause(), has_given_up).await {
+            self.slot.release();
+            wait_until(limits.idle / 2, has_given_up).await;
+        }
+    }
+
+    /// Lets other instances work while one is held: first on the other messages, and then on the
+    /// held instance's own message.
+    async fn overlap(&self, test: &TestCase, hit: &Hit) -> Result<Option<String>, RehearsalError> {
+        let (rehearsal, held) = (self.deployment.rehearsal(), &hit.incarnation);
+        let limits = &rehearsal.manifest().limits;
+        let is_paused = test.fault == FaultKind::Paused;
+        if is_paused {
+            rehearsal.signal_one(held.clone(), Signal::SIGSTOP).await?;
+        }
+        let mut since = hit.at;
+        if test.messages > 1 {
+            self.submit(2, test.messages).await?;
+            if wait_until(limits.observe, || self.has_taken_over(held, since)).await {
+                wait_until(limits.idle, || self.are_others_done(held, since)).await;
+            }
+            since = Instant::now();
+        }
+        let has_expired = rehearsal.expire_deliveries(held).await > 0;
+        // Only a suspended process stops renewing a lease that the harness cannot end.
+        let has_lease = has_expired || is_paused && self.may_hold_lease(held);
+        let timeout = match (has_expired, has_lease) {
+            (true, _) => 2 * limits.observe,
+            (false, true) => limits.idle,
+            (false, false) => self.pause() + BLOCKED,
+        };
+        let has_taken_over = || self.has_taken_over(held, since);
+        if !wait_until(self.pause(), has_taken_over).await {
+            self.slot.release();
+        }
+        let has_taken_over = wait_until(timeout, has_taken_over).await;
+        if has_taken_over && test.fault != FaultKind::Redelivered {
+            wait_until(limits.idle, || self.are_others_done(held, since)).await;
+        }
+        if is_paused && rehearsal.incarnations().contains(held) {
+            rehearsal.signal_one(held.clone(), Signal::SIGCONT).await?;
+        }
+        Ok(match has_taken_over {
+            false if has_lease => Some(format!("no other instance took over within {timeout:?}")),
+            false if test.fault == FaultKind::Redelivered => {
+                Some("the harness could not end the lease at that moment".to_owned())
+            }
+            _ => None,
+        })
+    }
+
+    /// Returns whether `process` has an unsettled message, or gets work in a way that the harness
+    /// does not track.
+    fn may_hold_lease(&self, process: &Incarnation) -> bool {
+        let calls = self.deployment.calls();
+        let own = || {
+            calls
+                .answered
+                .iter()
+                .filter(|it| it.call.incarnation == *process)
+        };
+        let settled: usize = own().map(|it| it.settled).sum();
+        let consumes = &self.deployment.manifest().processes[&process.role].consumes;
+        consumes.is_empty() || own().map(|it| it.received).sum::<usize>() > settled
+    }
+
+    /// Returns the latest call that another instance of `held`'s role made for the workload.
+    fn last_other_call(&self, held: &Incarnation, since: Instant) -> Option<AnsweredCall> {
+        let (routine, calls) = (self.deployment.routine(), self.deployment.calls());
+        let later = calls.answered.iter().rev();
+        let mut later = later.take_while(|it| it.answered > since);
+        let found = later.find(|it| {
+            let caller = &it.call.incarnation;
+            caller.role == held.role && caller != held && !routine.is_idle_reply(it)
+        });
+        found.cloned()
+    }
+
+    fn has_taken_over(&self, held: &Incarnation, since: Instant) -> bool {
+        self.last_other_call(held, since).is_some()
+    }
+
+    /// Returns whether the instance that took over is back at its routine or waits for a lock.
+    fn are_others_done(&self, held: &Incarnation, since: Instant) -> bool {
+        let Some(last) = self.last_other_call(held, since) else {
+            return true;
+        };
+        let (routine, calls) = (self.deployment.routine(), self.deployment.calls());
+        let other = &last.call.incarnation;
+        let own = || {
+            calls
+                .answered
+                .iter()
+                .filter(|it| it.call.incarnation == *other)
+        };
+        let holds_message =
+            own().map(|it| it.received).sum::<usize>() > own().map(|it| it.settled).sum();
+        let mut open = calls.open.iter().filter(|it| it.incarnation == *other);
+        let quiet = last.answered.elapsed();
+        match (
+            open.find(|it| !routine.is_idle_call(it)),
+            calls.running.get(other),
+        ) {
+            (Some(call), _) => call.began.elapsed() > BLOCKED,
+            (None, Some(process)) => {
+                quiet > self.pause()
+                    && routine.has_polled(&other.role, process, last.answered)
+                    && (!holds_message || quiet > self.deployment.manifest().limits.observe)
+            }
+            (None, None) => true,
+        }
+    }
+}

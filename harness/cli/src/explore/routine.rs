@@ -1,0 +1,325 @@
+//! What each process does when it has no work: its startup calls, polls and heartbeats. Any other
+//! call is caused by the workload.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use rehearsal_core::call::ReplyKind;
+use rehearsal_core::ids::{CallId, RoleName};
+use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_engine::rehearsal::{AnsweredCall, SurveyedCall};
+
+/// A call that takes longer than this waits for work, like a long poll.
+const BLOCKING: Duration = Duration::from_millis(200);
+/// Allows for a busy machine when a call is expected at a certain time.
+const SLACK: Duration = Duration::from_secs(1);
+
+/// An idle call with more distinct sets of values than this has values that vary by themselves.
+const MAX_CONSTANT_VALUES: usize = 4;
+
+pub(super) type Call = Arc<NormalizedCall>;
+
+/// The calls that one incarnation has made so far.
+#[derive(Clone, Debug)]
+pub(super) struct ProcessCalls {
+    started: Instant,
+    calls: HashMap<Call, Occurrences>,
+}
+
+#[derive(Clone, Debug)]
+struct Occurrences {
+    first: Instant,
+    /// When the last two occurrences began.
+    latest: [Instant; 2],
+    latest_id: CallId,
+    is_open: bool,
+    count: usize,
+    /// The distinct values of the requests, up to one more than [`MAX_CONSTANT_VALUES`].
+    values: BTreeSet<u64>,
+    longest_gap: Duration,
+    longest_duration: Duration,
+    /// When each kind of reply last arrived.
+    replies: BTreeMap<ReplyKind, Instant>,
+}
+
+impl ProcessCalls {
+    pub(super) fn new(started: Instant) -> Self {
+        let calls = HashMap::new();
+        Self { started, calls }
+    }
+
+    pub(super) fn record_answered(&mut self, answered: &AnsweredCall) {
+        let occurrences = self.record(&answered.call, answered.answered);
+        occurrences.replies.insert(answered.kind, answered.answered);
+    }
+
+    /// Replaces the set of calls that are waiting for a reply.
+    pub(super) fn set_open<'c>(&mut self, open: impl Iterator<Item = &'c SurveyedCall>) {
+        for occurrences in self.calls.values_mut() {
+            occurrences.is_open = false;
+        }
+        for call in open {
+            self.record(call, Instant::now()).is_open = true;
+        }
+    }
+
+    fn record(&mut self, call: &SurveyedCall, until: Instant) -> &mut Occurrences {
+        let entry = self.calls.entry(Arc::clone(&call.normalized));
+        let occurrences = entry.or_insert_with(|| Occurrences {
+            first: call.began,
+            latest: [call.began; 2],
+            latest_id: call.id,
+            is_open: false,
+            count: 1,
+            values: BTreeSet::new(),
+            longest_gap: Duration::ZERO,
+            longest_duration: Duration::ZERO,
+            replies: BTreeMap::new(),
+        });
+        if occurrences.values.len() <= MAX_CONSTANT_VALUES {
+            occurrences.values.insert(call.values);
+        }
+        if call.id > occurrences.latest_id {
+            occurrences.count += 1;
+            let previous = occurrences.latest[1];
+            occurrences.longest_gap = occurrences.longest_gap.max(call.began - previous);
+            (occurrences.latest, occurrences.latest_id) = ([previous, call.began], call.id);
+        }
+        occurrences.longest_duration = occurrences.longest_duration.max(until - call.began);
+        occurrences
+    }
+
+    pub(super) fn distinct(&self) -> impl Iterator<Item = &Call> {
+        self.calls.keys()
+    }
+
+    pub(super) fn first_call(&self) -> Option<Instant> {
+        self.calls.values().map(|it| it.first).min()
+    }
+
+    /// Returns when the process last made a call that it had not made before.
+    pub(super) fn last_new_call(&self) -> Instant {
+        let firsts = self.calls.values().map(|it| it.first);
+        firsts.max().unwrap_or(self.started)
+    }
+}
+
+/// The behavior of an idle system.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Routine(BTreeMap<RoleName, RoleRoutine>);
+
+#[derive(Clone, Debug, Default)]
+struct RoleRoutine {
+    /// The calls that a new process makes before the workload is submitted.
+    startup: BTreeSet<Call>,
+    /// All calls that a restarted process makes, including those that come late.
+    restart: BTreeSet<Call>,
+    /// The replies that the process gets at startup.
+    startup_replies: BTreeSet<(Call, ReplyKind)>,
+    /// The calls that the process makes after startup, with the replies that they get.
+    idle: BTreeMap<Call, BTreeSet<ReplyKind>>,
+    /// The values of those idle calls whose values do not vary. With other values, such a call
+    /// carries work.
+    idle_values: BTreeMap<Call, BTreeSet<u64>>,
+    periodic: BTreeMap<Call, Periodic>,
+    until_first_call: Duration,
+    /// The longest time between two calls that the process had not made before.
+    longest_pause: Duration,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Periodic {
+    interval: Duration,
+    blocks: bool,
+}
+
+impl Routine {
+    /// Learns the routine of `role` from a process that has had no work. `started_up` is the end of
+    /// its startup.
+    pub(super) fn learn(&mut self, role: &RoleName, process: &ProcessCalls, started_up: Instant) {
+        let mut routine = RoleRoutine::default();
+        for (call, seen) in &process.calls {
+            routine.restart.insert(Arc::clone(call));
+            if seen.first < started_up {
+                routine.startup.insert(Arc::clone(call));
+                let replies = seen.replies.keys().map(|kind| (Arc::clone(call), *kind));
+                routine.startup_replies.extend(replies);
+            }
+            let later = seen.replies.iter().filter(|(_, at)| **at >= started_up);
+            let mut replies: BTreeSet<ReplyKind> = later.map(|(kind, _)| *kind).collect();
+            let blocks = seen.longest_duration > BLOCKING;
+            if seen.is_open && blocks {
+                replies.insert(ReplyKind::Empty);
+            } else if replies.is_empty() {
+                continue;
+            }
+            routine.idle.insert(Arc::clone(call), replies);
+            if seen.values.len() <= MAX_CONSTANT_VALUES.min(seen.count / 2) {
+                routine
+                    .idle_values
+                    .insert(Arc::clone(call), seen.values.clone());
+            }
+            let interval = seen.longest_gap;
+            let recurs = !interval.is_zero() && seen.latest[1].elapsed() < 2 * interval + SLACK;
+            if recurs || seen.is_open {
+                let periodic = Periodic { interval, blocks };
+                routine.periodic.insert(Arc::clone(call), periodic);
+            }
+        }
+        let firsts: BTreeSet<Instant> = process.calls.values().map(|it| it.first).collect();
+        let pauses = firsts.iter().zip(firsts.iter().skip(1));
+        let pauses = pauses.map(|(earlier, later)| *later - *earlier);
+        routine.longest_pause = pauses.max().unwrap_or_default();
+        let first = firsts.first().copied();
+        routine.until_first_call = first.unwrap_or(process.started) - process.started;
+        self.0.insert(role.clone(), routine);
+    }
+
+    /// Stops expecting the startup calls that another process with the same role did not make.
+    pub(super) fn confirm(&mut self, role: &RoleName, other: &ProcessCalls, is_restart: bool) {
+        let Some(routine) = self.0.get_mut(role) else {
+            return;
+        };
+        let is_made = |call: &Call| other.calls.contains_key(call);
+        routine.idle_values.retain(|call, values| {
+            other
+                .calls
+                .get(call)
+                .is_none_or(|it| it.values.is_subset(values))
+        });
+        let startup = &routine.startup;
+        if is_restart {
+            // The restarted process may not have run long enough to make the late calls.
+            let restart = &mut routine.restart;
+            restart.retain(|call| is_made(call) || !startup.contains(call));
+        } else {
+            routine.startup.retain(is_made);
+        }
+    }
+
+    /// Returns whether a process has yet to make some of its usual startup calls. It may also have
+    /// taken another path, so the wait for them is limited.
+    pub(super) fn is_starting(
+        &self,
+        role: &RoleName,
+        process: &ProcessCalls,
+        is_restart: bool,
+        limit: Duration,
+    ) -> bool {
+        self.0.get(role).is_some_and(|routine| {
+            let timeout = if process.calls.is_empty() {
+                limit.max(3 * routine.until_first_call)
+            } else {
+                2 * routine.longest_pause + SLACK
+            };
+            let expected = if is_restart {
+                &routine.restart
+            } else {
+                &routine.startup
+            };
+            expected
+                .iter()
+                .any(|call| !process.calls.contains_key(call))
+                && process.last_new_call().elapsed() < timeout
+        })
+    }
+
+    /// Returns whether a process has repeated each of its periodic calls after `since`. A call that
+    /// is long overdue is no longer awaited.
+    pub(super) fn has_polled(
+        &self,
+        role: &RoleName,
+        process: &ProcessCalls,
+        since: Instant,
+    ) -> bool {
+        let Some(routine) = self.0.get(role) else {
+            return true;
+        };
+        routine.periodic.iter().all(|(call, periodic)| {
+            let is_repeated = process.calls.get(call).is_some_and(|seen| {
+                let latest = seen.replies.iter().max_by_key(|(_, at)| **at);
+                let found_nothing =
+                    latest.is_some_and(|(kind, _)| routine.idle[call].contains(kind));
+                // A poll that found something may lead to more work, so wait for the next one.
+                let counted = usize::from(found_nothing && !seen.is_open);
+                (periodic.blocks && seen.is_open) || seen.latest[counted] > since
+            });
+            is_repeated || since.elapsed() > 2 * periodic.interval + SLACK
+        })
+    }
+
+    pub(super) fn has_periodic_calls(&self, role: &RoleName) -> bool {
+        self.0.get(role).is_some_and(|it| !it.periodic.is_empty())
+    }
+
+    /// Returns whether any process looks at its state periodically, and not only at its queue.
+    pub(super) fn has_timers(&self) -> bool {
+        let mut periodic = self.0.values().flat_map(|it| it.periodic.values());
+        periodic.any(|it| !it.blocks)
+    }
+
+    fn idle_replies(&self, call: &SurveyedCall) -> Option<&BTreeSet<ReplyKind>> {
+        self.0
+            .get(&call.incarnation.role)?
+            .idle
+            .get(&call.normalized)
+    }
+
+    /// If an idle process reaches a crash point too, but always with the same values in its
+    /// request, returns those values.
+    pub(super) fn idle_values(
+        &self,
+        role: &RoleName,
+        call: &NormalizedCall,
+        reply: Option<ReplyKind>,
+    ) -> Option<&BTreeSet<u64>> {
+        let routine = self.0.get(role)?;
+        let is_reached =
+            reply.is_none_or(|kind| routine.idle.get(call).is_some_and(|it| it.contains(&kind)));
+        routine.idle_values.get(call).filter(|_| is_reached)
+    }
+
+    /// Returns whether an idle process makes this call too.
+    pub(super) fn is_idle_call(&self, call: &SurveyedCall) -> bool {
+        self.idle_replies(call).is_some()
+    }
+
+    /// Returns whether an idle process makes this call and gets the same kind of reply.
+    pub(super) fn is_idle_reply(&self, answered: &AnsweredCall) -> bool {
+        let replies = self.idle_replies(&answered.call);
+        replies.is_some_and(|replies| replies.contains(&answered.kind))
+    }
+
+    /// Returns whether a process gets this reply at every start.
+    pub(super) fn is_startup_reply(&self, answered: &AnsweredCall) -> bool {
+        let routine = self.0.get(&answered.call.incarnation.role);
+        let reply = (Arc::clone(&answered.call.normalized), answered.kind);
+        routine.is_some_and(|routine| routine.startup_replies.contains(&reply))
+    }
+
+    /// Returns whether a call changed something because of the workload.
+    pub(super) fn is_work(&self, answered: &AnsweredCall) -> bool {
+        match answered.kind {
+            ReplyKind::Empty => false,
+            // Once there is data, a periodic call can keep finding it forever.
+            ReplyKind::Data => answered.is_durable && !self.is_idle_call(&answered.call),
+            ReplyKind::Messages => !self.is_idle_reply(answered),
+        }
+    }
+
+    /// Returns the startup calls of `role`, and its periodic calls with their kinds of reply.
+    pub(super) fn replies(&self, role: &RoleName) -> [Vec<(Call, ReplyKind)>; 2] {
+        let Some(routine) = self.0.get(role) else {
+            return Default::default();
+        };
+        let startup = routine.startup_replies.iter();
+        let startup = startup
+            .filter(|(call, _)| routine.startup.contains(call) && !routine.idle.contains_key(call));
+        let periodic = routine.periodic.keys().flat_map(|call| {
+            let replies = routine.idle[call].iter();
+            replies.map(|kind| (Arc::clone(call), *kind))
+        });
+        [startup.cloned().collect(), periodic.collect()]
+    }
+}

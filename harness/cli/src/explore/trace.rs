@@ -1,0 +1,268 @@
+//! Derives crash points from the calls of fault-free runs.
+//!
+//! A crash destroys everything that is not durable. Two crash points with no durable change between
+//! them are therefore equivalent, and are merged into one test. For example, crashing before a read
+//! is equivalent to crashing after it.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Instant;
+
+use rehearsal_core::call::ReplyKind;
+use rehearsal_core::ids::{Incarnation, RoleName};
+use rehearsal_engine::rehearsal::AnsweredCall;
+
+use super::point::{CrashPoint, Phase};
+use super::routine::Routine;
+
+/// The crash points of a workload, in the order in which they were reached.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Trace {
+    pub(super) steps: Vec<Step>,
+    /// The crash points that some runs reached and others did not.
+    pub(super) irregular: Vec<CrashPoint>,
+}
+
+/// One crash point of a trace.
+#[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
+pub(super) struct Step {
+    pub(super) point: CrashPoint,
+    /// Whether the point's call made a durable change.
+    pub(super) is_durable: bool,
+    /// Whether the process had a queue message that it had not deleted or released.
+    pub(super) holds_message: bool,
+    /// Whether the reply also occurs at every start of the process.
+    pub(super) is_startup_reply: bool,
+    /// The process's previous point, unless a call that the workload caused changed something in
+    /// between.
+    follows: Option<CrashPoint>,
+    /// Whether a call that an idle process makes too changed something since the previous point.
+    follows_idle_write: bool,
+}
+
+/// How to treat the time between two calls, when a process can have effects that no proxy sees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Merge {
+    /// Merge all points between two durable changes.
+    Fully,
+    /// Also test the last of those points, because the process may reply to its client before it.
+    ExceptLast,
+    /// Merge only the points before and after one call, because the process writes files.
+    WithinCalls,
+    /// Merge only the point after one call with the point before the next. A signal handler can
+    /// react differently to each call.
+    BetweenCalls,
+    Never,
+}
+
+impl Trace {
+    /// Returns the points of one run. `since` is the start of the phase.
+    pub(super) fn new(
+        calls: &[AnsweredCall],
+        routine: &Routine,
+        (phase, since): (Phase, Option<Instant>),
+        messages: u32,
+    ) -> Self {
+        let sides = calls.iter();
+        let sides =
+            sides.flat_map(|it| [(it.call.began, None, it), (it.answered, Some(it.kind), it)]);
+        let mut sides: Vec<_> = sides.filter(|(at, ..)| Some(*at) > since).collect();
+        sides.sort_by_key(|(at, ..)| *at);
+        let mut counts = HashMap::new();
+        let mut processes: BTreeMap<&Incarnation, Progress> = BTreeMap::new();
+        let mut steps = Vec::new();
+        for (_, reply, answered) in sides {
+            let (process, call) = (&answered.call.incarnation, &answered.call.normalized);
+            let progress = processes.entry(process).or_default();
+            let idle_values = routine.idle_values(&process.role, call, reply);
+            let is_usual = idle_values.map(|values| values.contains(&answered.call.values));
+            let nth = counts.entry((&process.role, call, reply)).or_insert(0);
+            *nth += u32::from(is_usual != Some(true));
+            // Once there is data, a periodic call can keep finding or reporting it, so only one
+            // occurrence per message counts.
+            let is_idle = routine.is_idle_call(&answered.call)
+                && match (reply, is_usual) {
+                    (_, Some(is_usual)) => is_usual || !answered.is_durable || *nth > messages,
+                    (None | Some(ReplyKind::Empty), _) => true,
+                    (Some(ReplyKind::Messages), _) => routine.is_idle_reply(answered),
+                    (Some(ReplyKind::Data), _) => {
+                        routine.is_idle_reply(answered) || *nth > messages
+                    }
+                };
+            if is_idle {
+                let has_changed = reply.is_some_and(|kind| kind != ReplyKind::Empty);
+                progress.has_idle_write |= answered.is_durable && has_changed;
+                continue;
+            }
+            let point = CrashPoint {
+                process: process.role.clone(),
+                call: (**call).clone(),
+                reply,
+                nth: *nth,
+                phase,
+            };
+            steps.push(progress.step(point, answered, routine));
+        }
+        Self {
+            steps,
+            irregular: Vec::new(),
+        }
+    }
+
+    /// Keeps the points that `other` has too, and merges only what both allow to be merged.
+    pub(super) fn intersect(mut self, other: &Self) -> Self {
+        let mut others: HashMap<_, _> = other.steps.iter().map(|it| (&it.point, it)).collect();
+        self.steps.retain_mut(|step| {
+            let Some(other) = others.remove(&step.point) else {
+                self.irregular.push(step.point.clone());
+                return false;
+            };
+            step.is_durable |= other.is_durable;
+            step.holds_message &= other.holds_message;
+            // A heartbeat falls between the same two calls in both runs only by chance.
+            step.follows_idle_write &= other.follows_idle_write;
+            step.follows
+                .take_if(|it| other.follows.as_ref() != Some(it));
+            true
+        });
+        self.irregular.extend(others.into_keys().cloned());
+        self
+    }
+
+    pub(super) fn points(&self) -> Vec<CrashPoint> {
+        self.steps.iter().map(|step| step.point.clone()).collect()
+    }
+
+    /// Returns the groups of equivalent points of `role`. The first point of a group is tested.
+    pub(super) fn groups(&self, role: &RoleName, merge: Merge) -> Vec<Vec<&CrashPoint>> {
+        let mut groups: Vec<Vec<&CrashPoint>> = Vec::new();
+        for step in self.steps.iter().filter(|step| step.point.process == *role) {
+            let is_after = step.point.reply.is_some();
+            let may_merge = match merge {
+                Merge::Fully | Merge::ExceptLast => true,
+                Merge::WithinCalls => is_after,
+                Merge::BetweenCalls => !is_after,
+                Merge::Never => false,
+            };
+            let previous = step.follows.as_ref();
+            let previous = previous.filter(|_| may_merge && !step.follows_idle_write);
+            let mut earlier = groups.iter_mut().rev();
+            match earlier.find(|group| previous.is_some() && group.last().copied() == previous) {
+                Some(group) => group.push(&step.point),
+                None => groups.push(vec![&step.point]),
+            }
+        }
+        if merge != Merge::ExceptLast {
+            return groups;
+        }
+        let split = groups.into_iter().flat_map(|mut group| {
+            let last = (group.len() > 1).then(|| group.split_off(group.len() - 1));
+            std::iter::once(group).chain(last)
+        });
+        split.collect()
+    }
+}
+
+/// The position of one process in a trace.
+#[derive(Default)]
+struct Progress {
+    /// The latest point, unless something durable has happened since.
+    previous: Option<CrashPoint>,
+    has_idle_write: bool,
+    held_messages: usize,
+}
+
+impl Progress {
+    fn step(&mut self, point: CrashPoint, answered: &AnsweredCall, routine: &Routine) -> Step {
+        let (is_after, is_durable) = (point.reply.is_some(), answered.is_durable);
+        if is_after {
+            let held = self.held_messages + answered.received;
+            self.held_messages = held.saturating_sub(answered.settled);
+        }
+        let follows = self.previous.take().filter(|_| !(is_after && is_durable));
+        self.previous = (is_after || !is_durable).then(|| point.clone());
+        Step {
+            point,
+            is_durable,
+            holds_message: self.held_messages > 0,
+            is_startup_reply: routine.is_startup_reply(answered),
+            follows,
+            follows_idle_write: std::mem::take(&mut self.has_idle_write),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use rehearsal_core::ids::CallId;
+    use rehearsal_core::normalized::{NormalizedCall, Signature};
+    use rehearsal_engine::rehearsal::SurveyedCall;
+
+    use super::*;
+
+    /// Builds the trace of consecutive calls. A call whose name is in upper case is durable.
+    fn trace(names: &[&str]) -> Trace {
+        let start = Instant::now();
+        let calls = (0..).zip(names).map(|(index, name)| AnsweredCall {
+            call: SurveyedCall {
+                id: CallId(index),
+                incarnation: Incarnation {
+                    role: "worker".into(),
+                    instance: 1,
+                    start: 1,
+                },
+                normalized: Arc::new(NormalizedCall {
+                    dependency: "database".into(),
+                    signature: Signature::Statements((*name).to_owned()),
+                }),
+                values: 0,
+                began: start + Duration::from_secs(2 * index),
+            },
+            answered: start + Duration::from_secs(2 * index + 1),
+            kind: ReplyKind::Data,
+            is_durable: name.chars().all(char::is_uppercase),
+            received: 0,
+            settled: 0,
+        });
+        let calls: Vec<_> = calls.collect();
+        Trace::new(&calls, &Routine::default(), (Phase::Work, None), 1)
+    }
+
+    fn tested(trace: &Trace, merge: Merge) -> String {
+        let groups = trace.groups(&"worker".into(), merge);
+        let first = groups.iter().map(|group| group[0].location(&[]));
+        first.collect::<Vec<_>>().join(", ").replace('"', "")
+    }
+
+    #[test]
+    fn merges_points_between_durable_changes() {
+        let trace = trace(&["A", "read", "A"]);
+        let tested = |merge| tested(&trace, merge);
+        assert_eq!(tested(Merge::Fully), "before A, after A, after A (call 2)");
+        assert_eq!(
+            tested(Merge::ExceptLast),
+            "before A, after A, before A (call 2), after A (call 2)"
+        );
+        assert_eq!(
+            tested(Merge::WithinCalls),
+            "before A, after A, before read, before A (call 2), after A (call 2)"
+        );
+        assert_eq!(
+            tested(Merge::BetweenCalls),
+            "before A, after A, after read, after A (call 2)"
+        );
+    }
+
+    #[test]
+    fn does_not_merge_across_a_write_that_only_one_run_made() {
+        let both = trace(&["A", "B"]).intersect(&trace(&["A", "X", "B"]));
+        assert_eq!(
+            tested(&both, Merge::Fully),
+            "before A, after A, before B, after B"
+        );
+        assert_eq!(both.irregular.len(), 2);
+    }
+}

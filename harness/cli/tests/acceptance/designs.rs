@@ -1,0 +1,167 @@
+//! Runs `rehearse explore` on the designs in `tests/designs/`, whose verdicts are known.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::process::{Command, Output};
+use std::sync::Mutex;
+use std::{env, fs, thread};
+
+use tempfile::TempDir;
+
+use crate::needs;
+use crate::python::{PythonFixture, copy_dir, output_text};
+use crate::summary::{failures, outcomes, rerun_arguments};
+
+const DESIGNS: PythonFixture = PythonFixture {
+    directory: "designs",
+    imports: "import boto3, pika, psycopg, redis",
+};
+/// The number of designs that are explored in parallel.
+const PARALLEL_DESIGNS: usize = 4;
+
+/// A temporary copy of a design.
+struct Design {
+    _root: TempDir,
+    directory: PathBuf,
+    path: OsString,
+}
+
+impl Design {
+    /// Returns `None` if Python, its packages or a server of the design are unavailable.
+    fn new(name: &str) -> Option<Self> {
+        let path = DESIGNS.path()?;
+        let root = TempDir::new().unwrap();
+        copy_dir(&DESIGNS.source(), root.path());
+        let directory = root.path().join("variants").join(name);
+        let manifest = fs::read_to_string(directory.join("rehearsal.yaml")).unwrap();
+        let has_servers = (!manifest.contains("protocol: redis") || needs::redis())
+            && (!manifest.contains("protocol: amqp") || needs::rabbitmq());
+        has_servers.then_some(Self {
+            _root: root,
+            directory,
+            path,
+        })
+    }
+
+    fn explore(&self, arguments: &str) -> Output {
+        Command::new(env!("CARGO_BIN_EXE_rehearse"))
+            .args(["explore", "--jobs", "2"])
+            .args(arguments.split_whitespace())
+            .current_dir(&self.directory)
+            .env("PATH", &self.path)
+            .output()
+            .unwrap()
+    }
+
+    #[track_caller]
+    fn expect_exit(&self, code: i32, arguments: &str) -> String {
+        let output = self.explore(arguments);
+        let printed = output_text(&output);
+        assert_eq!(output.status.code(), Some(code), "{arguments}: {printed}");
+        printed
+    }
+}
+
+/// A row of the table in `designs/README.md`.
+struct Row<'a> {
+    design: &'a str,
+    exit: i32,
+    arguments: &'a str,
+    reason: &'a str,
+}
+
+impl<'a> Row<'a> {
+    fn parse(line: &'a str) -> Self {
+        let cells: Vec<&str> = line.split('|').map(str::trim).collect();
+        Self {
+            design: cells[1],
+            exit: cells[2].parse().unwrap(),
+            arguments: cells[3].trim_matches('`'),
+            reason: cells[4],
+        }
+    }
+
+    /// Explores the design. Returns a description and the output if the verdict is wrong.
+    fn wrong_verdict(&self) -> Option<String> {
+        let output = Design::new(self.design)?.explore(self.arguments);
+        (output.status.code() != Some(self.exit)).then(|| {
+            format!(
+                "{} {}: expected exit code {}, got {}. {}\n{}",
+                self.design,
+                self.arguments,
+                self.exit,
+                output.status,
+                self.reason,
+                output_text(&output)
+            )
+        })
+    }
+}
+
+#[test]
+fn verdicts_match_table() {
+    let page = fs::read_to_string(DESIGNS.source().join("README.md")).unwrap();
+    let table = page.lines().filter(|line| line.starts_with('|'));
+    let mut rows: Vec<Row<'_>> = table.skip(2).map(Row::parse).collect();
+    if let Ok(selected) = env::var("DESIGNS") {
+        let names: Vec<&str> = selected.split(',').collect();
+        rows.retain(|row| names.contains(&row.design));
+        assert_eq!(rows.len(), names.len(), "unknown design in `{selected}`");
+    }
+    assert!(!rows.is_empty());
+    let pending = Mutex::new(rows.iter());
+    let wrong: Vec<String> = thread::scope(|scope| {
+        let work = || {
+            let rows = std::iter::from_fn(|| pending.lock().unwrap().next());
+            rows.filter_map(Row::wrong_verdict).collect::<Vec<_>>()
+        };
+        let threads = [work; PARALLEL_DESIGNS].map(|work| scope.spawn(work));
+        let results = threads.into_iter();
+        results.flat_map(|it| it.join().unwrap()).collect()
+    });
+    assert!(wrong.is_empty(), "wrong verdicts:\n{}", wrong.join("\n"));
+}
+
+#[test]
+fn suggests_ignoring_attempt_log() {
+    let Some(design) = Design::new("attempt-log") else {
+        return;
+    };
+    let printed = design.expect_exit(1, "");
+    let lines: Vec<&str> = printed.lines().map(str::trim).collect();
+    let hint = ["explore:", "ignore: [attempt_log]"];
+    assert!(lines.windows(2).any(|it| it == hint), "{printed}");
+}
+
+#[test]
+fn depth_two_finds_crash_during_recovery() {
+    let Some(design) = Design::new("unsafe-recovery") else {
+        return;
+    };
+    let printed = design.expect_exit(1, "--depth 2 --pairs 8");
+    let found = failures(&design.directory);
+    for (mark, test) in &found {
+        assert_eq!(mark, "lost", "{printed}");
+        assert!(test.contains(", then "), "a single crash fails: {printed}");
+    }
+    design.expect_exit(1, &rerun_arguments(&printed).join(" "));
+    let rerun = failures(&design.directory);
+    assert!(
+        matches!(&rerun[..], [it] if found.contains(it)),
+        "{rerun:?}"
+    );
+}
+
+#[test]
+fn idle_points_find_crash_during_startup() {
+    let Some(design) = Design::new("unsafe-setup") else {
+        return;
+    };
+    let printed = design.expect_exit(1, "--idle-points");
+    for (_, test) in failures(&design.directory) {
+        assert!(test.ends_with(" at startup"), "{printed}");
+    }
+    let phase = |it: &serde_json::Value| it["test"]["site"]["call"]["phase"] == "idle";
+    assert!(outcomes(&design.directory).iter().any(phase), "{printed}");
+    design.expect_exit(0, "");
+}

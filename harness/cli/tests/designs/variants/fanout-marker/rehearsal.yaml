@@ -1,0 +1,21 @@
+version: 1
+name: fanout-marker
+dependencies:
+  database: { protocol: postgres, provide: embedded }
+  queue: { protocol: sqs, provide: embedded, queues: { orders: {}, billing: {}, mailing: {} } }
+prepare: [{ command: [python3, ../../worker.py, migrate], environment: { VARIANT: fanout-marker, DATABASE_URL: "${database.url}" } }]
+processes:
+  worker:
+    command: [python3, ../../worker.py, work]
+    environment: { VARIANT: fanout-marker, DATABASE_URL: "${database.url}", ORDERS: "${queue.orders.url}", BILLING: "${queue.billing.url}", MAILING: "${queue.mailing.url}" }
+    consumes: queue/orders
+  bill:
+    command: [python3, ../../worker.py, bill]
+    environment: { VARIANT: fanout-marker, DATABASE_URL: "${database.url}", ORDERS: "${queue.orders.url}", BILLING: "${queue.billing.url}", MAILING: "${queue.mailing.url}" }
+    consumes: queue/billing
+  mail:
+    command: [python3, ../../worker.py, mail]
+    environment: { VARIANT: fanout-marker, DATABASE_URL: "${database.url}", ORDERS: "${queue.orders.url}", BILLING: "${queue.billing.url}", MAILING: "${queue.mailing.url}" }
+    consumes: queue/mailing
+messages:
+  submit: { queue: queue/orders, body: { id: "${message.key}" } }

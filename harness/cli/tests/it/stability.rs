@@ -1,0 +1,102 @@
+//! Pins the names and numbers that `docs/reference/stability.md` promises to keep.
+//!
+//! That page lists the other tests that pin a stable interface.
+
+use std::fmt::Write as _;
+use std::fs;
+
+use regex::Regex;
+use rehearsal_checker::check::{FindingKind, Rule};
+use rehearsal_gherkin::Exit;
+
+use crate::reference::{harness_path, kebab_case, members};
+
+/// The constants that hold the version of a format.
+const VERSIONS: [(&str, &str); 3] = [
+    ("manifest/src/manifest/load.rs", "VERSION"),
+    ("gherkin/src/report/summary.rs", "VERSION"),
+    ("checker/src/history/event.rs", "SCHEMA"),
+];
+
+/// The types that appear in the stable JSON formats.
+const JSON_TYPES: [(&str, &str); 24] = [
+    ("gherkin/src/report/summary.rs", "struct SummaryFile"),
+    ("gherkin/src/report/summary.rs", "struct SummaryEntry"),
+    ("gherkin/src/runner/world.rs", "struct ScenarioInfo"),
+    ("gherkin/src/runner/world.rs", "struct Cell"),
+    ("gherkin/src/runner/outcome.rs", "struct ScenarioOutcome"),
+    ("gherkin/src/runner/outcome.rs", "struct Evidence"),
+    ("gherkin/src/runner/outcome.rs", "struct Warning"),
+    ("gherkin/src/runner/outcome.rs", "struct StepRecord"),
+    ("gherkin/src/runner/outcome.rs", "struct FinalTotal"),
+    ("gherkin/src/runner/event.rs", "struct Fact"),
+    ("gherkin/src/error.rs", "struct Row"),
+    ("cli/src/cli/list.rs", "struct ListedScenario"),
+    ("cli/src/explore/results.rs", "struct Outcome"),
+    ("cli/src/explore/point.rs", "struct TestCase"),
+    ("cli/src/explore/fault_kind.rs", "enum FaultKind"),
+    ("cli/src/explore/mark.rs", "enum Mark"),
+    ("cli/src/mutate/results.rs", "struct Results"),
+    ("cli/src/mutate/results.rs", "struct MutantResult"),
+    ("cli/src/mutate/results.rs", "struct MutantRun"),
+    ("cli/src/mutate/mutant.rs", "enum MutantKind"),
+    ("cli/src/mutate/mutant.rs", "enum Mark"),
+    ("cli/src/accepted.rs", "struct Accepted<S: EntryKind>"),
+    ("cli/src/accepted.rs", "struct Entry<S: EntryKind>"),
+    ("checker/src/history/event.rs", "struct Entry"),
+];
+
+fn section(text: &mut String, heading: &str, lines: impl IntoIterator<Item = String>) {
+    let mut lines = Vec::from_iter(lines);
+    assert!(!lines.is_empty(), "found nothing for {heading}");
+    lines.sort();
+    writeln!(text, "{heading}\n  {}", lines.join("\n  ")).unwrap();
+}
+
+fn version((file, constant): (&str, &str)) -> String {
+    let source = fs::read_to_string(harness_path(file)).unwrap();
+    let pattern = Regex::new(&format!(r#"const {constant}: \S+ = "?(\d+)"#)).unwrap();
+    format!("{file}: {}", &pattern.captures(&source).unwrap()[1])
+}
+
+/// Returns the JSON names of the fields or variants of a type.
+fn json_names(file: &str, declaration: &str) -> Vec<String> {
+    let rename = Regex::new(r#"rename = "([\w-]+)""#).unwrap();
+    let mut names = Vec::new();
+    for member in members(file, declaration) {
+        let mut name = match rename.captures(&member.attributes) {
+            Some(found) => found[1].to_owned(),
+            None => kebab_case(&member.name),
+        };
+        if member.attributes.contains("flatten") {
+            name.push_str(" (flattened)");
+        } else if member.attributes.contains("skip") {
+            name.push_str(" (optional)");
+        }
+        names.push(name);
+    }
+    names
+}
+
+#[test]
+fn stable_interfaces_are_unchanged() {
+    let mut text = String::new();
+    section(&mut text, "format versions", VERSIONS.map(version));
+    let codes = Exit::ALL.map(|exit| format!("{} {}", exit.code(), serde_json::json!(exit)));
+    section(&mut text, "exit codes", codes);
+    let rules = Rule::ALL.iter().map(|rule| rule.id().to_owned());
+    section(&mut text, "rule IDs", rules);
+    let diagnostics = FindingKind::ALL.iter().map(|kind| kind.id().to_owned());
+    section(&mut text, "diagnostic IDs", diagnostics);
+    for (file, declaration) in JSON_TYPES {
+        let heading = format!("{declaration} in {file}");
+        section(&mut text, &heading, json_names(file, declaration));
+    }
+    insta::with_settings!({
+        description => "Read docs/reference/stability.md before you accept a change.",
+        omit_expression => true,
+        prepend_module_to_snapshot => false,
+    }, {
+        insta::assert_snapshot!("stability", text);
+    });
+}

@@ -1,0 +1,169 @@
+//! The durable state of a deployment, in a form that does not depend on the protocol.
+
+use std::fmt::Write as _;
+use std::io::{self, Read};
+use std::time::Duration;
+
+use ring::digest::{Context, SHA256};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+/// The kinds of durable state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum StoreKind {
+    /// A database table. Each row is a record, with one field per column.
+    Table,
+    /// The keys of a Redis server. A record has the fields `key`, `type` and `value`. A string is
+    /// one record. A collection has one record per element. The elements of a hash and of a sorted
+    /// set also have `field`, which is the field name or the member. For a stream entry, `field` is
+    /// its ID. Otherwise it is null. A key in database N > 0 has the prefix `dbN:`.
+    Keys,
+    /// A queue of a message broker. Each message that was not deleted is a record with the field
+    /// `body`.
+    Queue,
+    /// An external service. Each request that had an effect is a record with the fields `method`,
+    /// `path`, `query` and `body`.
+    Requests,
+    /// The scratch directory. Each line of a text file is a record with the fields `path` and
+    /// `line`. Any other file is one record, whose `line` is a digest of its contents.
+    Files,
+}
+
+/// A collection of records, such as a table.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Store {
+    pub kind: StoreKind,
+    /// The name by which `explore.ignore` refers to the store: `table`, `schema.table`,
+    /// `dependency/queue`, the name of a Redis or HTTP dependency, or `scratch`. If there are
+    /// several databases, a table's name starts with `dependency:`.
+    pub name: String,
+    /// The fields that identify a record, such as the columns of the primary key. Empty if records
+    /// have no identity.
+    pub key: Vec<String>,
+    /// The columns of a table, even if it has no rows. Empty for other stores.
+    pub columns: Vec<String>,
+    /// The records, in the order in which they were written if that is known. For a table, rows
+    /// that are unchanged since `prepare` are left out.
+    pub records: Vec<Record>,
+    /// The rows that `prepare` wrote and that have since been changed or deleted, with their
+    /// original values.
+    pub removed: Vec<Record>,
+}
+
+impl Store {
+    /// Creates a store whose records have no identity.
+    pub fn new(kind: StoreKind, name: String, records: Vec<Record>) -> Self {
+        Self {
+            kind,
+            name,
+            key: Vec::new(),
+            columns: Vec::new(),
+            records,
+            removed: Vec::new(),
+        }
+    }
+
+    /// Creates the store of a queue from the body of each message. An unknown body is `None`.
+    pub fn queue(name: String, bodies: impl IntoIterator<Item = Option<String>>) -> Self {
+        let record = |body: Option<String>| Record::new([("body", body.into())]);
+        Self::new(
+            StoreKind::Queue,
+            name,
+            bodies.into_iter().map(record).collect(),
+        )
+    }
+}
+
+/// A row, a Redis value, a queue message, a request or a line of a file.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Record {
+    pub fields: Map<String, Value>,
+    /// The remaining lifetime of a Redis key that expires.
+    pub expires_in: Option<Duration>,
+}
+
+impl Record {
+    pub fn new<const N: usize>(fields: [(&str, Value); N]) -> Self {
+        Self {
+            fields: (fields
+                .into_iter()
+                .map(|(name, value)| (name.to_owned(), value)))
+            .collect(),
+            expires_in: None,
+        }
+    }
+}
+
+/// Converts bytes to text. If they are not valid UTF-8, each invalid byte becomes `\xNN` and each
+/// backslash is doubled.
+pub fn text(bytes: &[u8]) -> String {
+    if let Ok(text) = str::from_utf8(bytes) {
+        return text.to_owned();
+    }
+    let mut text = String::new();
+    for chunk in bytes.utf8_chunks() {
+        let valid = chunk.valid().replace('\\', r"\\");
+        let _ = write!(text, "{valid}{}", chunk.invalid().escape_ascii());
+    }
+    text
+}
+
+/// Converts a decimal number to a JSON number, or to a string if that would round it.
+pub fn number(decimal: &str) -> Value {
+    let shortest = match decimal.split_once('.') {
+        Some((_, fraction)) if !fraction.contains(['e', 'E']) => {
+            decimal.trim_end_matches('0').trim_end_matches('.')
+        }
+        _ => decimal,
+    };
+    if let Ok(integer) = shortest.parse::<i64>() {
+        return integer.into();
+    }
+    match shortest.parse::<f64>() {
+        Ok(float) if float.is_finite() && float.to_string() == shortest => float.into(),
+        _ => shortest.into(),
+    }
+}
+
+/// Returns the text that stands for content that is binary or too large to keep.
+pub fn digest(mut content: impl Read) -> io::Result<String> {
+    let (mut hasher, mut buffer) = (Context::new(&SHA256), [0; 8192]);
+    loop {
+        match content.read(&mut buffer)? {
+            0 => break,
+            length => hasher.update(&buffer[..length]),
+        }
+    }
+    Ok(format!(
+        "sha256:{}",
+        crate::text::hex(hasher.finish().as_ref())
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn escapes_only_invalid_text() {
+        assert_eq!(text("é\\".as_bytes()), "é\\");
+        assert_eq!(text(b"a\\\xff"), r"a\\\xff");
+    }
+
+    #[test]
+    fn never_rounds_numbers() {
+        let numbers = [
+            "100",
+            "10.00",
+            "10.50",
+            "0.10000000000000000001",
+            "1.5e+30",
+            "inf",
+        ];
+        let expected = json!([100, 10, 10.5, "0.10000000000000000001", "1.5e+30", "inf"]);
+        assert_eq!(json!(numbers.map(number)), expected);
+    }
+}

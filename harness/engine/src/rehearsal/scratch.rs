@@ -1,0 +1,102 @@
+//! The `${scratch}` directory, in which the processes of one rehearsal keep files.
+
+use std::fs::{self, OpenOptions, Permissions};
+use std::io::{self, Read as _};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+
+use nix::fcntl::OFlag;
+use rehearsal_core::state::{Record, Store, StoreKind, digest, text};
+use rehearsal_process::Registry;
+
+/// The name of the placeholder and of the store.
+pub(super) const NAME: &str = "scratch";
+
+/// A longer file is represented by its digest.
+const MAX_TEXT_LEN: u64 = 4 << 20;
+
+pub(super) struct Scratch {
+    /// A private directory around `path`, which keeps other users of this machine out.
+    parent: PathBuf,
+    /// Writable by every user, because a container can run as any user.
+    path: PathBuf,
+}
+
+impl Scratch {
+    pub(super) fn create(registry: &Registry) -> io::Result<Self> {
+        let label = &uuid::Uuid::new_v4().simple().to_string()[..12];
+        let parent = registry.create_directory(&std::path::absolute(registry.directory())?, label);
+        let parent = parent.map_err(io::Error::other)?;
+        let path = parent.join(NAME);
+        fs::create_dir(&path)?;
+        fs::set_permissions(&path, Permissions::from_mode(0o777))?;
+        Ok(Self { parent, path })
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(super) fn placeholder_value(&self) -> String {
+        self.path.display().to_string()
+    }
+
+    pub(super) fn remove(&self) -> io::Result<()> {
+        ignore_missing(fs::remove_dir_all(&self.parent))
+    }
+
+    pub(super) async fn read(&self) -> io::Result<Store> {
+        let path = self.path.clone();
+        let reading = tokio::task::spawn_blocking(move || {
+            let mut records = Vec::new();
+            ignore_missing(read_entry(&path, "", &mut records))?;
+            Ok(Store::new(StoreKind::Files, NAME.to_owned(), records))
+        });
+        reading.await?
+    }
+}
+
+/// The system can remove a file at any time.
+fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
+/// Adds the records for `path`, whose relative path is `name`. Sockets and FIFOs have none.
+fn read_entry(path: &Path, name: &str, records: &mut Vec<Record>) -> io::Result<()> {
+    let record = |line: &str| Record::new([("path", name.into()), ("line", line.into())]);
+    let kind = fs::symlink_metadata(path)?.file_type();
+    if kind.is_symlink() {
+        let target = text(fs::read_link(path)?.as_os_str().as_bytes());
+        records.push(record(&format!("(symbolic link to {target})")));
+    } else if kind.is_dir() {
+        let entries = fs::read_dir(path)?.map(|entry| Ok(entry?.file_name()));
+        let mut entries = entries.collect::<io::Result<Vec<_>>>()?;
+        entries.sort();
+        if entries.is_empty() && !name.is_empty() {
+            records.push(record("(empty directory)"));
+        }
+        let separator = if name.is_empty() { "" } else { "/" };
+        for entry in entries {
+            let name = format!("{name}{separator}{}", text(entry.as_bytes()));
+            ignore_missing(read_entry(&path.join(entry), &name, records))?;
+        }
+    } else if kind.is_file() {
+        // The flags matter if the system has just replaced the file with a link or a FIFO.
+        let flags = (OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK).bits();
+        let mut file = (OpenOptions::new().read(true).custom_flags(flags)).open(path)?;
+        let mut start = Vec::new();
+        let length = file.by_ref().take(MAX_TEXT_LEN).read_to_end(&mut start)?;
+        match str::from_utf8(&start) {
+            Ok("") => records.push(record("(empty file)")),
+            Ok(text) if (length as u64) < MAX_TEXT_LEN && !text.contains('\0') => {
+                records.extend(text.split_terminator('\n').map(record));
+            }
+            _ => records.push(record(&digest(start.chain(file))?)),
+        }
+    }
+    Ok(())
+}

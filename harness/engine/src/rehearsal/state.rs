@@ -1,0 +1,71 @@
+//! Reads all durable state of a rehearsal. The values are raw: nothing is masked or attributed to
+//! a message.
+
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use rehearsal_core::redact::{Source, redactor};
+use rehearsal_core::state::{Store, StoreKind};
+
+use super::dependencies::{Dependencies, DependencyError};
+use super::error::RehearsalError;
+use super::scratch;
+
+/// The time that one dependency may take. A suspended server never responds.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) async fn read(dependencies: &Dependencies) -> Result<Vec<Store>, RehearsalError> {
+    let has_several_databases = dependencies.databases().len() > 1;
+    let reads = dependencies.provided.iter().map(|(name, it)| async move {
+        let stores = tokio::time::timeout(READ_TIMEOUT, it.lease.state(name)).await;
+        let stores = stores.unwrap_or_else(|_| Err(format!("no response in {READ_TIMEOUT:?}")));
+        let mut stores = stores.map_err(|reason| DependencyError::State {
+            dependency: name.clone(),
+            reason,
+        })?;
+        for table in stores.iter_mut().filter(|it| it.kind == StoreKind::Table) {
+            register_sensitive(table);
+            if has_several_databases {
+                table.name = format!("{name}:{}", table.name);
+            }
+        }
+        Ok::<_, RehearsalError>(stores)
+    });
+    let mut stores: Vec<Store> = try_join_all(reads).await?.into_iter().flatten().collect();
+    stores.extend(dependencies.requests.stores());
+    if let Some(scratch) = &dependencies.scratch {
+        stores.push(scratch.read().await.map_err(RehearsalError::Scratch)?);
+    }
+    Ok(stores)
+}
+
+/// Returns the direct URL of each database, broker and queue, and the scratch directory. Each is
+/// paired with the name of its placeholder.
+pub(super) fn addresses(dependencies: &Dependencies) -> Vec<(String, String)> {
+    let mut addresses = Vec::new();
+    for (name, provided) in &dependencies.provided {
+        if !dependencies.manifest.protocol_of(name).is_service() {
+            let urls = provided.lease.direct_urls(provided.server.address());
+            let urls = urls.into_iter();
+            addresses.extend(urls.map(|(part, url)| (format!("{name}.{part}"), url)));
+        }
+    }
+    let directory = dependencies.scratch.as_ref();
+    addresses.extend(directory.map(|it| (scratch::NAME.to_owned(), it.placeholder_value())));
+    addresses
+}
+
+/// Tells the redactor about the values in sensitive columns. Values that the database computed
+/// itself may not have appeared in any call.
+fn register_sensitive(table: &Store) {
+    for name in redactor().names(Source::Column) {
+        let (owner, column) = name.rsplit_once('.').unwrap_or((&table.name, &name));
+        if owner.rsplit('.').next() != table.name.rsplit('.').next() {
+            continue;
+        }
+        let rows = table.records.iter().chain(&table.removed);
+        for value in rows.filter_map(|row| row.fields.get(column)?.as_str()) {
+            redactor().add_digested(value);
+        }
+    }
+}

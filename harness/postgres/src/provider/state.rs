@@ -1,0 +1,503 @@
+//! Reads the rows of a rehearsal's database that differ from the template.
+//!
+//! The database is a file-by-file copy of the template, so an untouched row stays on the same page
+//! of the same file. Only the pages that may have changed are read, from both databases, and their
+//! rows are compared by value. There are three ways to find those pages:
+//!
+//! - If a table was created, truncated, rewritten or altered, all its pages count.
+//! - Large tables are frozen in the template, and any write clears a page's bit in the visibility
+//!   map. The cost of reading that map is negligible.
+//! - Otherwise, a scan finds the pages that have a newer row or fewer rows than in the template.
+
+mod counters;
+mod json;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use rehearsal_core::state::{Store, StoreKind};
+use sqlx::postgres::{PgConnectOptions, PgConnection};
+use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Row as _};
+use tokio::sync::{RwLock, RwLockReadGuard};
+
+use self::counters::Counters;
+use super::error::describe_error;
+use super::template_database::connect;
+
+/// The number of pages from which a table is frozen in the template.
+const MIN_FROZEN_PAGES: i64 = 128;
+/// How often to try a snapshot. An attempt fails if the connection is stale, or if the system locks
+/// or replaces a table.
+const MAX_ATTEMPTS: usize = 5;
+
+/// Disabling sequential scans makes the planner read single pages with TID range scans.
+const SESSION_SQL: &str = "set timezone = 'UTC'; set intervalstyle = 'postgres'; \
+    set bytea_output = 'hex'; set row_security = off; set statement_timeout = 0; \
+    set lock_timeout = '100ms'; set enable_seqscan = off; set jit = off";
+
+/// Makes a function of the `pg_visibility` extension available without installing the extension in
+/// the system's database. The `replica` role keeps event triggers from firing.
+const VISIBILITY_FUNCTION_SQL: &str = "set session_replication_role = replica; \
+    create function pg_temp.visibility(regclass, out page bigint, out visible bool, \
+    out frozen bool) returns setof record as '$libdir/pg_visibility', 'pg_visibility_map_rel' \
+    language c strict";
+
+/// Selects whether nothing can have set bits in the visibility map of table `$1`. Only `VACUUM`
+/// does that before PostgreSQL 19. A crash resets the counters, which changes `$2`.
+const NEVER_VACUUMED_SQL: &str = "select current_setting('autovacuum') = 'off' \
+    and current_setting('track_counts') = 'on' \
+    and current_setting('server_version_num')::int < 190000 \
+    and not exists (select from pg_stat_progress_vacuum where datname = current_database()) \
+    and pg_stat_get_vacuum_count($1::oid) = 0 \
+    and pg_stat_get_bgwriter_stat_reset_time()::text is not distinct from $2 \
+    and (select stats_reset is null from pg_stat_database where datname = current_database())";
+
+const RELATIONS_SQL: &str = "select c.oid::int8, c.relfilenode::int8, c.relpersistence = 'u', \
+    format('%I.%I', n.nspname, c.relname), \
+    case rn.nspname when 'public' then '' else rn.nspname || '.' end || r.relname, \
+    c.oid = r.oid, coalesce(pg_relation_size(c.oid), 0) / current_setting('block_size')::int8, \
+    array(select attname::text from pg_attribute \
+        where attrelid = c.oid and attnum > 0 and not attisdropped order by attnum), \
+    array(select attnum::int4 from pg_attribute \
+        where attrelid = c.oid and attnum > 0 and not attisdropped order by attnum), \
+    array(select a.attname::text from pg_constraint k, unnest(k.conkey) with ordinality u(num, i), \
+        pg_attribute a where k.conrelid = c.oid and k.contype = 'p' and a.attrelid = c.oid \
+        and a.attnum = u.num order by u.i) \
+    from pg_class c join pg_namespace n on n.oid = c.relnamespace \
+    join pg_class r on r.oid = coalesce(pg_partition_root(c.oid), c.oid) \
+    join pg_namespace rn on rn.oid = r.relnamespace \
+    where c.relkind in ('r', 'p', 'm') and n.nspname <> 'information_schema' \
+    and n.nspname not like 'pg\\_%' order by 1";
+
+/// Selects whether any of the tables `$1` got a new file after the transaction's snapshot. Such a
+/// table would wrongly appear empty.
+const REPLACED_SQL: &str = "select exists (select from pg_class where oid = any($1::oid[]) \
+    and relfilenode <> 0 and relfilenode is distinct from pg_relation_filenode(oid))";
+
+/// The condition for the rows on page `g.p`.
+const ON_PAGE: &str =
+    "r.ctid >= format('(%s,0)', g.p)::tid and r.ctid < format('(%s,0)', g.p + 1)::tid";
+
+/// A table, a partition or a materialized view.
+struct Relation {
+    oid: i64,
+    file: i64,
+    is_unlogged: bool,
+    /// The quoted and qualified name.
+    sql_name: String,
+    /// The name of the [`Store`]. A partition belongs to the store of its partitioned table.
+    store: String,
+    /// Whether this is not a partition.
+    is_root: bool,
+    pages: i64,
+    columns: Vec<String>,
+    column_numbers: Vec<i32>,
+    key: Vec<String>,
+}
+
+/// A row as the text of a JSON object.
+struct Row {
+    page: i64,
+    /// Sorts rows by their transaction, and then by their statement.
+    written: (i32, i64),
+    json: String,
+}
+
+impl Relation {
+    async fn list(connection: &mut PgConnection) -> sqlx::Result<Vec<Self>> {
+        let rows = sqlx::query(RELATIONS_SQL).fetch_all(connection).await?;
+        let relations = rows.iter().map(|row| {
+            Ok(Self {
+                oid: row.try_get(0)?,
+                file: row.try_get(1)?,
+                is_unlogged: row.try_get(2)?,
+                sql_name: row.try_get(3)?,
+                store: row.try_get(4)?,
+                is_root: row.try_get(5)?,
+                pages: row.try_get(6)?,
+                columns: row.try_get(7)?,
+                column_numbers: row.try_get(8)?,
+                key: row.try_get(9)?,
+            })
+        });
+        relations.collect()
+    }
+
+    /// Returns whether an untouched row of `original` is still on the same page with the same
+    /// columns.
+    fn has_layout_of(&self, original: &Self) -> bool {
+        (self.oid, self.file, &self.store) == (original.oid, original.file, &original.store)
+            && (&self.columns, &self.column_numbers)
+                == (&original.columns, &original.column_numbers)
+    }
+
+    fn all_pages(&self) -> Vec<i64> {
+        (0..self.pages).collect()
+    }
+
+    async fn rows(&self, connection: &mut PgConnection, pages: &[i64]) -> sqlx::Result<Vec<Row>> {
+        if pages.is_empty() {
+            return Ok(Vec::new());
+        }
+        // `offset 0` keeps the subquery from becoming a join, which would scan the whole table.
+        let query = format!(
+            "select g.p, s.* from unnest($1) g(p), lateral (select -age(r.xmin), r.cmin::text::int8, \
+             row_to_json(r.*)::text from only {} r where {ON_PAGE} offset 0) s",
+            self.sql_name
+        );
+        let query = sqlx::query_as(AssertSqlSafe(query)).bind(pages);
+        let rows = query.fetch_all(connection).await?.into_iter();
+        let rows = rows.map(|(page, transaction, statement, json)| Row {
+            page,
+            written: (transaction, statement),
+            json,
+        });
+        Ok(rows.collect())
+    }
+
+    /// Returns the number of rows on each of the first `pages` pages. The number is -1 if a row
+    /// was written by transaction `horizon` or a later one.
+    async fn row_counts(
+        &self,
+        connection: &mut PgConnection,
+        pages: i64,
+        horizon: &str,
+    ) -> sqlx::Result<Vec<i64>> {
+        if pages == 0 {
+            return Ok(Vec::new());
+        }
+        let query = format!(
+            "select (select case when min(age(r.xmin)) <= age($2::xid) then -1 else count(*) end \
+             from only {} r where {ON_PAGE}) from generate_series(0, $1 - 1) g(p) order by p",
+            self.sql_name
+        );
+        let query = sqlx::query_scalar(AssertSqlSafe(query));
+        query.bind(pages).bind(horizon).fetch_all(connection).await
+    }
+}
+
+/// A relation as the `prepare` commands left it.
+struct PreparedRelation {
+    relation: Relation,
+    row_counts: Vec<i64>,
+    /// The rows of the pages that have been read so far.
+    rows: Mutex<HashMap<i64, Vec<String>>>,
+}
+
+impl PreparedRelation {
+    fn cache(&self) -> MutexGuard<'_, HashMap<i64, Vec<String>>> {
+        self.rows.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn uncached(&self, pages: &[i64]) -> Vec<i64> {
+        let cache = self.cache();
+        let pages = pages.iter().copied();
+        pages.filter(|page| !cache.contains_key(page)).collect()
+    }
+
+    async fn load(&self, template: &mut PgConnection, pages: &[i64]) -> sqlx::Result<()> {
+        let mut loaded: HashMap<_, _> = pages.iter().map(|page| (*page, Vec::new())).collect();
+        for row in self.relation.rows(template, pages).await? {
+            loaded.entry(row.page).or_default().push(row.json);
+        }
+        self.cache().extend(loaded);
+        Ok(())
+    }
+}
+
+/// Some pages of a prepared relation.
+type PreparedPages<'a> = (&'a PreparedRelation, Vec<i64>);
+
+/// The facts about a template that all its copies share.
+pub(super) struct Baseline {
+    /// The options for connecting to the template. Write-locked while a connection is open.
+    template: RwLock<PgConnectOptions>,
+    relations: Vec<PreparedRelation>,
+    /// A transaction ID that is newer than all rows of the template.
+    horizon: String,
+    /// The time at which the server last reset its statistics.
+    statistics_reset: Option<String>,
+    counters: Counters,
+}
+
+impl Baseline {
+    /// Examines a template and freezes its large tables. Call this before the first copy is made.
+    pub(super) async fn read(template: PgConnectOptions) -> sqlx::Result<Self> {
+        let mut connection = open_session(&template).await?;
+        let query = "select pg_snapshot_xmax(pg_current_snapshot())::xid::text, \
+            pg_stat_get_bgwriter_stat_reset_time()::text";
+        let (horizon, statistics_reset): (String, _) =
+            sqlx::query_as(query).fetch_one(&mut connection).await?;
+        let mut relations = Vec::new();
+        for relation in Relation::list(&mut connection).await? {
+            if relation.pages >= MIN_FROZEN_PAGES {
+                let freeze = format!("vacuum (freeze, truncate false) {}", relation.sql_name);
+                connection.execute(AssertSqlSafe(freeze)).await?;
+            }
+            let row_counts = relation.row_counts(&mut connection, relation.pages, &horizon);
+            let prepared = PreparedRelation {
+                row_counts: row_counts.await?,
+                relation,
+                rows: Mutex::default(),
+            };
+            // A crash of the server empties an unlogged table in the template too.
+            if prepared.relation.is_unlogged {
+                let pages = prepared.relation.all_pages();
+                prepared.load(&mut connection, &pages).await?;
+            }
+            relations.push(prepared);
+        }
+        let counters = Counters::read(&mut connection).await?;
+        connection.close().await?;
+        Ok(Self {
+            counters,
+            template: RwLock::new(template),
+            relations,
+            horizon,
+            statistics_reset,
+        })
+    }
+
+    /// Keeps snapshots from connecting to the template. PostgreSQL cannot copy a database that has
+    /// a connection.
+    pub(super) async fn lock_for_copy(&self) -> RwLockReadGuard<'_, PgConnectOptions> {
+        self.template.read().await
+    }
+
+    /// Reads the pages that are not cached yet from the template.
+    async fn load(&self, wanted: &[PreparedPages<'_>]) -> sqlx::Result<()> {
+        let is_cached = |(prepared, pages): &PreparedPages<'_>| prepared.uncached(pages).is_empty();
+        if wanted.iter().all(is_cached) {
+            return Ok(());
+        }
+        let template = self.template.write().await;
+        let mut connection = open_session(&template).await?;
+        for (prepared, pages) in wanted {
+            let pages = prepared.uncached(pages);
+            prepared.load(&mut connection, &pages).await?;
+        }
+        connection.close().await
+    }
+}
+
+async fn open_session(options: &PgConnectOptions) -> sqlx::Result<PgConnection> {
+    let mut connection = connect(options).await?;
+    connection.execute(SESSION_SQL).await?;
+    Ok(connection)
+}
+
+/// A connection to a rehearsal's database.
+struct Session {
+    connection: PgConnection,
+    can_read_visibility: bool,
+}
+
+impl Session {
+    async fn open(options: &PgConnectOptions, baseline: &Baseline) -> sqlx::Result<Self> {
+        let mut connection = open_session(options).await?;
+        let mut prepared = baseline.relations.iter();
+        // Creating the function fails without superuser rights or without the extension's library.
+        let can_read_visibility = prepared.any(|it| it.relation.pages >= MIN_FROZEN_PAGES)
+            && connection.execute(VISIBILITY_FUNCTION_SQL).await.is_ok();
+        Ok(Self {
+            connection,
+            can_read_visibility,
+        })
+    }
+
+    /// Returns the pages of a frozen table that were written to, or `None` if the visibility map
+    /// cannot tell.
+    async fn unfrozen_pages(
+        &mut self,
+        relation: &Relation,
+        baseline: &Baseline,
+    ) -> sqlx::Result<Option<Vec<i64>>> {
+        let query = "select page from pg_temp.visibility($1::oid) where not frozen";
+        let pages = sqlx::query_scalar(query).bind(relation.oid);
+        let pages = pages.fetch_all(&mut self.connection).await?;
+        let refresh = "select pg_stat_clear_snapshot()";
+        self.connection.execute(refresh).await?;
+        let is_reliable: Option<bool> = sqlx::query_scalar(NEVER_VACUUMED_SQL)
+            .bind(relation.oid)
+            .bind(&baseline.statistics_reset)
+            .fetch_one(&mut self.connection)
+            .await?;
+        Ok((is_reliable == Some(true)).then_some(pages))
+    }
+
+    /// Returns the pages that may differ between `relation` and `prepared`.
+    async fn changed_pages(
+        &mut self,
+        relation: &Relation,
+        prepared: &PreparedRelation,
+        baseline: &Baseline,
+    ) -> sqlx::Result<Vec<i64>> {
+        let prepared_pages = prepared.relation.pages;
+        if self.can_read_visibility
+            && prepared_pages >= MIN_FROZEN_PAGES
+            && let Some(pages) = self.unfrozen_pages(relation, baseline).await?
+        {
+            return Ok(pages);
+        }
+        let counts = relation.row_counts(&mut self.connection, prepared_pages, &baseline.horizon);
+        let counts = counts.await?;
+        let pages = (0..).zip(counts.iter().zip(&prepared.row_counts));
+        let changed = pages.filter_map(|(page, (now, before))| (now != before).then_some(page));
+        Ok(changed.chain(prepared_pages..relation.pages).collect())
+    }
+
+    async fn snapshot(
+        &mut self,
+        baseline: &Baseline,
+        start: &Counters,
+    ) -> sqlx::Result<Vec<Store>> {
+        let begin = "begin isolation level repeatable read read only";
+        self.connection.execute(begin).await?;
+        let relations = Relation::list(&mut self.connection).await?;
+        let mut unmatched: BTreeMap<i64, _> = (baseline.relations.iter())
+            .map(|prepared| (prepared.relation.oid, prepared))
+            .collect();
+        let mut originals: Vec<PreparedPages<'_>> = Vec::new();
+        let mut tables: BTreeMap<&str, Table<'_>> = BTreeMap::new();
+        for relation in &relations {
+            let pages = match unmatched.get(&relation.oid).copied() {
+                Some(prepared) if relation.has_layout_of(&prepared.relation) => {
+                    unmatched.remove(&relation.oid);
+                    let pages = self.changed_pages(relation, prepared, baseline).await?;
+                    let existed = |page: &i64| *page < prepared.relation.pages;
+                    originals.push((prepared, pages.iter().copied().filter(existed).collect()));
+                    pages
+                }
+                _ => relation.all_pages(),
+            };
+            let rows = relation.rows(&mut self.connection, &pages).await?;
+            let table = tables.entry(&relation.store).or_default();
+            table.describe(relation);
+            table.rows.extend(rows);
+        }
+        let oids: Vec<i64> = relations.iter().map(|relation| relation.oid).collect();
+        let replaced = sqlx::query_scalar(REPLACED_SQL).bind(oids);
+        if replaced.fetch_one(&mut self.connection).await? {
+            let reason = "a table was replaced while it was read".to_owned();
+            return Err(sqlx::Error::InvalidArgument(reason));
+        }
+        self.connection.execute("commit").await?;
+        let rows = tables.values().flat_map(|table| &table.rows);
+        let rows: Vec<&str> = rows.map(|row| row.json.as_str()).collect();
+        let counters = Counters::read(&mut self.connection).await?;
+        let counters = counters.stores(start, &rows);
+
+        originals.extend((unmatched.into_values()).map(|it| (it, it.relation.all_pages())));
+        baseline.load(&originals).await?;
+        for (prepared, pages) in originals {
+            let table = tables.entry(&prepared.relation.store).or_default();
+            table.describe(&prepared.relation);
+            let cache = prepared.cache();
+            let rows = pages.iter().filter_map(|page| cache.get(page)).flatten();
+            table.originals.extend(rows.cloned());
+        }
+        let stores = tables.into_iter().map(|(name, it)| it.into_store(name));
+        Ok(stores.chain(counters).collect())
+    }
+}
+
+/// The rows on the changed pages of a table and its partitions.
+#[derive(Default)]
+struct Table<'a> {
+    root: Option<&'a Relation>,
+    rows: Vec<Row>,
+    /// The rows that the same pages have in the template.
+    originals: Vec<String>,
+}
+
+impl<'a> Table<'a> {
+    /// Takes the columns and the key from the first relation that is not a partition.
+    fn describe(&mut self, relation: &'a Relation) {
+        self.root = self.root.or(relation.is_root.then_some(relation));
+    }
+
+    fn into_store(mut self, name: &str) -> Store {
+        self.rows.sort_by_key(|row| row.written);
+        let mut unmatched: HashMap<&str, usize> = HashMap::new();
+        for original in &self.originals {
+            *unmatched.entry(original).or_default() += 1;
+        }
+        let mut take = |json: &str| {
+            let count = unmatched.get_mut(json).filter(|count| **count > 0);
+            count.map(|count| *count -= 1).is_some()
+        };
+        let changed = self.rows.iter().filter(|row| !take(&row.json));
+        let records = changed.map(|row| json::record(&row.json)).collect();
+        let removed = self.originals.iter().filter(|json| take(json));
+        Store {
+            kind: StoreKind::Table,
+            name: name.to_owned(),
+            key: self.root.map(|it| it.key.clone()).unwrap_or_default(),
+            columns: self.root.map(|it| it.columns.clone()).unwrap_or_default(),
+            records,
+            removed: removed.map(|json| json::record(json)).collect(),
+        }
+    }
+}
+
+/// Takes snapshots of one rehearsal's database.
+pub(super) struct StateReader {
+    options: PgConnectOptions,
+    baseline: Arc<Baseline>,
+    /// An idle session. It is stored here only after a successful snapshot, so a failed or
+    /// cancelled snapshot closes its connection and holds no locks.
+    session: Mutex<Option<Session>>,
+    /// The counters after the harness has advanced the sequences.
+    advanced: OnceLock<Counters>,
+}
+
+impl StateReader {
+    pub(super) fn new(options: PgConnectOptions, baseline: Arc<Baseline>) -> Self {
+        Self {
+            options,
+            baseline,
+            session: Mutex::default(),
+            advanced: OnceLock::new(),
+        }
+    }
+
+    /// Makes later snapshots count the use of sequences from their current values.
+    pub(super) async fn reset_counters(&self) -> sqlx::Result<()> {
+        let mut connection = open_session(&self.options).await?;
+        let _ = self.advanced.set(Counters::read(&mut connection).await?);
+        connection.close().await
+    }
+
+    fn session(&self) -> MutexGuard<'_, Option<Session>> {
+        self.session.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) async fn read(&self) -> Result<Vec<Store>, String> {
+        for _ in 1..MAX_ATTEMPTS {
+            if let Ok(stores) = self.try_read().await {
+                return Ok(stores);
+            }
+        }
+        let stores = self.try_read().await;
+        stores.map_err(|error| describe_error(&error))
+    }
+
+    async fn try_read(&self) -> sqlx::Result<Vec<Store>> {
+        let idle = self.session().take();
+        let mut session = match idle {
+            Some(session) => session,
+            None => Session::open(&self.options, &self.baseline).await?,
+        };
+        let start = self.advanced.get().unwrap_or(&self.baseline.counters);
+        let stores = session.snapshot(&self.baseline, start).await?;
+        *self.session() = Some(session);
+        Ok(stores)
+    }
+
+    pub(super) async fn disconnect(&self) {
+        let idle = self.session().take();
+        if let Some(session) = idle {
+            let _ = session.connection.close().await;
+        }
+    }
+}

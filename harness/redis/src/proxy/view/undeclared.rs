@@ -1,0 +1,148 @@
+//! Recognizes jobs that are waiting in keys that the manifest does not declare.
+//!
+//! Libraries also keep results and failed jobs in Redis, and those are not work. A member of an
+//! undeclared key counts as work if it is a copy of a delivered element, and one of these is true:
+//!
+//! - The key is a sorted set, and the member was stored with a future time as its score. A bare job
+//!   ID does not count, because such a score is usually the time at which a result expires.
+//! - The key is a list from which the system takes elements, or into which it moves them from a
+//!   queue.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use bytes::Bytes;
+
+use super::copies::is_copy;
+use super::move_endpoints;
+use crate::proxy::command::Command;
+
+/// The maximum number of deliveries, and of keys of each type, to remember.
+const MAX_REMEMBERED: usize = 1_024;
+
+/// What the traffic has shown about undeclared keys.
+#[derive(Debug, Default)]
+pub(crate) struct UndeclaredKeys {
+    delivered: VecDeque<Bytes>,
+    lists: BTreeSet<Bytes>,
+    /// The sorted sets that have had a member with a future time as its score.
+    schedules: BTreeSet<Bytes>,
+}
+
+impl UndeclaredKeys {
+    pub(super) fn record_delivery(&mut self, element: Bytes) {
+        if self.delivered.len() >= MAX_REMEMBERED {
+            self.delivered.pop_front();
+        }
+        self.delivered.push_back(element);
+    }
+
+    /// Records the keys in which `command` shows that work is stored.
+    pub(super) fn record_command(&mut self, command: &Command, is_queue: impl Fn(&[u8]) -> bool) {
+        let (known, mut keys) = match command.name.as_str() {
+            "ZADD" => {
+                let is_future = |(_, score): &(Bytes, f64)| seconds_until(*score) > Some(0);
+                if !command.zadd_members().iter().any(is_future) {
+                    return;
+                }
+                (&mut self.schedules, command.keys())
+            }
+            "LPOP" | "RPOP" | "BLPOP" | "BRPOP" | "LMPOP" | "BLMPOP" | "LREM" | "LMOVE"
+            | "BLMOVE" | "RPOPLPUSH" | "BRPOPLPUSH" => (&mut self.lists, command.keys()),
+            _ => return,
+        };
+        if move_endpoints(command).is_some_and(|(from, _)| !is_queue(&from)) {
+            keys.truncate(1);
+        }
+        for key in keys {
+            if known.len() < MAX_REMEMBERED && !is_queue(key) {
+                known.insert(key.clone());
+            }
+        }
+    }
+
+    pub(crate) fn has_deliveries(&self) -> bool {
+        !self.delivered.is_empty()
+    }
+
+    /// Returns the lists that may hold work.
+    pub(crate) fn lists(&self) -> Vec<Bytes> {
+        self.lists.iter().cloned().collect()
+    }
+
+    pub(crate) fn is_job(&self, member: &[u8]) -> bool {
+        self.delivered.iter().any(|it| is_copy(it, member))
+    }
+
+    /// If a member of the sorted set `key` is a scheduled job, returns the number of seconds until
+    /// the job is due. The number is negative if the job is overdue.
+    pub(crate) fn due_in(&mut self, key: &Bytes, member: &[u8], score: f64) -> Option<i64> {
+        let seconds = seconds_until(score)?;
+        let is_bare_id = member
+            .iter()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-_:.".contains(byte));
+        if is_bare_id || seconds <= 0 && !self.schedules.contains(key) || !self.is_job(member) {
+            return None;
+        }
+        // The proxy does not see a `ZADD` inside a script.
+        self.schedules.insert(key.clone());
+        Some(seconds)
+    }
+}
+
+/// Reads a score as a Unix time in seconds, milliseconds, microseconds or nanoseconds. Returns the
+/// rounded number of seconds until that time, or `None` if the score is not within a year of now.
+fn seconds_until(score: f64) -> Option<i64> {
+    const YEAR: f64 = 365.0 * 86_400.0;
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).ok()?;
+    let offsets = [1.0, 1e3, 1e6, 1e9].map(|unit| score / unit - now.as_secs_f64());
+    let offset = offsets.into_iter().find(|offset| offset.abs() < YEAR)?;
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "the offset is less than a year"
+    )]
+    Some(offset.round() as i64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const JOB: &[u8] = br#"{"jid":"5fa3be71c09d"}"#;
+    const RETRY: &[u8] = br#"{"jid":"5fa3be71c09d","error":"EOF"}"#;
+
+    fn now() -> f64 {
+        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
+        since_epoch.unwrap().as_secs_f64()
+    }
+
+    #[test]
+    fn only_scheduled_copies_are_work() {
+        let mut keys = UndeclaredKeys::default();
+        keys.record_delivery(JOB.into());
+        keys.record_delivery("job-id".into());
+        let (retry, dead) = (Bytes::from("retry"), Bytes::from("dead"));
+        assert_eq!(keys.due_in(&dead, RETRY, now()), None);
+        assert_eq!(keys.due_in(&dead, b"job-id", now() + 500.0), None);
+        assert_eq!(keys.due_in(&dead, b"{\"other\":1}", now() + 500.0), None);
+        assert!(keys.due_in(&retry, RETRY, (now() + 60.0) * 1e3) > Some(0));
+        let overdue = keys.due_in(&retry, RETRY, now() - 5.0);
+        assert!(overdue.is_some_and(|seconds| seconds < 0));
+    }
+
+    #[test]
+    fn only_consumed_lists_hold_work() {
+        let mut keys = UndeclaredKeys::default();
+        for line in [
+            "RPOPLPUSH jobs doing",
+            "LMOVE doing done LEFT LEFT",
+            "RPUSH failed a",
+            "LTRIM failed 0 9",
+            "LPOP retry",
+        ] {
+            let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+            keys.record_command(&Command::new(&words), |key| key == b"jobs");
+        }
+        assert_eq!(keys.lists(), ["doing", "retry"]);
+    }
+}
