@@ -76,7 +76,7 @@ impl Removed {
         // in `text`.
         let named = self.aliases.all(text);
         let rewritten = named
-            .filter(|(_, name)| appears_in(name, text))
+            .filter(|(_, name)| *name == text || appears_in(name, text))
             .map(|(alias, _)| self.aliased[&alias])
             .find(|number| is_unpushed(number) && elements[*number].queue == queue);
         let others = self.queues.iter().filter(|other| *other != queue);
