@@ -179,8 +179,8 @@ impl Item {
             moves.extend(element.iter().map(|(it, _)| (at(old, it), at(&new, it))));
         }
         let take = |(old, new)| Some((new, self.leaves.remove(&old)?));
-        let moved: Vec<_> = moves.into_iter().filter_map(take).collect();
-        self.leaves.extend(moved);
+        let leaves: Vec<_> = moves.into_iter().filter_map(take).collect();
+        self.leaves.extend(leaves);
     }
 
     /// Returns the values of the leaves that identify the item.
