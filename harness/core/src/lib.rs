@@ -2,6 +2,12 @@
 //! calls, secret masking, escaping and private directories. This crate depends on no other harness
 //! crate.
 
+#[cfg(not(unix))]
+compile_error!(
+    "rehearsal does not build on Windows; use WSL 2 or the container image, as described in \
+     docs/installation.md"
+);
+
 pub mod call;
 pub mod driver;
 pub mod duration;

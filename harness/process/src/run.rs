@@ -36,8 +36,8 @@ pub struct RunOptions {
 pub enum RunError {
     /// The harness needs Linux features to kill processes at exact points and to clean up reliably.
     #[error(
-        "running a system requires Linux; use a container or a virtual machine. The `check`, \
-         `steps`, `analyze`, `show` and `report` commands work on any platform"
+        "running a system requires Linux; run `rehearse` in its container image, as described \
+         under \"Use macOS or Windows\" in docs/installation.md"
     )]
     NotLinux,
     #[error("cannot start run `{run}`: cannot create {}: {source}; check that the parent directory is \

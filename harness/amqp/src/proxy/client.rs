@@ -50,8 +50,8 @@ impl AmqpCredentials {
 #[derive(Debug, thiserror::Error)]
 pub enum BrokerError {
     #[error(
-        "cannot find `{0}`; install the Debian package `rabbitmq-server`, or set `provide: \
-         container` or `provide: external`"
+        "cannot find `{0}`; run `{install}`, or set `provide: container` or `provide: external`",
+        install = rehearsal_process::Package::RabbitMq.install_command()
     )]
     ProgramNotFound(&'static str),
     /// The server's directory could not be created.

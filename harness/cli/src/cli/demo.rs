@@ -7,6 +7,7 @@ use std::{env, fs, io};
 use clap::{Args, Command, FromArgMatches as _};
 use rehearsal_gherkin::Exit;
 use rehearsal_gherkin::report::command_line;
+use rehearsal_process::Package;
 
 use super::explore::{ExploreArguments, explore};
 use super::{Application, CommandError, Console, MANIFEST};
@@ -58,7 +59,7 @@ fn require_python() -> Result<(), CommandError> {
         return Ok(());
     }
     Err(CommandError::harness_error(miette::miette!(
-        help = "install Python 3",
+        help = format!("run `{}`", Package::Python.install_command()),
         "cannot find `python3` on `PATH`; the demo's worker is written in Python"
     )))
 }

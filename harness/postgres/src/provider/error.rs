@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use rehearsal_core::private_dir::PrivateDirError;
 use rehearsal_process::readiness::NotReady;
-use rehearsal_process::{ExitOutcome, RegistryError, StartError};
+use rehearsal_process::{ExitOutcome, Package, RegistryError, StartError};
 use rehearsal_proxy::dependency::ProvideError;
 
 use super::installation::{MIN_MAJOR_VERSION, Origin};
@@ -18,11 +18,11 @@ pub enum DatabaseError {
         "cannot find PostgreSQL {MIN_MAJOR_VERSION} or later\n\
          searched:\n{}\n\
          to fix this, do one of the following:\n  \
-         apt-get install postgresql      Debian, Ubuntu\n  \
-         brew install postgresql         macOS\n  \
-         PG_BIN=/path/to/postgresql/bin  use an installation in another directory\n  \
+         {}\n  \
+         export PG_BIN=/path/to/postgresql/bin\n  \
          {fetch}",
-        indent_lines(searched)
+        indent_lines(searched),
+        Package::Postgres.install_command()
     )]
     NotFound {
         /// The locations that were searched, each with the reason that it was rejected.

@@ -42,9 +42,9 @@ const ACCEPTED_PREFIX: &str = "Accepted ";
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ServerError {
     #[error(
-        "cannot find `{}`; install the Debian package `redis-server` (or `valkey-server`), or set \
-         `provide: container` or `provide: external`",
-        PROGRAMS.join("` or `")
+        "cannot find `{}`; run `{}`, or set `provide: container` or `provide: external`",
+        PROGRAMS.join("` or `"),
+        rehearsal_process::Package::Redis.install_command()
     )]
     ProgramNotFound,
     #[error("cannot find a free port: {0}")]
@@ -287,7 +287,7 @@ mod tests {
     fn missing_server_error_names_package() {
         let message = ServerError::ProgramNotFound.to_string();
         assert!(
-            message.contains("Debian package `redis-server`"),
+            message.contains(&rehearsal_process::Package::Redis.install_command()),
             "{message}"
         );
     }
