@@ -14,10 +14,14 @@ use serde_json::{Map, Value};
 pub enum StoreKind {
     /// A database table. Each row is a record, with one field per column.
     Table,
+    /// The objects of a database, such as its tables, indexes and large objects. A record has the
+    /// fields `kind`, `name` and `definition`.
+    Schema,
     /// The keys of a Redis server. A record has the fields `key`, `type` and `value`. A string is
     /// one record. A collection has one record per element. The elements of a hash and of a sorted
     /// set also have `field`, which is the field name or the member. For a stream entry, `field` is
-    /// its ID. Otherwise it is null. A key in database N > 0 has the prefix `dbN:`.
+    /// its ID. Otherwise it is null. An undeclared consumer group is a record of its stream, whose
+    /// `field` is `group:NAME`. A key in database N > 0 has the prefix `dbN:`.
     Keys,
     /// A queue of a message broker. Each message that was not deleted is a record with the field
     /// `body`.
@@ -27,6 +31,7 @@ pub enum StoreKind {
     Requests,
     /// The scratch directory. Each line of a text file is a record with the fields `path` and
     /// `line`. Any other file is one record, whose `line` is a digest of its contents.
+    /// Unusual permissions are an additional record.
     Files,
 }
 
@@ -35,8 +40,8 @@ pub enum StoreKind {
 pub struct Store {
     pub kind: StoreKind,
     /// The name by which `explore.ignore` refers to the store: `table`, `schema.table`,
-    /// `dependency/queue`, the name of a Redis or HTTP dependency, or `scratch`. If there are
-    /// several databases, a table's name starts with `dependency:`.
+    /// `dependency/queue`, the name of a Redis or HTTP dependency, `pg_catalog` or `scratch`. If
+    /// there are several databases, the names of their stores start with `dependency:`.
     pub name: String,
     /// The fields that identify a record, such as the columns of the primary key. Empty if records
     /// have no identity.
@@ -126,17 +131,21 @@ pub fn number(decimal: &str) -> Value {
     }
 }
 
-/// Returns the text that stands for content that is binary or too large to keep.
+/// Returns the text that stands for content that is binary or too large to keep. It includes the
+/// size, which can still be compared if the content varies.
 pub fn digest(mut content: impl Read) -> io::Result<String> {
-    let (mut hasher, mut buffer) = (Context::new(&SHA256), [0; 8192]);
+    let (mut hasher, mut buffer, mut size) = (Context::new(&SHA256), [0; 8192], 0);
     loop {
         match content.read(&mut buffer)? {
             0 => break,
-            length => hasher.update(&buffer[..length]),
+            length => {
+                hasher.update(&buffer[..length]);
+                size += length;
+            }
         }
     }
     Ok(format!(
-        "sha256:{}",
+        "{size} bytes, sha256:{}",
         crate::text::hex(hasher.finish().as_ref())
     ))
 }

@@ -132,7 +132,10 @@ async fn tables_hold_differences_from_template() {
     let stores = rehearsal.state().await.unwrap();
     let names: Vec<&str> = stores.iter().map(|it| it.name.as_str()).collect();
     let tables = ["accounts", "dropped", "log", "other.Empty", "parts", "sums"];
-    assert_eq!(names, [&tables[..], &["queue/orders", "carrier"]].concat());
+    assert_eq!(
+        names,
+        [&tables[..], &["pg_catalog", "queue/orders", "carrier"]].concat()
+    );
     assert!((stores.iter()).all(|it| it.records.is_empty() && it.removed.is_empty()));
     assert_eq!(
         json!([stores[0].key, stores[0].columns]),
@@ -166,6 +169,33 @@ async fn tables_hold_differences_from_template() {
     assert!(with_timeout(rehearsal.state()).await.is_err());
     locker.execute("rollback").await.unwrap();
     assert!(rehearsal.state().await.is_ok());
+    system.close(rehearsal).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn schema_holds_differences_from_template() {
+    let seed =
+        "create table a (id serial); create table b (id serial); create view v as select 1 n";
+    let system = System::with_database("embedded", seed).await;
+    let rehearsal = system.start().await;
+    let workload = "create index i on a (id); drop view v; select lo_from_bytea(20000, 'x');
+        create temp table t (id serial); insert into a values (999999);
+        select setval('b_id_seq', 1); alter table b enable row level security";
+    let url = address(&rehearsal, "db.url");
+    execute(&url, workload).await.unwrap();
+    let schema = store(&rehearsal, "pg_catalog").await;
+    let expected = json!([
+        [
+            ["index", "i"],
+            ["large object", "20000"],
+            ["sequence position", "a.id"],
+            ["sequence position", "b.id"],
+            ["table", "b"],
+        ],
+        [["table", "b"], ["view", "v"]],
+    ]);
+    let objects = [&schema.records, &schema.removed].map(|it| values(it, &["kind", "name"]));
+    assert_eq!(json!(objects), expected);
     system.close(rehearsal).await;
 }
 
@@ -232,7 +262,7 @@ async fn keys_cover_all_types_and_databases() {
     let commands = r#"SET a "\xff" EX 100; RPUSH b y x; SADD c y x; HSET d f v; ZADD e 1.5 m
         XADD f 1-0 k v; XADD jobs 1-0 n 1; XADD jobs 2-0 n 2; XADD jobs 10-0 n 3
         XGROUP CREATE jobs workers 0; XREADGROUP GROUP workers w COUNT 2 STREAMS jobs >
-        XACK jobs workers 1-0; SELECT 3; SET a 1; CLIENT KILL TYPE normal"#;
+        XACK jobs workers 1-0; XGROUP CREATE f readers 0; SELECT 3; SET a 1; CLIENT KILL TYPE normal"#;
     let output = Command::new("sh")
         .args(["-c", r#"printf '%s\n' "$0" | redis-cli -u "$1""#])
         .args([
@@ -253,6 +283,7 @@ async fn keys_cover_all_types_and_databases() {
             ["db3:a", "string", null, "1"],
             ["e", "zset", "m", 1.5],
             ["f", "stream", "1-0", {"k": "v"}],
+            ["f", "stream", "group:readers", {"unacknowledged": 1}],
             ["jobs", "stream", "2-0", {"n": "2"}],
             ["jobs", "stream", "10-0", {"n": "3"}],
         ]);
@@ -350,7 +381,8 @@ async fn check_scratch(driver: Option<DriverKind>) {
     rehearsal.stop(&role).await.unwrap();
     rehearsal.start_role(&role).await.unwrap();
     let path = PathBuf::from(address(&rehearsal, "scratch"));
-    let script = r"mkdir a b; printf '\0' > a/binary; : > empty; mkfifo fifo; ln -s / root";
+    let script =
+        r"mkdir a b; printf '\0' > a/binary; : > empty; chmod 600 empty; mkfifo fifo; ln -s / root";
     let mut shell = Command::new("sh");
     assert!(
         shell
@@ -363,9 +395,10 @@ async fn check_scratch(driver: Option<DriverKind>) {
     let expected = json!([
         [
             "a/binary",
-            "sha256:6e340b9cffb37a989ca544e6bb780a2c78901d3fb33738768511a30617afa01d"
+            "1 bytes, sha256:6e340b9cffb37a989ca544e6bb780a2c78901d3fb33738768511a30617afa01d"
         ],
         ["b", "(empty directory)"],
+        ["empty", "(mode 600)"],
         ["empty", "(empty file)"],
         ["log", "start"],
         ["log", "start"],

@@ -68,7 +68,12 @@ fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
 /// Adds the records for `path`, whose relative path is `name`. Sockets and FIFOs have none.
 fn read_entry(path: &Path, name: &str, records: &mut Vec<Record>) -> io::Result<()> {
     let record = |line: &str| Record::new([("path", name.into()), ("line", line.into())]);
-    let kind = fs::symlink_metadata(path)?.file_type();
+    let metadata = fs::symlink_metadata(path)?;
+    let (kind, mode) = (metadata.file_type(), metadata.permissions().mode() & 0o7777);
+    let is_unusual = kind.is_file() && mode != 0o644 || kind.is_dir() && mode != 0o755;
+    if is_unusual && !name.is_empty() {
+        records.push(record(&format!("(mode {mode:o})")));
+    }
     if kind.is_symlink() {
         let target = text(fs::read_link(path)?.as_os_str().as_bytes());
         records.push(record(&format!("(symbolic link to {target})")));

@@ -23,10 +23,12 @@ pub(super) async fn read(dependencies: &Dependencies) -> Result<Vec<Store>, Rehe
             dependency: name.clone(),
             reason,
         })?;
-        for table in stores.iter_mut().filter(|it| it.kind == StoreKind::Table) {
-            register_sensitive(table);
+        let is_relational =
+            |it: &&mut Store| matches!(it.kind, StoreKind::Table | StoreKind::Schema);
+        for store in stores.iter_mut().filter(is_relational) {
+            register_sensitive(store);
             if has_several_databases {
-                table.name = format!("{name}:{}", table.name);
+                store.name = format!("{name}:{}", store.name);
             }
         }
         Ok::<_, RehearsalError>(stores)

@@ -9,6 +9,7 @@
 //!   map. The cost of reading that map is negligible.
 //! - Otherwise, a scan finds the pages that have a newer row or fewer rows than in the template.
 
+mod catalog;
 mod counters;
 mod json;
 
@@ -20,6 +21,7 @@ use sqlx::postgres::{PgConnectOptions, PgConnection};
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Row as _};
 use tokio::sync::{RwLock, RwLockReadGuard};
 
+use self::catalog::Catalog;
 use self::counters::Counters;
 use super::error::describe_error;
 use super::template_database::connect;
@@ -218,6 +220,7 @@ pub(super) struct Baseline {
     /// The time at which the server last reset its statistics.
     statistics_reset: Option<String>,
     counters: Counters,
+    catalog: Catalog,
 }
 
 impl Baseline {
@@ -248,9 +251,11 @@ impl Baseline {
             relations.push(prepared);
         }
         let counters = Counters::read(&mut connection).await?;
+        let catalog = Catalog::read(&mut connection).await?;
         connection.close().await?;
         Ok(Self {
             counters,
+            catalog,
             template: RwLock::new(template),
             relations,
             horizon,
@@ -381,11 +386,12 @@ impl Session {
             let reason = "a table was replaced while it was read".to_owned();
             return Err(sqlx::Error::InvalidArgument(reason));
         }
+        let catalog = Catalog::read(&mut self.connection).await?;
         self.connection.execute("commit").await?;
         let rows = tables.values().flat_map(|table| &table.rows);
         let rows: Vec<&str> = rows.map(|row| row.json.as_str()).collect();
         let counters = Counters::read(&mut self.connection).await?;
-        let counters = counters.stores(start, &rows);
+        let counter_stores = counters.stores(start, &rows);
 
         originals.extend((unmatched.into_values()).map(|it| (it, it.relation.all_pages())));
         baseline.load(&originals).await?;
@@ -397,7 +403,10 @@ impl Session {
             table.originals.extend(rows.cloned());
         }
         let stores = tables.into_iter().map(|(name, it)| it.into_store(name));
-        Ok(stores.chain(counters).collect())
+        let mut stores: Vec<Store> = stores.chain(counter_stores).collect();
+        let positions = counters.unusual_positions(start, &stores);
+        stores.push(catalog.into_store(&baseline.catalog, positions));
+        Ok(stores)
     }
 }
 

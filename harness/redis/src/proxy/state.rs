@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use rehearsal_core::state::{Record, number, text};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::value::RespValue;
 
@@ -12,32 +12,34 @@ use super::value::RespValue;
 ///
 /// `ARGV[1]` is `all` to read every database instead of the selected one. The other arguments are
 /// pairs of a stream and a consumer group. Each result has the form
-/// `{key, type, lifetime, value, groups}`, and each group `{last delivered ID, pending entries}`.
+/// `{key, type, lifetime, value, groups}`, where `groups` has the form
+/// `{{name, is declared, last delivered ID, pending entries}, ...}`.
 pub(super) const SCRIPT: &str = r"
 local commands = {
   string = {'GET'}, list = {'LRANGE', 0, -1}, set = {'SMEMBERS'}, hash = {'HGETALL'},
   zset = {'ZRANGE', 0, -1, 'WITHSCORES'}, stream = {'XRANGE', '-', '+'},
 }
-local function progress(key, name)
+local function progress(prefix, key)
+  local declared, groups = {}, {}
+  for i = 2, #ARGV, 2 do
+    if ARGV[i] == prefix .. key then declared[ARGV[i + 1]] = 1 end
+  end
   for _, list in ipairs(redis.call('XINFO', 'GROUPS', key)) do
     local group = {}
     for i = 1, #list, 2 do group[list[i]] = list[i + 1] end
-    if group.name == name then
-      return {group['last-delivered-id'], redis.call('XPENDING', key, name, '-', '+', group.pending + 1)}
-    end
+    local pending = redis.call('XPENDING', key, group.name, '-', '+', group.pending + 1)
+    groups[#groups + 1] = {group.name, declared[group.name] or 0, group['last-delivered-id'], pending}
+    declared[group.name] = nil
   end
-  return {'0-0', {}}
+  for name in pairs(declared) do groups[#groups + 1] = {name, 1, '0-0', {}} end
+  return groups
 end
 local result = {}
 local function read(prefix)
   for _, key in ipairs(redis.call('KEYS', '*')) do
-    local kind, groups = redis.call('TYPE', key).ok, {}
+    local kind = redis.call('TYPE', key).ok
     local command = commands[kind] or {'DUMP'}
-    for i = 2, #ARGV, 2 do
-      if kind == 'stream' and ARGV[i] == prefix .. key then
-        groups[#groups + 1] = progress(key, ARGV[i + 1])
-      end
-    end
+    local groups = kind == 'stream' and progress(prefix, key) or {}
     local value = redis.call(command[1], key, unpack(command, 2))
     result[#result + 1] = {prefix .. key, kind, redis.call('PTTL', key), value, groups}
   end
@@ -99,33 +101,56 @@ fn elements(kind: &[u8], value: &RespValue, groups: &RespValue) -> Vec<(Value, V
         b"zset" => (value.pairs().into_iter())
             .map(|(member, score)| (string(member), number(&text(bytes(score)))))
             .collect(),
-        b"stream" => unacknowledged_entries(value, groups),
+        b"stream" => stream_elements(value, groups),
         _ => vec![(Value::Null, string(value))],
     }
 }
 
+/// A consumer group of a stream.
+struct Group<'a> {
+    name: &'a [u8],
+    is_declared: bool,
+    last_delivered: Option<(u64, u64)>,
+    pending: HashSet<Option<(u64, u64)>>,
+}
+
+impl<'a> Group<'a> {
+    fn parse(reply: &'a RespValue) -> Option<Self> {
+        let [name, RespValue::Integer(declared), last, pending] = reply.items() else {
+            return None;
+        };
+        let ids = pending.items().iter().filter_map(|it| it.items().first());
+        Some(Self {
+            name: bytes(name),
+            is_declared: *declared == 1,
+            last_delivered: entry_id(last),
+            pending: ids.map(entry_id).collect(),
+        })
+    }
+
+    fn has_acknowledged(&self, id: &RespValue) -> bool {
+        entry_id(id) <= self.last_delivered && !self.pending.contains(&entry_id(id))
+    }
+}
+
 /// Returns the entries of a stream, except those that all of its declared groups have acknowledged.
-fn unacknowledged_entries(entries: &RespValue, groups: &RespValue) -> Vec<(Value, Value)> {
-    let groups = groups.items().iter().flat_map(RespValue::pairs);
-    let groups: Vec<(_, HashSet<_>)> = groups
-        .map(|(last, pending)| {
-            let ids = pending.items().iter().filter_map(|it| it.items().first());
-            (entry_id(last), ids.map(entry_id).collect())
-        })
-        .collect();
-    let is_open = |id| {
-        let mut open = groups.iter();
-        groups.is_empty() || open.any(|(last, pending)| id > *last || pending.contains(&id))
-    };
-    let entries = entries.items().iter().flat_map(RespValue::pairs);
-    entries
-        .filter(|(id, _)| is_open(entry_id(id)))
-        .map(|(id, fields)| {
-            let fields = fields.pairs().into_iter();
-            let fields = fields.map(|(name, value)| (text(bytes(name)), string(value)));
-            (string(id), fields.collect())
-        })
-        .collect()
+/// Each other group is an element that counts its unacknowledged entries.
+fn stream_elements(entries: &RespValue, groups: &RespValue) -> Vec<(Value, Value)> {
+    let groups = groups.items().iter().filter_map(Group::parse);
+    let (declared, others): (Vec<_>, Vec<_>) = groups.partition(|it| it.is_declared);
+    let entries = || entries.items().iter().flat_map(RespValue::pairs);
+    let is_open = |id| declared.is_empty() || !declared.iter().all(|it| it.has_acknowledged(id));
+    let open = entries().filter(|(id, _)| is_open(id)).map(|(id, fields)| {
+        let fields = fields.pairs().into_iter();
+        let fields = fields.map(|(name, value)| (text(bytes(name)), string(value)));
+        (string(id), fields.collect())
+    });
+    let others = others.iter().map(|group| {
+        let open = entries().filter(|(id, _)| !group.has_acknowledged(id));
+        let name = format!("group:{}", text(group.name));
+        (name.into(), json!({ "unacknowledged": open.count() }))
+    });
+    open.chain(others).collect()
 }
 
 fn entry_id(id: &RespValue) -> Option<(u64, u64)> {

@@ -122,6 +122,7 @@ impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (store, noun) = match self.store_kind {
             StoreKind::Table => ("table", "row"),
+            StoreKind::Schema => ("schema in", "object"),
             StoreKind::Keys => ("keys of", "value"),
             StoreKind::Queue => ("queue", "message"),
             StoreKind::Requests => ("requests to", "request"),

@@ -195,6 +195,7 @@ impl Item {
         let name = &self.store.name;
         match self.store.kind {
             StoreKind::Table | StoreKind::Queue => name.clone(),
+            StoreKind::Schema => format!("{name}/{}", leaf("name").unwrap_or_default()),
             StoreKind::Keys => {
                 let key = leaf("key").unwrap_or_default();
                 let field = leaf("field").map(|field| format!(".{field}"));

@@ -3,11 +3,15 @@
 //! Most sequences generate IDs, and a gap in them is harmless. A sequence counts as an ID generator
 //! if it belongs to a column, hands out blocks of values, or has a value that was stored in a row.
 //! Any other sequence is data in itself, and a rollback does not undo its changes.
+//!
+//! The position of an ID generator matters only if it can produce an ID that is already in use.
 
 use std::collections::HashMap;
 
 use rehearsal_core::state::{Record, Store, StoreKind};
 use sqlx::postgres::PgConnection;
+
+use super::catalog::Object;
 
 const SEQUENCES_SQL: &str = "select \
     case schemaname when 'public' then '' else schemaname || '.' end || sequencename, \
@@ -18,26 +22,70 @@ const SEQUENCES_SQL: &str = "select \
         classid = 'pg_class'::regclass and objid = s.oid and deptype in ('a', 'i') \
         or classid = 'pg_attrdef'::regclass and refobjid = s.oid)";
 
-/// The last value of each sequence that may be a counter, and its value before its first use.
+/// Selects the table, the column and the last value of each ascending sequence that has a column.
+const GENERATORS_SQL: &str = "select \
+    case nspname when 'public' then '' else nspname || '.' end || relname, attname::text, \
+    coalesce(last_value, start_value - 1) from pg_sequences join pg_depend \
+    on classid = 'pg_class'::regclass and refclassid = classid and deptype in ('a', 'i') \
+    and objid = to_regclass(format('%I.%I', schemaname, sequencename)) \
+    join pg_attribute on attrelid = refobjid and attnum = refobjsubid \
+    join pg_class c on c.oid = refobjid join pg_namespace n on n.oid = relnamespace \
+    where increment_by > 0 and schemaname not like 'pg\\_%'";
+
 #[derive(Clone, Debug, Default)]
-pub(super) struct Counters(HashMap<String, (i64, i64)>);
+pub(super) struct Counters {
+    /// The last value of each sequence that may be a counter, and its value before its first use.
+    values: HashMap<String, (i64, i64)>,
+    /// The last ID that was generated for each table and column.
+    generators: HashMap<(String, String), i64>,
+}
 
 impl Counters {
     pub(super) async fn read(connection: &mut PgConnection) -> sqlx::Result<Self> {
-        let rows: Vec<(String, i64, i64)> =
-            sqlx::query_as(SEQUENCES_SQL).fetch_all(connection).await?;
-        let rows = rows.into_iter();
-        Ok(Self(
-            rows.map(|(name, last, unused)| (name, (last, unused)))
+        let rows: Vec<(String, i64, i64)> = sqlx::query_as(SEQUENCES_SQL)
+            .fetch_all(&mut *connection)
+            .await?;
+        let generators: Vec<(String, String, i64)> =
+            sqlx::query_as(GENERATORS_SQL).fetch_all(connection).await?;
+        let (rows, generators) = (rows.into_iter(), generators.into_iter());
+        Ok(Self {
+            values: rows
+                .map(|(name, last, unused)| (name, (last, unused)))
                 .collect(),
-        ))
+            generators: generators
+                .map(|(table, column, last)| ((table, column), last))
+                .collect(),
+        })
+    }
+
+    /// Returns an object for each ID generator that is behind the IDs in `tables`, or that was set
+    /// back since `start`. The harness moves sequences forward, so a `setval` that follows an
+    /// import usually sets them back.
+    pub(super) fn unusual_positions(&self, start: &Self, tables: &[Store]) -> Vec<Object> {
+        let positions = self.generators.iter().filter_map(|(key, last)| {
+            let (table, column) = key;
+            let rows = &tables.iter().find(|it| it.name == *table)?.records;
+            let mut ids = rows
+                .iter()
+                .filter_map(|row| row.fields.get(column)?.as_i64());
+            let position = if ids.any(|id| id > *last) {
+                "behind the highest ID"
+            } else if start.generators.get(key)? > last {
+                "changed by setval or restart"
+            } else {
+                return None;
+            };
+            let name = format!("{table}.{column}");
+            Some(("sequence position".to_owned(), name, position.to_owned()))
+        });
+        positions.collect()
     }
 
     /// Returns a store for each counter that has changed since `start`. `rows` are the rows that
     /// were written in that time, as text.
-    pub(super) fn stores(self, start: &Self, rows: &[&str]) -> Vec<Store> {
-        let counters = self.0.into_iter().filter_map(|(name, (last, unused))| {
-            let first = start.0.get(&name).map_or(unused, |(last, _)| *last);
+    pub(super) fn stores(&self, start: &Self, rows: &[&str]) -> Vec<Store> {
+        let counters = self.values.iter().filter_map(|(name, &(last, unused))| {
+            let first = start.values.get(name).map_or(unused, |(last, _)| *last);
             let words = rows
                 .iter()
                 .flat_map(|it| it.split(|c: char| !c.is_ascii_digit()));
@@ -46,7 +94,7 @@ impl Counters {
                 return None;
             }
             let record = Record::new([("values_used", last.saturating_sub(first).into())]);
-            Some(Store::new(StoreKind::Table, name, vec![record]))
+            Some(Store::new(StoreKind::Table, name.clone(), vec![record]))
         });
         let mut counters: Vec<Store> = counters.collect();
         counters.sort_by(|one, other| one.name.cmp(&other.name));

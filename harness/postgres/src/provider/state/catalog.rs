@@ -1,0 +1,85 @@
+//! Lists the objects of a database, so that DDL statements and large objects are compared too.
+
+use std::collections::BTreeSet;
+
+use rehearsal_core::state::{Record, Store, StoreKind};
+use sqlx::postgres::PgConnection;
+
+/// Selects the kind, name and definition of each permanent object that `initdb` did not create.
+const OBJECTS_SQL: &str = r"
+with spaces as (
+    select oid, nspname, nspacl from pg_namespace
+    where nspname <> 'information_schema' and nspname not like 'pg\_%'
+), relations as (
+    select oid, oid::regclass::text as name, relkind, relrowsecurity, relacl, relpartbound
+    from pg_class where oid >= 16384 and relnamespace in (select oid from spaces)
+), objects(kind, name, definition) as (
+    select 'schema', nspname::text, nspacl::text from spaces
+    union all
+    select case relkind when 'S' then 'sequence' when 'v' then 'view' when 'c' then 'type'
+        else 'table' end, name, concat_ws('; ',
+        (select string_agg(concat_ws(' ', attname, format_type(atttypid, atttypmod),
+                case when attnotnull then 'not null' end,
+                (select 'default ' || pg_get_expr(adbin, adrelid) from pg_attrdef
+                    where adrelid = attrelid and adnum = attnum)), ', ' order by attname)
+            from pg_attribute
+            where attrelid = r.oid and attnum > 0 and not attisdropped and relkind <> 'S'),
+        case when relrowsecurity then 'row security' end, relacl::text,
+        pg_get_expr(relpartbound, oid),
+        (select 'child of ' || min(inhparent::regclass::text) from pg_inherits where inhrelid = r.oid),
+        case when relkind in ('v', 'm') then pg_get_viewdef(oid) end)
+    from relations r where relkind not in ('i', 'I')
+    union all
+    select 'index', name, pg_get_indexdef(oid) || case when indisvalid then '' else ' (invalid)' end
+    from relations join pg_index on indexrelid = oid
+    union all
+    select 'constraint', name || '.' || conname, pg_get_constraintdef(c.oid)
+    from relations r join pg_constraint c on conrelid = r.oid
+    union all
+    select 'trigger', name || '.' || tgname,
+        pg_get_triggerdef(t.oid) || case tgenabled when 'D' then ' (disabled)' else '' end
+    from relations r join pg_trigger t on tgrelid = r.oid where not tgisinternal
+    union all
+    select 'policy', name || '.' || polname, concat_ws('; ', polcmd, polroles::regrole[],
+        pg_get_expr(polqual, polrelid), pg_get_expr(polwithcheck, polrelid))
+    from relations r join pg_policy on polrelid = r.oid
+    union all
+    select 'function', oid::regprocedure::text, 'md5:' || md5(prosrc)
+    from pg_proc where oid >= 16384 and pronamespace in (select oid from spaces)
+    union all
+    select 'enum value', enumtypid::regtype::text, enumlabel::text from pg_enum
+    union all
+    select 'comment', (pg_identify_object(classoid, objoid, objsubid)).identity, description
+    from pg_description where objoid >= 16384
+    union all
+    select 'large object', oid::text, (select length(b) || ' bytes, md5:' || md5(b) from lo_get(oid) b)
+    from pg_largeobject_metadata where pg_has_role(lomowner, 'usage')
+)
+select kind, coalesce(name, ''), coalesce(definition, '') from objects";
+
+/// The kind, name and definition of an object.
+pub(super) type Object = (String, String, String);
+
+pub(super) struct Catalog(BTreeSet<Object>);
+
+impl Catalog {
+    pub(super) async fn read(connection: &mut PgConnection) -> sqlx::Result<Self> {
+        let objects = sqlx::query_as(OBJECTS_SQL).fetch_all(connection).await?;
+        Ok(Self(objects.into_iter().collect()))
+    }
+
+    /// Returns the objects that differ from `template`, and the `extra` ones.
+    pub(super) fn into_store(mut self, template: &Self, extra: Vec<Object>) -> Store {
+        self.0.extend(extra);
+        let record = |(kind, name, definition): &Object| {
+            let fields = [("kind", kind), ("name", name), ("definition", definition)];
+            Record::new(fields.map(|(field, text)| (field, text.as_str().into())))
+        };
+        let records = self.0.difference(&template.0).map(record).collect();
+        Store {
+            key: vec!["kind".to_owned(), "name".to_owned()],
+            removed: template.0.difference(&self.0).map(record).collect(),
+            ..Store::new(StoreKind::Schema, "pg_catalog".to_owned(), records)
+        }
+    }
+}
