@@ -367,8 +367,7 @@ pub(super) fn mutate<A: Application>(
     let mutation_run = mutation_run.map_err(|error| to_command_error(&error))?;
     let results = Results {
         system: suite.manifest().name.clone(),
-        passing: mutation_run.passing.0,
-        scenarios: mutation_run.passing.1,
+        baseline: mutation_run.baseline,
         unused: if arguments.is_full_suite() {
             unused(suite.manifest(), &scenarios, &library)
         } else {

@@ -102,8 +102,8 @@ pub enum Progress<'a> {
 
 /// The results of a mutation run.
 pub struct MutationRun {
-    /// The number of scenarios without mutations, as (passed, total).
-    pub passing: (usize, usize),
+    /// Whether each scenario that ran without mutations passed, by its position in the suite.
+    pub baseline: BTreeMap<usize, bool>,
     pub results: Vec<MutantResult>,
     /// The protocol mutants that were skipped because their call has no text to corrupt.
     pub not_applicable: Vec<String>,
@@ -170,9 +170,9 @@ pub fn mutate(
     let (skipped, results): (Vec<_>, Vec<_>) =
         mutants.iter().zip(results).partition(is_not_applicable);
     done.extend(results.into_iter().map(|(_, result)| result));
-    let passing = runner.baseline.values().flatten().count();
+    let baseline = runner.baseline.iter();
     Ok(MutationRun {
-        passing: (passing, runner.baseline.len()),
+        baseline: baseline.map(|(at, time)| (*at, time.is_some())).collect(),
         results: done,
         not_applicable: skipped.into_iter().map(|(_, result)| result.name).collect(),
         all_keys,

@@ -273,8 +273,7 @@ mod tests {
             incomplete: Vec::new(),
             not_applicable: Vec::new(),
             system: "a<b".to_owned(),
-            passing: 2,
-            scenarios: 2,
+            baseline: [(0, true), (1, true)].into(),
             mutants: vec![MutantResult {
                 kind: MutantKind::Protocol,
                 name: "the worker repeats".to_owned(),

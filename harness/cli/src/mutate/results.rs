@@ -1,5 +1,6 @@
 //! The results of a mutation run, as saved in `mutants.json`.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -57,10 +58,9 @@ pub struct MutantResult {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Results {
     pub system: String,
-    /// The number of scenarios that pass without mutations.
-    pub passing: usize,
-    /// The number of scenarios that ran without mutations.
-    pub scenarios: usize,
+    /// Whether each scenario that ran without mutations passed, by its position in the suite.
+    #[serde(default)]
+    pub baseline: BTreeMap<usize, bool>,
     pub mutants: Vec<MutantResult>,
     /// The protocol mutants that were skipped because their call has no text to corrupt.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -128,8 +128,9 @@ impl Results {
         for run in runs {
             let shard = Self::read(run)?;
             merged.system = shard.system;
-            merged.passing = merged.passing.max(shard.passing);
-            merged.scenarios = merged.scenarios.max(shard.scenarios);
+            for (scenario, passed) in shard.baseline {
+                *merged.baseline.entry(scenario).or_insert(true) &= passed;
+            }
             merged.duration = merged.duration.max(shard.duration);
             merged.mutants.extend(shard.mutants);
             merged.not_applicable.extend(shard.not_applicable);

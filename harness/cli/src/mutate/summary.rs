@@ -129,11 +129,10 @@ impl Summary<'_> {
     /// Returns a one-line summary.
     pub fn score(&self) -> String {
         let Results {
-            passing,
-            scenarios,
-            duration,
-            ..
+            baseline, duration, ..
         } = self.results;
+        let passing = baseline.values().filter(|passed| **passed).count();
+        let scenarios = baseline.len();
         let is_mutant = |one: &&MutantResult| !one.kind.is_control();
         let all = self.results.mutants.iter().filter(is_mutant);
         let caught = all.clone().filter(|one| one.mark.is_caught());
