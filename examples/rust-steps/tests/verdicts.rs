@@ -19,15 +19,17 @@ fn harness() -> Harness {
 #[tokio::test]
 async fn runs_inside_tokio_runtime() {
     harness().test(async |rehearsal| {
-        rehearsal.declare("M1").await;
+        rehearsal.declare("M1 and M2").await;
+        // The worker prepares its statement for M1. A database that hangs would not let it.
+        rehearsal.submit("M1").await;
         rehearsal.wait_until_idle().await;
         rehearsal.start_outage(Outage::hang("database")).await;
-        rehearsal.submit("M1").await;
-        rehearsal.wait_for_stage("M1", "packing").await;
+        rehearsal.submit("M2").await;
+        rehearsal.wait_for_stage("M2", "packing").await;
         let sql = "select count(*) from parcels";
-        assert_eq!(rehearsal.query_now("database", sql).await[0]["count"], 0);
+        assert_eq!(rehearsal.query_now("database", sql).await[0]["count"], 1);
         rehearsal.end_outage("database").await;
-        assert_eq!(rehearsal.query("database", sql).await[0]["count"], 1);
+        assert_eq!(rehearsal.query("database", sql).await[0]["count"], 2);
     });
 }
 
