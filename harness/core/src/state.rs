@@ -14,8 +14,8 @@ use serde_json::{Map, Value};
 pub enum StoreKind {
     /// A database table. Each row is a record, with one field per column.
     Table,
-    /// The objects of a database, such as its tables, indexes and large objects. A record has the
-    /// fields `kind`, `name` and `definition`.
+    /// The objects of a database or a broker, such as tables, indexes and bindings. A record has
+    /// the fields `kind`, `name` and `definition`.
     Schema,
     /// The keys of a Redis server. A record has the fields `key`, `type` and `value`. A string is
     /// one record. A collection has one record per element. The elements of a hash and of a sorted
@@ -69,6 +69,14 @@ impl Store {
         }
     }
 
+    /// Creates a store from records that [`Record::object`] made.
+    pub fn schema(name: String, records: Vec<Record>) -> Self {
+        Self {
+            key: vec!["kind".to_owned(), "name".to_owned()],
+            ..Self::new(StoreKind::Schema, name, records)
+        }
+    }
+
     /// Creates the store of a queue from the body of each message. An unknown body is `None`.
     pub fn queue(name: String, bodies: impl IntoIterator<Item = Option<String>>) -> Self {
         let record = |body: Option<String>| Record::new([("body", body.into())]);
@@ -89,6 +97,12 @@ pub struct Record {
 }
 
 impl Record {
+    /// Creates a record of a [`StoreKind::Schema`] store.
+    pub fn object(kind: &str, name: &str, definition: &str) -> Self {
+        let fields = [("kind", kind), ("name", name), ("definition", definition)];
+        Self::new(fields.map(|(field, text)| (field, text.into())))
+    }
+
     pub fn new<const N: usize>(fields: [(&str, Value); N]) -> Self {
         Self {
             fields: (fields

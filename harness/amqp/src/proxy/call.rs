@@ -169,6 +169,14 @@ impl ProtocolRequest for AmqpRequest {
             .collect()
     }
 
+    /// A publish can also reach a queue that is not in the manifest.
+    fn may_change_state(&self) -> bool {
+        self.operations.iter().any(|operation| {
+            let (_, verb) = operation.method.split_once('.').unwrap_or_default();
+            matches!(verb, "publish" | "bind" | "unbind" | "purge" | "delete")
+        })
+    }
+
     fn fake_success(&self) -> Result<Reply, String> {
         if self.method == PUBLISH || method::is_settlement(self.method) {
             return Ok(Reply::new(AmqpReply::default()));

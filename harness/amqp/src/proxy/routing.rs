@@ -128,6 +128,18 @@ impl Topology {
         }
     }
 
+    /// Describes the bindings of `queue`.
+    pub(super) fn bindings_of(&self, queue: &str) -> impl Iterator<Item = String> {
+        let target = BindingTarget::Queue(queue.to_owned());
+        let bindings = self.bindings.iter().filter(move |it| it.target == target);
+        bindings.map(|binding| {
+            let mut words = vec![format!("exchange={} key={}", binding.exchange, binding.key)];
+            let arguments = binding.arguments.iter();
+            words.extend(arguments.map(|(name, value)| format!("{}={}", text(name), text(value))));
+            words.join(" ")
+        })
+    }
+
     pub(super) fn argument(&self, queue: &str, name: &str) -> Option<String> {
         get(&self.queues.get(queue)?.arguments, name)
     }

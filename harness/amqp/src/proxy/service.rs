@@ -242,7 +242,8 @@ impl Broker {
         }
     }
 
-    /// Returns the messages in each queue. Waits only briefly for messages that are in transit.
+    /// Returns the messages and bindings of each queue. Waits only briefly for messages that are in
+    /// transit.
     pub(crate) async fn stores(&self) -> Result<Vec<Store>, BrokerError> {
         let mut client = self.client().await?;
         let mut ready = BTreeMap::new();
@@ -262,7 +263,10 @@ impl Broker {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         self.state().client = Some(client);
-        Ok(self.view.queues().stores(&ready))
+        let queues = self.view.queues();
+        let mut stores = queues.stores(&ready);
+        stores.extend(queues.schema());
+        Ok(stores)
     }
 
     /// Returns `true` unless `queue` is a dead-letter queue.

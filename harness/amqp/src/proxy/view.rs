@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use indexmap::IndexMap;
-use rehearsal_core::state::{Store, text};
+use rehearsal_core::state::{Record, Store, text};
 use rehearsal_manifest::protocol::amqp::AmqpQueue;
 use rehearsal_proxy::call::{Item, QueueEffect};
 use rehearsal_proxy::intercept::Call;
@@ -367,6 +367,17 @@ impl QueueTracker {
             .chain(listed)
             .cloned()
             .collect()
+    }
+
+    /// Returns the bindings of the queues in the manifest, if they have any. Libraries often set up
+    /// other queues only when they need them, for example at the first retry.
+    pub(super) fn schema(&self) -> Option<Store> {
+        let records = self.listed.iter().flat_map(|(name, queue)| {
+            let bindings = self.topology.bindings_of(&queue.name);
+            bindings.map(move |binding| Record::object("binding", name, &binding))
+        });
+        let store = Store::schema(self.dependency.clone(), records.collect());
+        (!store.records.is_empty()).then_some(store)
     }
 
     /// Returns the messages of each queue. `ready` holds the broker's count of waiting messages for

@@ -116,7 +116,7 @@ impl Coverage {
             let (count, names) = (names.len(), list(&mut names.iter()));
             match kind {
                 StoreKind::Table => format!("{} ({names})", plural(count, "table")),
-                StoreKind::Schema => "the database schema".to_owned(),
+                StoreKind::Schema => format!("{} ({names})", plural(count, "schema")),
                 StoreKind::Queue => format!("{} ({names})", plural(count, "queue")),
                 StoreKind::Keys => format!("all Redis keys ({names})"),
                 StoreKind::Requests => format!("the requests to {names}"),

@@ -27,7 +27,7 @@ pub(super) async fn read(dependencies: &Dependencies) -> Result<Vec<Store>, Rehe
             |it: &&mut Store| matches!(it.kind, StoreKind::Table | StoreKind::Schema);
         for store in stores.iter_mut().filter(is_relational) {
             register_sensitive(store);
-            if has_several_databases {
+            if has_several_databases && it.lease.database().is_some() {
                 store.name = format!("{name}:{}", store.name);
             }
         }
