@@ -405,7 +405,7 @@ impl Session {
         let stores = tables.into_iter().map(|(name, it)| it.into_store(name));
         let mut stores: Vec<Store> = stores.chain(counter_stores).collect();
         let positions = counters.unusual_positions(start, &stores);
-        stores.push(catalog.into_store(&baseline.catalog, positions));
+        stores.push(catalog.to_store(&baseline.catalog, &positions));
         Ok(stores)
     }
 }

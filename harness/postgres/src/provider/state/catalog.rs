@@ -1,11 +1,15 @@
 //! Lists the objects of a database, so that DDL statements and large objects are compared too.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
-use rehearsal_core::state::{Record, Store, StoreKind};
+use rehearsal_core::state::{Record, Store};
 use sqlx::postgres::PgConnection;
 
 /// Selects the kind, name and definition of each permanent object that `initdb` did not create.
+///
+/// PostgreSQL numbers the names that it generates, so they can differ after a retry. Indexes and
+/// constraints are therefore listed under the name of their table, and sequences of columns are
+/// left out.
 const OBJECTS_SQL: &str = r"
 with spaces as (
     select oid, nspname, nspacl from pg_namespace
@@ -20,20 +24,23 @@ with spaces as (
         else 'table' end, name, concat_ws('; ',
         (select string_agg(concat_ws(' ', attname, format_type(atttypid, atttypmod),
                 case when attnotnull then 'not null' end,
-                (select 'default ' || pg_get_expr(adbin, adrelid) from pg_attrdef
-                    where adrelid = attrelid and adnum = attnum)), ', ' order by attname)
+                (select 'default ' || regexp_replace(pg_get_expr(adbin, adrelid), '_seq\d+', '_seq')
+                    from pg_attrdef where adrelid = attrelid and adnum = attnum)), ', ' order by attname)
             from pg_attribute
             where attrelid = r.oid and attnum > 0 and not attisdropped and relkind <> 'S'),
         case when relrowsecurity then 'row security' end, relacl::text,
         pg_get_expr(relpartbound, oid),
         (select 'child of ' || min(inhparent::regclass::text) from pg_inherits where inhrelid = r.oid),
         case when relkind in ('v', 'm') then pg_get_viewdef(oid) end)
-    from relations r where relkind not in ('i', 'I')
+    from relations r where relkind not in ('i', 'I') and not (relkind = 'S' and exists (
+        select from pg_depend
+        where classid = 'pg_class'::regclass and objid = r.oid and deptype in ('a', 'i')))
     union all
-    select 'index', name, pg_get_indexdef(oid) || case when indisvalid then '' else ' (invalid)' end
-    from relations join pg_index on indexrelid = oid
+    select 'index', name, regexp_replace(pg_get_indexdef(indexrelid), 'INDEX .*? ON ', 'INDEX ON ')
+        || case when indisvalid then '' else ' (invalid)' end
+    from relations join pg_index on indrelid = oid
     union all
-    select 'constraint', name || '.' || conname, pg_get_constraintdef(c.oid)
+    select 'constraint', name, pg_get_constraintdef(c.oid)
     from relations r join pg_constraint c on conrelid = r.oid
     union all
     select 'trigger', name || '.' || tgname,
@@ -60,26 +67,32 @@ select kind, coalesce(name, ''), coalesce(definition, '') from objects";
 /// The kind, name and definition of an object.
 pub(super) type Object = (String, String, String);
 
-pub(super) struct Catalog(BTreeSet<Object>);
+pub(super) struct Catalog(Vec<Object>);
 
 impl Catalog {
     pub(super) async fn read(connection: &mut PgConnection) -> sqlx::Result<Self> {
         let objects = sqlx::query_as(OBJECTS_SQL).fetch_all(connection).await?;
-        Ok(Self(objects.into_iter().collect()))
+        Ok(Self(objects))
     }
 
     /// Returns the objects that differ from `template`, and the `extra` ones.
-    pub(super) fn into_store(mut self, template: &Self, extra: Vec<Object>) -> Store {
-        self.0.extend(extra);
-        let record = |(kind, name, definition): &Object| {
-            let fields = [("kind", kind), ("name", name), ("definition", definition)];
-            Record::new(fields.map(|(field, text)| (field, text.as_str().into())))
+    pub(super) fn to_store(&self, template: &Self, extra: &[Object]) -> Store {
+        let mut surplus: BTreeMap<&Object, isize> = BTreeMap::new();
+        let current = self.0.iter().chain(extra).map(|it| (it, 1));
+        for (object, change) in current.chain(template.0.iter().map(|it| (it, -1))) {
+            *surplus.entry(object).or_default() += change;
+        }
+        let records = |sign: isize| {
+            let objects = surplus
+                .iter()
+                .flat_map(|((kind, name, definition), count)| {
+                    (0..count * sign).map(|_| Record::object(kind, name, definition))
+                });
+            objects.collect()
         };
-        let records = self.0.difference(&template.0).map(record).collect();
         Store {
-            key: vec!["kind".to_owned(), "name".to_owned()],
-            removed: template.0.difference(&self.0).map(record).collect(),
-            ..Store::new(StoreKind::Schema, "pg_catalog".to_owned(), records)
+            removed: records(-1),
+            ..Store::schema("pg_catalog".to_owned(), records(1))
         }
     }
 }
