@@ -186,7 +186,7 @@ async fn schema_holds_differences_from_template() {
     let schema = store(&rehearsal, "pg_catalog").await;
     let expected = json!([
         [
-            ["index", "i"],
+            ["index", "a"],
             ["large object", "20000"],
             ["sequence position", "a.id"],
             ["sequence position", "b.id"],
@@ -331,7 +331,9 @@ async fn snapshot_survives_restarts_and_is_not_a_bypass() {
 async fn requests_hold_each_effect_once() {
     let routes = "      - { on: POST /pay, idempotency: { header: Key }, reply: { status: 200 } }\n      \
         - { on: POST /down, reply: { status: 503 } }\n      \
-        - { on: PUT /file, reply: { status: 200 } }\n";
+        - { on: PUT /file, reply: { status: 200 } }\n      \
+        - { on: PUT /kept/*, store: true }\n      \
+        - { on: DELETE /kept/*, store: true }\n";
     let routes = format!("    routes:\n{routes}");
     let shop = r"[sh, -c, 'echo $$0 > url; echo up; exec sleep 600', '${carrier.url}']";
     let replacements = [
@@ -345,7 +347,7 @@ async fn requests_hold_each_effect_once() {
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
     let requests = "POST /parcels a, POST /parcels a, POST /pay a, POST /pay a, POST /pay b, \
         POST /down a, POST /down a, PUT /file a, PUT /file?v=2 a, PUT /file b, GET /other a, \
-        POST /other a";
+        POST /other a, PUT /kept/1 a, PUT /kept/1?v=2 b, PUT /kept/2 a, DELETE /kept/2 a";
     for request in requests.split(", ") {
         let parts: Vec<&str> = request.split(' ').collect();
         let url = format!("{}{}", url.trim(), parts[1]);
@@ -362,6 +364,7 @@ async fn requests_hold_each_effect_once() {
         ["PUT", "/file", "v=2", "a", null],
         ["PUT", "/file", null, "b", null],
         ["POST", "/other", null, "a", null],
+        ["PUT", "/kept/1", "v=2", "b", null],
     ]);
     let fields = ["method", "path", "query", "body", "status"];
     assert_eq!(values(&records, &fields), expected);

@@ -1,6 +1,6 @@
 //! Collects the requests that make up the state of the external services.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rehearsal_core::ids::DependencyName;
@@ -11,9 +11,17 @@ use rehearsal_proxy::dependency::stub::HandledRequest;
 /// A longer body is replaced with its digest.
 const MAX_BODY_LEN: usize = 1 << 20;
 
+#[derive(Default)]
+struct Service {
+    /// The requests, each with the resource that it replaced or deleted.
+    requests: Vec<(Option<String>, Record)>,
+    /// The keys that the system has written to the stub's store.
+    stored: BTreeSet<String>,
+}
+
 /// The requests that each external service has handled. The default value collects nothing.
 #[derive(Clone, Default)]
-pub(super) struct ExternalRequests(Arc<Mutex<BTreeMap<DependencyName, Vec<Record>>>>);
+pub(super) struct ExternalRequests(Arc<Mutex<BTreeMap<DependencyName, Service>>>);
 
 impl ExternalRequests {
     /// Collects the requests to every service that is not a process of the system under test.
@@ -21,23 +29,24 @@ impl ExternalRequests {
         let services = manifest.dependencies.iter().filter(|(_, it)| {
             it.protocol.is_service() && !matches!(it.provide, Provide::Process { .. })
         });
-        let services = services.map(|(name, _)| (name.clone(), Vec::new()));
+        let services = services.map(|(name, _)| (name.clone(), Service::default()));
         Self(Arc::new(Mutex::new(services.collect())))
     }
 
-    fn services(&self) -> MutexGuard<'_, BTreeMap<DependencyName, Vec<Record>>> {
+    fn services(&self) -> MutexGuard<'_, BTreeMap<DependencyName, Service>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn record(&self, service: &DependencyName, handled: &HandledRequest) {
         let mut services = self.services();
-        let Some(records) = services.get_mut(service) else {
+        let Some(Service { requests, stored }) = services.get_mut(service) else {
             return;
         };
         let request = &handled.request;
         let method = request.method.as_str();
-        let may_have_effect =
-            handled.is_write || handled.is_unmatched() && !matches!(method, "GET" | "HEAD");
+        let may_have_effect = handled.is_write
+            || handled.stored_key.is_some() && !handled.is_deduplicated
+            || handled.is_unmatched() && !matches!(method, "GET" | "HEAD");
         if !may_have_effect && !handled.is_configured_error {
             return;
         }
@@ -51,26 +60,33 @@ impl ExternalRequests {
             ("query", request.query.clone().into()),
             ("body", body.into()),
         ]);
-        let replaces = |record: &Record| {
-            matches!(record.fields["method"].as_str(), Some("PUT" | "DELETE"))
-                && !record.fields.contains_key("status")
-        };
         if handled.is_configured_error {
             record.fields.insert("status".into(), handled.status.into());
-            if records.contains(&record) {
-                return;
+            if requests.iter().all(|(_, other)| *other != record) {
+                requests.push((None, record));
             }
-        } else if replaces(&record) {
-            let has_same =
-                |other: &Record, field: &str| other.fields[field] == record.fields[field];
-            records.retain(|it| !(replaces(it) && has_same(it, "path") && has_same(it, "query")));
+            return;
         }
-        records.push(record);
+        let query = request.query.as_deref().unwrap_or_default();
+        let url = matches!(method, "PUT" | "DELETE").then(|| format!("{}?{query}", request.path));
+        // A `POST` to a route with `write: true` counts even if a later one replaces its value.
+        let stored_key = handled.stored_key.as_ref();
+        let key = stored_key.filter(|_| url.is_some() || !handled.is_write);
+        let resource = key.cloned().or(url);
+        requests.retain(|(other, _)| other.is_none() || *other != resource);
+        match key {
+            // Deleting a key that the system wrote itself leaves nothing behind.
+            Some(key) if method == "DELETE" && stored.contains(key) => return,
+            Some(key) if method != "DELETE" => _ = stored.insert(key.clone()),
+            _ => {}
+        }
+        requests.push((resource, record));
     }
 
     pub(super) fn stores(&self) -> Vec<Store> {
-        let store = |(name, records): (&DependencyName, &Vec<Record>)| {
-            Store::new(StoreKind::Requests, name.to_string(), records.clone())
+        let store = |(name, service): (&DependencyName, &Service)| {
+            let records = service.requests.iter().map(|(_, it)| it.clone());
+            Store::new(StoreKind::Requests, name.to_string(), records.collect())
         };
         self.services().iter().map(store).collect()
     }

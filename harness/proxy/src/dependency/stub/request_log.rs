@@ -34,6 +34,8 @@ pub struct HandledRequest {
     pub status: u16,
     /// Whether the response has an error status that the manifest gives the route.
     pub is_configured_error: bool,
+    /// The key that the request wrote or deleted, if its route has `store`.
+    pub stored_key: Option<String>,
 }
 
 /// Generic headers that cannot identify a job.
@@ -69,6 +71,7 @@ impl HandledRequest {
             is_deduplicated: outcome.is_deduplicated,
             repeated_key: outcome.repeated_key.clone(),
             is_configured_error: outcome.is_configured_error && status >= 400,
+            stored_key: outcome.stored_key.clone(),
             status,
         }
     }

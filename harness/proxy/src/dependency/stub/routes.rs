@@ -108,6 +108,8 @@ pub(super) struct RouteOutcome {
     pub(super) repeated_key: Option<String>,
     /// Whether the manifest gives the route an error status for this request.
     pub(super) is_configured_error: bool,
+    /// The key in the stub's store that the request wrote or deleted.
+    pub(super) stored_key: Option<String>,
     pub(super) response: ResponseMessage,
 }
 
@@ -181,6 +183,7 @@ impl Routes {
                 is_deduplicated: false,
                 repeated_key: None,
                 is_configured_error: false,
+                stored_key: None,
                 response: self.no_route_response(request),
             },
         }
@@ -217,6 +220,9 @@ impl Routes {
         let group = select(route.group.as_ref()).into_iter().next();
         let message = captures.get("message").map(str::to_owned);
         let reply = stub_route.next_reply();
+        let is_stored = route.store
+            && reply.status < 400
+            && matches!(request.method.as_str(), "PUT" | "POST" | "PATCH" | "DELETE");
         let outcome = |is_write, response| RouteOutcome {
             route: Some(route.request_line()),
             job: job.clone(),
@@ -227,6 +233,7 @@ impl Routes {
             is_deduplicated: false,
             repeated_key: None,
             is_configured_error: reply.status >= 400,
+            stored_key: is_stored.then(|| store::key(&route.path, &request.path, job.as_deref())),
             response,
         };
         let name = message.as_deref().or(job.as_deref());

@@ -31,6 +31,7 @@ impl Fixture {
             repeated_key: None,
             status: 202,
             is_configured_error: false,
+            stored_key: None,
         };
         let job = performed.job.clone();
         let request = "POST /parcels".to_owned();
