@@ -256,18 +256,31 @@ impl Deployment {
             && since.elapsed() >= self.manifest().settle.unwrap_or_default()
     }
 
+    /// Returns whether a broker pushes messages to `process`, so that it does not have to poll.
+    fn is_pushed(&self, process: &Incarnation) -> bool {
+        let mut queues = self.manifest().processes[&process.role].consumes.iter();
+        queues.any(|(dependency, _)| {
+            self.manifest().protocol_of(dependency).receive_mode() == Some(ReceiveMode::Pushed)
+        })
+    }
+
+    /// Returns whether `process` is running, but its calls do not show that it still takes work.
+    pub(super) fn may_have_stopped_working(&self, process: &Incarnation) -> bool {
+        let since = self.last_activity();
+        let (routine, calls, role) = (self.routine(), self.calls(), &process.role);
+        calls.running.get(process).is_some_and(|own| {
+            let waits_silently = !self.manifest().processes[role].consumes.is_empty()
+                && (self.is_pushed(process) || !routine.has_periodic_calls(role));
+            waits_silently || routine.missing_polls(role, own, since).next().is_some()
+        })
+    }
+
     /// Returns the work that the queues, the processes and the manifest's backlogs show.
     pub(super) async fn pending(&self) -> Result<Vec<Reason>, RehearsalError> {
         let mut reasons = self.rehearsal.pending_work().await?;
         // Other brokers report their in-flight messages themselves.
-        let is_pushed = |owner: &Incarnation| {
-            let mut queues = self.manifest().processes[&owner.role].consumes.iter();
-            queues.any(|(dependency, _)| {
-                self.manifest().protocol_of(dependency).receive_mode() == Some(ReceiveMode::Pushed)
-            })
-        };
         reasons.retain(|reason| match reason {
-            Reason::InFlight { owner, .. } => is_pushed(owner),
+            Reason::InFlight { owner, .. } => self.is_pushed(owner),
             reason => !reason.suggests_manifest_error(),
         });
         let starting = self.starting().into_iter();

@@ -233,10 +233,21 @@ impl Routine {
         process: &ProcessCalls,
         since: Instant,
     ) -> bool {
-        let Some(routine) = self.0.get(role) else {
-            return true;
-        };
-        routine.periodic.iter().all(|(call, periodic)| {
+        let mut missing = self.missing_polls(role, process, since);
+        missing.all(|interval| since.elapsed() > 2 * interval + SLACK)
+    }
+
+    /// Returns the interval of each periodic call that a process has not repeated after `since`.
+    pub(super) fn missing_polls(
+        &self,
+        role: &RoleName,
+        process: &ProcessCalls,
+        since: Instant,
+    ) -> impl Iterator<Item = Duration> {
+        let routine = self.0.get(role).into_iter();
+        let calls =
+            routine.flat_map(|routine| routine.periodic.iter().map(move |it| (routine, it)));
+        calls.filter_map(move |(routine, (call, periodic))| {
             let is_repeated = process.calls.get(call).is_some_and(|seen| {
                 let latest = seen.replies.iter().max_by_key(|(_, at)| **at);
                 let found_nothing =
@@ -245,7 +256,7 @@ impl Routine {
                 let counted = usize::from(found_nothing && !seen.is_open);
                 (periodic.blocks && seen.is_open) || seen.latest[counted] > since
             });
-            is_repeated || since.elapsed() > 2 * periodic.interval + SLACK
+            (!is_repeated).then_some(periodic.interval)
         })
     }
 

@@ -10,7 +10,7 @@ use rehearsal_checker::timeline;
 use rehearsal_core::ids::CallId;
 use rehearsal_core::state::StoreKind;
 use rehearsal_core::text::short_list;
-use rehearsal_engine::rehearsal::{Hit, Reason, RehearsalError};
+use rehearsal_engine::rehearsal::{AnsweredCall, Hit, Reason, RehearsalError};
 use rehearsal_gherkin::{Interrupt, Slot};
 
 use super::baseline::{Baseline, Workload};
@@ -72,6 +72,8 @@ struct Observed {
     unfinished: Option<Unfinished>,
     /// The reason why missing work is acceptable.
     excuse: Option<String>,
+    /// When one more message was submitted after the recovery. `unfinished` is then its work.
+    probed: Option<Instant>,
 }
 
 impl Trial<'_> {
@@ -104,7 +106,10 @@ impl Trial<'_> {
                     None => (Phase::Work, Some(observed.submitted)),
                 };
                 let routine = self.context.routine.borrow();
-                result.trace = Trace::new(&ended.calls, &routine, phase, self.messages);
+                let is_tested =
+                    |it: &AnsweredCall| observed.probed.is_none_or(|at| it.answered < at);
+                let calls = &ended.calls[..ended.calls.partition_point(is_tested)];
+                result.trace = Trace::new(calls, &routine, phase, self.messages);
                 self.assess(observed, &mut result);
             }
             Err(error) => result.findings.add_error(&error),
@@ -121,7 +126,7 @@ impl Trial<'_> {
         slot: &Slot,
     ) -> Result<(Result<Observed, RehearsalError>, Ended), RehearsalError> {
         let manifest = self.context.manifest();
-        let mut plan = self.context.plan(self.messages, 0);
+        let mut plan = self.context.plan(self.messages + 1, 0);
         if let Some(test) = self.test {
             prepare(test, manifest, &mut plan);
         }
@@ -177,11 +182,8 @@ impl Trial<'_> {
         if let Some(unfinished) = &mut unfinished {
             unfinished.reasons.retain(|reason| self.is_work(reason));
         }
-        if unfinished.as_ref().is_none_or(|it| it.reasons.is_empty()) {
-            rehearsal.record_idle().await?;
-        }
         let hits = injected.faults.iter();
-        Ok(Observed {
+        let mut observed = Observed {
             submitted,
             hits: hits
                 .map(|it| rehearsal.hits(*it).into_iter().next())
@@ -190,7 +192,48 @@ impl Trial<'_> {
             state: deployment.state().await?.since(&initial),
             unfinished,
             excuse: self.excuse(deployment).await?,
-        })
+            probed: None,
+        };
+        if self.needs_probe(deployment, &observed) {
+            observed.probed = Some(Instant::now());
+            observed.unfinished = self.probe(deployment, slot).await?;
+        }
+        if observed.unfinished.iter().all(|it| it.reasons.is_empty()) {
+            rehearsal.record_idle().await?;
+        }
+        Ok(observed)
+    }
+
+    /// Returns whether the state is correct, but the fault may have ended a consumer's loop without
+    /// ending its process.
+    fn needs_probe(&self, deployment: &Deployment, observed: &Observed) -> bool {
+        let mut hits = observed.hits.iter().flatten();
+        self.test.is_some_and(|test| !test.every)
+            && observed.unfinished.is_none()
+            && observed.hits.iter().all(Option::is_some)
+            && hits.any(|hit| deployment.may_have_stopped_working(&hit.incarnation))
+            && self.compare(observed).differences.is_empty()
+    }
+
+    /// Submits one more message. Returns the work that the system leaves pending.
+    async fn probe(
+        &self,
+        deployment: &Deployment,
+        slot: &Slot,
+    ) -> Result<Option<Unfinished>, RehearsalError> {
+        deployment.submit(self.messages + 1).await?;
+        let pause = deployment.manifest().limits.observe + self.workload().longest_pause;
+        let is_done = async |pending: &[Reason], quiet| {
+            if quiet > WAITING {
+                slot.release();
+            }
+            Ok(quiet > pause && !pending.iter().any(|reason| self.is_work(reason)))
+        };
+        let mut unfinished = deployment.watch(is_done).await?;
+        if let Some(unfinished) = &mut unfinished {
+            unfinished.reasons.retain(|reason| self.is_work(reason));
+        }
+        Ok(unfinished.filter(|it| !it.reasons.is_empty()))
     }
 
     /// Watches the deployment until its state is final, or the time limit passes.
@@ -317,6 +360,10 @@ impl Trial<'_> {
             observed.unfinished.as_ref(),
             self.context.manifest(),
         );
+        if observed.probed.is_some() && observed.unfinished.is_some() {
+            let reason = "the system recovered, but did not process the next message";
+            findings.add(Mark::Stuck, reason);
+        }
         // An API may reject the retry of a submission that it has already accepted.
         if let Some(rejection) = observed.injected.rejection.filter(|_| !findings.is_empty()) {
             findings.add(Mark::Stuck, rejection.reason);
