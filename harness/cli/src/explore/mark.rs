@@ -126,6 +126,8 @@ impl Mark {
     }
 }
 
+const RAISE_LIMIT: &str = "if the system recovers later, increase `limits.idle` in the manifest";
+
 /// Everything that is wrong with one rehearsal.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
@@ -211,7 +213,11 @@ impl Findings {
                 it.kind == DifferenceKind::Unexpected && it.store_kind != StoreKind::Requests
             })
         {
-            self.add_limit(Mark::Stuck, "the state below", None, manifest);
+            // The extra record may be a job that is still waiting, or one that was given up.
+            self.reasons.push(format!(
+                "the state below is from the end of the time limit of {:?}\n{RAISE_LIMIT}",
+                manifest.limits.idle
+            ));
         }
     }
 
@@ -248,10 +254,7 @@ impl Findings {
         let timer = timer
             .map(|timer| format!(", and {timer}"))
             .unwrap_or_default();
-        let text = format!(
-            "work is unfinished after {limit:?}: {work}{timer}\n\
-             if the system recovers later, increase `limits.idle` in the manifest"
-        );
+        let text = format!("work is unfinished after {limit:?}: {work}{timer}\n{RAISE_LIMIT}");
         self.add(mark, text);
     }
 
