@@ -99,6 +99,9 @@ fn read_entry(path: &Path, name: &str, records: &mut Vec<Record>) -> io::Result<
             Ok("") => records.push(record("(empty file)")),
             Ok(text) if (length as u64) < MAX_TEXT_LEN && !text.contains('\0') => {
                 records.extend(text.split_terminator('\n').map(record));
+                if !text.ends_with('\n') {
+                    records.push(record("(no newline at end of file)"));
+                }
             }
             _ => records.push(record(&digest(start.chain(file))?)),
         }
