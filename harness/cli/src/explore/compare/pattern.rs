@@ -56,6 +56,7 @@ pub(super) enum Part {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Variable {
     alphabet: Alphabet,
+    min_len: usize,
     max_len: usize,
     /// Variables with the same name had the same value in the fault-free runs, so they must have
     /// the same value in a test too.
@@ -175,6 +176,7 @@ impl Part {
         let is_distinctive = column.iter().any(|text| text.len() > 1);
         Self::Variable(Variable {
             name: is_distinctive.then_some(name),
+            min_len: min_len(column),
             ..Variable::unnamed(column)
         })
     }
@@ -183,7 +185,7 @@ impl Part {
     pub(super) fn loosen(&mut self) {
         match self {
             Self::Literal(_) => {}
-            Self::Variable(variable) => variable.name = None,
+            Self::Variable(variable) => (variable.name, variable.min_len) = (None, 1),
             Self::Time(_) => *self = Self::Time(f64::NEG_INFINITY..=f64::INFINITY),
         }
     }
@@ -208,6 +210,7 @@ impl Variable {
         };
         Self {
             alphabet,
+            min_len: 1,
             max_len,
             name: None,
         }
@@ -221,6 +224,22 @@ impl Alphabet {
             Self::Id => c.is_ascii_alphanumeric() || "-_+/=".contains(c),
             Self::Any => true,
         }
+    }
+}
+
+/// Returns the shortest length that a generated value can have. The limit keeps it from matching a
+/// placeholder, such as `pending` or `0`.
+fn min_len(samples: &[String]) -> usize {
+    let shortest = samples.iter().map(String::len).min().unwrap_or_default();
+    let is_integer = |text: &String| text.bytes().all(|it| it.is_ascii_digit());
+    if samples.iter().all(|it| it.parse::<f64>().is_ok()) {
+        let is_large = shortest >= MIN_DISTINCTIVE_LEN && samples.iter().all(is_integer);
+        if is_large { 3 } else { 1 }
+    } else if samples.iter().all(|it| it.len() == shortest) {
+        // An ID of a fixed size can still lose its leading zeros.
+        (shortest * 3 / 4).max(1)
+    } else {
+        (shortest / 2).max(1)
     }
 }
 
@@ -265,7 +284,7 @@ fn match_parts<'p>(parts: &'p [Part], text: &str, period: &Period) -> Option<Bin
         Part::Variable(variable) => {
             let longest = text.find(|c| !variable.alphabet.contains(c));
             let longest = longest.unwrap_or(text.len()).min(variable.max_len);
-            (1..=longest).rev().find_map(|len| {
+            (variable.min_len..=longest).rev().find_map(|len| {
                 let (value, tail) = text.split_at_checked(len)?;
                 let mut bindings = match_parts(rest, tail, period)?;
                 bindings.extend(

@@ -82,6 +82,14 @@ fn masks_only_the_words_that_vary() {
 }
 
 #[test]
+fn a_placeholder_is_not_a_generated_value() {
+    assert!(!accepts("hGk2Lm9xQz1a", "Zp0aWq8nBv7c", "pending"));
+    assert!(accepts("9f3a1c7e02bd", "41c0de77a9f3", "c0de77a9f3"));
+    assert!(!accepts(700_001, 810_001, 0));
+    assert!(accepts(700_001, 810_001, 4711));
+}
+
+#[test]
 fn compares_array_elements_beside_a_masked_one() {
     let events = |ids: &[u32]| json!(ids.iter().map(|id| json!({"id": id})).collect::<Vec<_>>());
     assert!(accepts(events(&[71]), events(&[82]), events(&[93])));
