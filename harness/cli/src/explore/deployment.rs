@@ -8,9 +8,9 @@ use std::time::{Duration, Instant, SystemTime};
 
 use rehearsal_checker::check::CheckResult;
 use rehearsal_checker::history::{Conclusion, Entry, Event};
-use rehearsal_core::ids::{Incarnation, MessageName};
+use rehearsal_core::ids::{DependencyName, Incarnation, MessageName};
 use rehearsal_engine::rehearsal::{
-    AnsweredCall, DependencyError, Environment, Plan, Reason, Rehearsal, RehearsalError,
+    AnsweredCall, DependencyError, Environment, Hit, Plan, Reason, Rehearsal, RehearsalError,
     RehearsalInfo, RejectionCause, Submission, SurveyedCall,
 };
 use rehearsal_manifest::Manifest;
@@ -264,14 +264,22 @@ impl Deployment {
         })
     }
 
-    /// Returns whether `process` is running, but its calls do not show that it still takes work.
-    pub(super) fn may_have_stopped_working(&self, process: &Incarnation) -> bool {
-        let since = self.last_activity();
+    /// Returns whether a process has survived a fault at a call to `dependency`, but its calls do
+    /// not show that it can still work.
+    pub(super) fn may_have_stopped_working(&self, hit: &Hit, dependency: &DependencyName) -> bool {
+        let (process, since) = (&hit.incarnation, self.last_activity());
         let (routine, calls, role) = (self.routine(), self.calls(), &process.role);
         calls.running.get(process).is_some_and(|own| {
             let waits_silently = !self.manifest().processes[role].consumes.is_empty()
                 && (self.is_pushed(process) || !routine.has_periodic_calls(role));
-            waits_silently || routine.missing_polls(role, own, since).next().is_some()
+            let is_connected = calls.answered.iter().any(|AnsweredCall { call, .. }| {
+                call.began > hit.at
+                    && call.incarnation == *process
+                    && call.normalized.dependency == *dependency
+            });
+            waits_silently
+                || !is_connected
+                || routine.missing_polls(role, own, since).next().is_some()
         })
     }
 

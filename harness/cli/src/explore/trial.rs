@@ -204,14 +204,17 @@ impl Trial<'_> {
         Ok(observed)
     }
 
-    /// Returns whether the state is correct, but the fault may have ended a consumer's loop without
-    /// ending its process.
+    /// Returns whether the state is correct, but the fault may have ended a consumer's loop or
+    /// connection without ending its process.
     fn needs_probe(&self, deployment: &Deployment, observed: &Observed) -> bool {
-        let mut hits = observed.hits.iter().flatten();
-        self.test.is_some_and(|test| !test.every)
-            && observed.unfinished.is_none()
+        let Some(test) = self.test.filter(|test| !test.every) else {
+            return false;
+        };
+        let mut hits = observed.hits.iter().flatten().zip(test.parts());
+        observed.unfinished.is_none()
             && observed.hits.iter().all(Option::is_some)
-            && hits.any(|hit| deployment.may_have_stopped_working(&hit.incarnation))
+            && hits
+                .any(|(hit, part)| deployment.may_have_stopped_working(hit, part.site.dependency()))
             && self.compare(observed).differences.is_empty()
     }
 
@@ -361,7 +364,8 @@ impl Trial<'_> {
             self.context.manifest(),
         );
         if observed.probed.is_some() && observed.unfinished.is_some() {
-            let reason = "the system recovered, but did not process the next message";
+            let reason = "the state was correct, but the next message was not processed; check that \
+                the consumer keeps running and reconnects after an error";
             findings.add(Mark::Stuck, reason);
         }
         // An API may reject the retry of a submission that it has already accepted.
