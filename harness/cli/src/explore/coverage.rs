@@ -72,6 +72,7 @@ impl Coverage {
             // One call receives the message and one deletes it. A table's rows are compared anyway.
             let has_effect = has_files
                 || after(ReplyKind::Data).any(|step| step.is_durable)
+                || after(ReplyKind::Empty).any(|step| step.is_durable)
                 || after(ReplyKind::Messages).count() > 2
                 || after(ReplyKind::Messages).any(|step| {
                     context

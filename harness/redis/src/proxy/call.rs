@@ -31,6 +31,8 @@ pub struct RedisReply {
     pub error: Option<String>,
     /// The changes that the call made to queues.
     pub effects: Vec<QueueEffect>,
+    /// Whether the call ran a script. A script's result does not show whether it wrote anything.
+    pub ran_script: bool,
 }
 
 impl RedisRequest {
@@ -56,8 +58,14 @@ impl RedisReply {
     /// Builds the reply to `request`. If a transaction was aborted because a key under `WATCH`
     /// changed, the reply has no results.
     pub(super) fn from_value(request: &RedisRequest, value: RespValue) -> Self {
+        let has_script = request.commands.iter().any(Command::is_script);
         if let Some(error) = value.error() {
-            return Self::failed(error);
+            // Redis does not undo the writes of a script that fails halfway.
+            let ran_script = has_script && !error.starts_with("NOSCRIPT");
+            return Self {
+                ran_script,
+                ..Self::failed(error)
+            };
         }
         let results = match value {
             RespValue::List(items) if request.transaction => items,
@@ -66,6 +74,7 @@ impl RedisReply {
         };
         Self {
             results,
+            ran_script: has_script,
             ..Self::default()
         }
     }
@@ -207,5 +216,9 @@ impl ProtocolResponse for RedisReply {
 
     fn effects(&self) -> &[QueueEffect] {
         &self.effects
+    }
+
+    fn ran_server_code(&self) -> bool {
+        self.ran_script
     }
 }
