@@ -24,7 +24,7 @@ use super::routine::{ProcessCalls, Routine};
 /// How often a deployment is checked while the explorer waits for it.
 pub(super) const TICK: Duration = Duration::from_millis(20);
 /// How long the client waits before it submits a rejected message again.
-const RETRY_DELAY: Duration = Duration::from_millis(100);
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// After this many starts of one instance, another start no longer extends the time limit.
 const MAX_STARTS: u32 = 5;
 /// A system that keeps making progress gets this multiple of `limits.idle`.

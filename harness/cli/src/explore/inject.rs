@@ -13,7 +13,7 @@ use rehearsal_engine::rehearsal::{AnsweredCall, ExpectedExit, Hit, Plan, Reason,
 use rehearsal_gherkin::Slot;
 use rehearsal_manifest::Manifest;
 
-use super::deployment::{Deployment, Rejection, TICK};
+use super::deployment::{Deployment, RETRY_DELAY, Rejection, TICK};
 use super::fault_kind::FaultKind;
 use super::point::{Phase, Site, TestCase};
 use super::routine::Routine;
@@ -211,7 +211,10 @@ impl Injector<'_> {
         };
         if matches!(test.site, Site::BeforeWorkload(_)) {
             restart().await?;
-            return self.submit(1, test.messages).await;
+            return match self.submit_after_restart().await? {
+                None => self.submit(2, test.messages).await,
+                rejection => Ok(rejection),
+            };
         }
         let rejection = self.submit(1, test.messages).await?;
         let is_done =
@@ -219,6 +222,20 @@ impl Injector<'_> {
         self.deployment.watch(is_done).await?;
         restart().await?;
         Ok(rejection)
+    }
+
+    /// Submits the first message. The restart may have removed its queue, so waits until a process
+    /// declares that queue again.
+    async fn submit_after_restart(&self) -> Result<Option<Rejection>, RehearsalError> {
+        let deadline = Instant::now() + self.deployment.manifest().limits.idle;
+        loop {
+            match self.deployment.submit(1).await {
+                Err(RehearsalError::Dependency(_)) if Instant::now() < deadline => {
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+                result => return result,
+            }
+        }
     }
 
     /// Returns the time without work after which a process counts as finished.
