@@ -10,6 +10,7 @@
 //! | `values` | templates, JSON paths, command lines and other value types |
 //! | `protocol`, `lookup` | protocol descriptions; finding IDs in message content |
 //! | `error` | every error that a manifest can have |
+//! | `presets` | descriptions of worker libraries, and their expansion into a manifest |
 //! | `reader` | typed access to YAML values, name lookup and error reporting |
 //! | `sections` | the types, keys and parsing code for each section of the manifest |
 //! | `manifest` | [`Manifest`], loading, and the checks that involve several sections |
@@ -21,6 +22,7 @@ mod keys;
 pub mod lookup;
 mod manifest;
 mod old_keys;
+pub mod presets;
 pub mod protocol;
 mod reader;
 mod reference;
@@ -42,7 +44,7 @@ pub use sections::command::{Command, RenderedCommand};
 pub use sections::consumption::Consumption;
 pub use sections::container::{Address, Container};
 pub use sections::dependencies::tls::{TlsOptions, Verification, read_certificates};
-pub use sections::dependencies::{Dependency, Provide};
+pub use sections::dependencies::{Dependency, Provide, UsedPreset};
 pub use sections::explore::Explore;
 pub use sections::findings::{Findings, Level};
 pub use sections::limits::Limits;

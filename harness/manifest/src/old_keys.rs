@@ -15,8 +15,6 @@ use crate::yaml::source::{Source, SourceLocation, Span};
 pub(crate) const MANIFEST: &[&str] = &[];
 /// The scope of a mutants file, which has the same format as `mutants.named`.
 pub(crate) const MUTANTS_FILE: &[&str] = &["mutants", "named"];
-/// The scope of a queue profile file, which has the same format as a dependency's `queues`.
-pub(crate) const QUEUE_PROFILES: &[&str] = &["dependencies", "*", "queues"];
 
 /// One use of an old key name or placeholder name.
 pub(crate) struct OldKey {
@@ -49,19 +47,6 @@ pub(crate) fn upgrade(root: &mut Node, scope: &[&str]) -> Vec<OldKey> {
     found.sort_by_key(|key| (key.span, key.rename.old, key.conflict.is_none()));
     found.dedup_by_key(|key| (key.span, key.rename.old));
     found
-}
-
-/// Returns `text` with each of `old_keys` replaced by its new name.
-pub(crate) fn upgrade_text(text: &str, old_keys: &[OldKey]) -> String {
-    let source = Source::new(text);
-    let mut upgraded = text.to_owned();
-    for OldKey { rename, span, .. } in old_keys.iter().rev() {
-        let span = source.narrow(*span, rename.old);
-        if source.slice(span) == rename.old {
-            upgraded.replace_range(span.offset..span.offset + span.length, rename.new);
-        }
-    }
-    upgraded
 }
 
 fn visit(node: &mut Node, path: &[&str], found: &mut Vec<OldKey>) {
@@ -244,28 +229,19 @@ mod tests {
         let write = |name, text: String| fs::write(directory.path().join(name), text).unwrap();
         let path = directory.path().join("rehearsal.yaml");
         let description = old_name("mutants.named.*", "description");
-        let in_flight = old_name("dependencies.*.queues.*", "in_flight");
-        let text = CURRENT
-            .replace("  named:", "  file: mutants.yaml\n  named:")
-            .replace("in_flight: status = 'taken'", "uses: queues.yaml#own");
+        let text = CURRENT.replace("  named:", "  file: mutants.yaml\n  named:");
         write("mutants.yaml", format!("late: {{ {description}: Late. }}"));
-        write("queues.yaml", format!("own: {{ {in_flight}: is_taken }}"));
 
         let manifest = load(&path, &text);
         let warnings = rename_warnings(&manifest);
-        assert_eq!(warnings.len(), 2, "{warnings:?}");
-        assert!(warnings[0].contains("queues.yaml:1:8: "), "{warnings:?}");
-        assert!(warnings[1].contains("mutants.yaml:1:9: "), "{warnings:?}");
-        assert!(format!("{:?}", manifest.dependencies).contains("is_taken"));
+        assert_eq!(warnings.len(), 1, "{warnings:?}");
+        assert!(warnings[0].contains("mutants.yaml:1:9: "), "{warnings:?}");
         let mutants = manifest.all_mutants().unwrap();
         assert_eq!(mutants["late"].description.as_deref(), Some("Late."));
 
         let both = format!("late: {{ {description}: a, description: b }}");
         write("mutants.yaml", both);
         assert!(manifest.all_mutants().is_err());
-        let both = format!("own: {{ {in_flight}: a, in_flight: b }}");
-        write("queues.yaml", both);
-        assert!(Manifest::parse(&path, &text).is_err());
     }
 
     #[test]
@@ -298,7 +274,7 @@ mod tests {
                 };
                 let scopes: &[_] = match &root.value {
                     Value::Table(_) if text.contains("version:") => &[MANIFEST],
-                    _ => &[MANIFEST, MUTANTS_FILE, QUEUE_PROFILES],
+                    _ => &[MANIFEST, MUTANTS_FILE],
                 };
                 if let Some(old) = scopes.iter().flat_map(|it| upgrade(&mut root, it)).next() {
                     panic!("{}", old.warning(path, &source));

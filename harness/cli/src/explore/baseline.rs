@@ -8,7 +8,7 @@ use std::time::Duration;
 use regex::Regex;
 use rehearsal_engine::rehearsal::AnsweredCall;
 use rehearsal_manifest::protocol::postgres::{PgConfig, TableQueue};
-use rehearsal_manifest::{Manifest, nearest};
+use rehearsal_manifest::{Dependency, Manifest, nearest, presets};
 
 use super::compare::{Comparison, DifferenceKind, Expected, Filter, State};
 use super::control::{Controls, FaultFree, Serial, longest_pause, run_serial};
@@ -169,30 +169,42 @@ fn orders(count: u32) -> Vec<Vec<u32>> {
     orders
 }
 
-/// Returns the bookkeeping of the tables that serve as queues. That is what a library's profile
-/// lists, and the columns that only the claim of a job writes.
+/// Returns the state in which worker libraries keep their own records. That is what their presets
+/// list, and the columns of a queue's table that only the claim of a job writes. A library is
+/// recognized from its calls if the manifest names none.
 fn queue_bookkeeping(manifest: &Manifest, calls: &[AnsweredCall]) -> BTreeSet<String> {
-    let databases = manifest.dependencies.iter();
-    let databases = databases.filter_map(|(name, it)| Some((name, it.config.get::<PgConfig>()?)));
-    let databases: Vec<_> = databases.collect();
+    let is_database = |it: &&Dependency| it.protocol.is_database();
+    let databases = manifest.dependencies.values().filter(is_database).count();
     let mut addresses = BTreeSet::new();
-    for (name, config) in &databases {
-        let prefix = match databases.len() {
-            1 => String::new(),
-            _ => format!("{name}:"),
+    for (name, dependency) in &manifest.dependencies {
+        let calls = || {
+            calls
+                .iter()
+                .filter(|it| it.call.normalized.dependency == *name)
         };
-        for queue in config.queues.values() {
+        let library = dependency.preset.as_ref().map(|it| it.library.clone());
+        let library = library.or_else(|| {
+            let signatures = calls().map(|it| &it.call.normalized.signature);
+            presets::recognize(dependency.protocol, &signatures.collect::<Vec<_>>())
+        });
+        let mut own = library.map(|it| it.bookkeeping()).unwrap_or_default();
+        let tables = dependency.config.get::<PgConfig>().into_iter();
+        for queue in tables.flat_map(|config| config.queues.values()) {
             let columns = |is_claim: bool| -> BTreeSet<String> {
-                let calls = calls.iter().filter(|call| (call.received > 0) == is_claim);
+                let calls = calls().filter(|call| (call.received > 0) == is_claim);
                 let texts = calls.map(|call| call.call.normalized.to_string());
                 texts.flat_map(|sql| updated_columns(&sql, queue)).collect()
             };
             let claimed = &columns(true) - &columns(false);
             let claimed = claimed.iter().filter(|it| !queue.waiting.contains(*it));
-            let claimed = claimed.map(|column| format!("{}.{column}", queue.table));
-            let all = claimed.chain(queue.bookkeeping.iter().cloned());
-            addresses.extend(all.map(|address| format!("{prefix}{address}")));
+            own.extend(claimed.map(|column| format!("{}.{column}", queue.table)));
         }
+        let prefix = match (dependency.protocol.is_database(), databases) {
+            (true, 1) => String::new(),
+            (true, _) => format!("{name}:"),
+            (false, _) => format!("{name}/"),
+        };
+        addresses.extend(own.iter().map(|address| format!("{prefix}{address}")));
     }
     addresses
 }

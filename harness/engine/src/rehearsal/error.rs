@@ -36,6 +36,9 @@ pub enum RehearsalError {
         dependency: DependencyName,
         reason: String,
     },
+    /// A process did not become ready, and a preset contradicts its calls.
+    #[error("{error}\n{mismatch}")]
+    Preset { error: Box<Self>, mismatch: String },
     #[error("cannot read the scratch directory: {0}")]
     Scratch(std::io::Error),
     #[error("cannot start a thread to run the scenario: {0}")]

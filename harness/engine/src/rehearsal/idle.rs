@@ -469,6 +469,8 @@ impl IdleWaiter {
                         visible: counts.visible,
                         in_flight: counts.in_flight,
                         delayed: counts.delayed,
+                        slow_recovery: (self.manifest.slow_recovery(name))
+                            .filter(|_| counts.in_flight > 0),
                     });
                 }
             }

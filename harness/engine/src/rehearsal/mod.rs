@@ -48,6 +48,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use indexmap::IndexSet;
 use nix::sys::signal::Signal;
 use rehearsal_checker::check::{CheckResult, Evidence, Ledger, check_with_ledger};
 use rehearsal_checker::history::{Conclusion, Event, History, SCHEMA};
@@ -235,7 +236,7 @@ impl Rehearsal {
         let mut rehearsal = Self::assemble(resources, plan, injector, forwarders);
         if let Err(error) = rehearsal.begin(plan).await {
             rehearsal.end().await;
-            return Err(error);
+            return Err(rehearsal.explain_start_error(error));
         }
         tracing::info!(scenario = %info.scenario, seed = info.seed, "rehearsal started");
         Ok(rehearsal)
@@ -426,6 +427,47 @@ impl Rehearsal {
         Ok(self.processes.heal_partition(role).await?)
     }
 
+    fn explain_start_error(&self, error: RehearsalError) -> RehearsalError {
+        match self.preset_mismatches().pop() {
+            Some(mismatch) => RehearsalError::Preset {
+                error: Box::new(error),
+                mismatch,
+            },
+            None => error,
+        }
+    }
+
+    /// Describes each preset that contradicts the calls. A fault can keep a process from making its
+    /// usual calls, so only the calls of a rehearsal without faults count.
+    fn preset_mismatches(&self) -> Vec<String> {
+        let dependencies = self.manifest.dependencies.iter();
+        let with_preset = dependencies.filter(|(_, it)| it.preset.is_some());
+        let mismatch = |name: &DependencyName| {
+            self.coordinator.history().read(|entries| {
+                let (mut calls, mut has_consumer) = (IndexSet::new(), false);
+                for entry in entries {
+                    match &entry.event {
+                        Event::Triggered { .. } => return None,
+                        Event::Called {
+                            caller,
+                            normalized: Some(call),
+                            ..
+                        } if call.dependency == *name => {
+                            calls.insert(&call.signature);
+                            let role = caller.incarnation().map(|it| &it.role);
+                            let process = role.and_then(|it| self.manifest.processes.get(it));
+                            has_consumer |= process.is_some_and(|it| !it.consumes.is_empty());
+                        }
+                        _ => {}
+                    }
+                }
+                let calls = Vec::from_iter(calls);
+                has_consumer.then(|| self.manifest.preset_mismatch(name, &calls))?
+            })
+        };
+        with_preset.filter_map(|(name, _)| mismatch(name)).collect()
+    }
+
     /// Kills every process, waits for their connections to close, and removes the rehearsal's
     /// resources. Cleanup errors are recorded in the history.
     pub async fn end(&mut self) {
@@ -438,7 +480,8 @@ impl Rehearsal {
         self.coordinator.messages().report_unresolved_faults();
         self.audit.record_bypasses().await;
         self.audit.record_undeclared_queues();
-        for reason in self.dependencies.release().await {
+        let mismatches = self.preset_mismatches().into_iter();
+        for reason in mismatches.chain(self.dependencies.release().await) {
             self.coordinator
                 .history()
                 .append(Event::HarnessError { reason });

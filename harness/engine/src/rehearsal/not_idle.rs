@@ -72,6 +72,8 @@ pub enum Reason {
         visible: i64,
         in_flight: i64,
         delayed: i64,
+        /// Explains that the system recovers messages in flight only after the time limit.
+        slow_recovery: Option<String>,
     },
     /// A queue is not empty and has no known consumer.
     Unconsumed {
@@ -103,8 +105,11 @@ impl Reason {
     /// Returns whether the system has scheduled the work for a later time. A job that has just
     /// become due also counts, because a scheduler checks for such jobs only at intervals.
     pub fn is_scheduled(&self) -> bool {
-        matches!(self, Self::Stored { work, .. }
-            if work.due_in_seconds.is_some_and(|seconds| seconds > -MAX_OVERDUE_SECONDS))
+        match self {
+            Self::Stored { work, .. } => work.due_in_seconds > Some(-MAX_OVERDUE_SECONDS),
+            Self::Queue { slow_recovery, .. } => slow_recovery.is_some(),
+            _ => false,
+        }
     }
 
     /// Returns whether the reason suggests a mistake in the manifest. This is the case if the
@@ -172,11 +177,13 @@ impl fmt::Display for Reason {
                 visible,
                 in_flight,
                 delayed,
+                slow_recovery,
             } => write!(
                 f,
                 "{dependency}/{queue} is not empty ({visible} visible, {in_flight} in flight, \
                  {delayed} delayed)"
-            ),
+            )
+            .and_then(|()| slow_recovery.iter().try_for_each(|it| write!(f, "; {it}"))),
             Self::Unconsumed {
                 dependency,
                 queue,

@@ -2,6 +2,7 @@
 
 use super::problem::{Expected, TOO_LARGE, yaml_message};
 use crate::protocol::Protocol;
+use crate::suggestion::any_of;
 use crate::values::command_line::CommandLineError;
 use crate::values::noun::Noun;
 use crate::values::pipeline::{DECODERS, PipelineError};
@@ -130,6 +131,16 @@ pub(crate) fn for_unknown_name(noun: Noun, nearest: Option<&str>, known: &[Strin
         return format!("no {noun} is defined in the manifest; add one");
     }
     suggest(nearest, known, "expected one of")
+}
+
+pub(crate) fn for_unknown_preset(nearest: Option<&str>, known: &[&str]) -> String {
+    match nearest {
+        Some(nearest) => format!("did you mean `{nearest}`?"),
+        None => format!(
+            "use {}, or the path of your own `.yaml` file",
+            any_of(known)
+        ),
+    }
 }
 
 pub(crate) fn for_invalid_name(allows_spaces: bool) -> &'static str {

@@ -259,9 +259,31 @@ pub enum ManifestErrorKind {
     #[error("invalid condition `{written}`: expected `COLUMN = VALUE`")]
     #[diagnostic(help("use a condition such as `status = succeeded`"))]
     Becomes { written: String },
-    #[error("cannot load queue profile `{uses}`: {reason}")]
-    #[diagnostic(help("use the name of a built-in profile, or `FILE#NAME` for your own"))]
-    QueueProfile { uses: String, reason: String },
+    #[error("unknown preset `{name}`")]
+    #[diagnostic(help("{}", help::for_unknown_preset(nearest.as_deref(), known)))]
+    UnknownPreset {
+        name: String,
+        nearest: Option<String>,
+        known: Vec<&'static str>,
+    },
+    #[error("cannot load the preset `{path}`: {reason}")]
+    #[diagnostic(help(
+        "the path is relative to the manifest; see docs/reference/presets.md for the format"
+    ))]
+    PresetFile { path: String, reason: String },
+    #[error("the preset `{preset}` does not support `protocol: {protocol}`")]
+    #[diagnostic(help("move `uses` to a dependency whose protocol is {}", any_of(supported)))]
+    PresetProtocol {
+        preset: String,
+        protocol: &'static str,
+        supported: Vec<&'static str>,
+    },
+    #[error("the preset `{preset}` treats the library's whole table as one queue")]
+    #[diagnostic(help("list at most one of the library's queues under `queues`"))]
+    PresetQueues { preset: String },
+    #[error("the preset `{preset}` has no queue `{part}`")]
+    #[diagnostic(help("set `uses: {preset}` on the dependency to declare all of its queues"))]
+    PresetPart { preset: String, part: String },
     #[error("`provide: {provide}` is not supported for {protocol} dependencies")]
     #[diagnostic(help("use {}", any_of(protocol.syntax().provide_values)))]
     UnsupportedProvide {
@@ -321,7 +343,10 @@ pub enum ManifestErrorKind {
     #[diagnostic(help("add `listens: true` to `{process}`, or use another process"))]
     NotListening { key_path: String, process: String },
     #[error("invalid queue reference `{written}`")]
-    #[diagnostic(help("use the form `DEPENDENCY/QUEUE`, such as `queue/jobs`"))]
+    #[diagnostic(help(
+        "use the form `DEPENDENCY/QUEUE`, such as `queue/jobs`; `consumes` can also name a \
+         dependency that has queues"
+    ))]
     Consumes { written: String },
     #[error("the Redis key pattern `{written}` does not contain an ID")]
     #[diagnostic(help("{}", "mark the position of the ID with `{job}` or `{message}`"))]

@@ -1,5 +1,6 @@
 //! Declares the top-level keys and builds a validated [`Manifest`] from a file.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use indexmap::IndexMap;
@@ -11,7 +12,6 @@ use super::warnings::{subscriber_mismatches, unverified_totals, warnings};
 use crate::error::problem::{ManifestErrorKind, ManifestProblem};
 use crate::error::{InvalidManifest, ManifestError};
 use crate::keys::keys;
-use crate::old_keys;
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
@@ -38,6 +38,7 @@ use crate::sections::totals::{
 };
 use crate::yaml::node::{Node, Value};
 use crate::yaml::source::Source;
+use crate::{old_keys, presets};
 
 pub(super) fn read_mutants_file(
     path: &Path,
@@ -371,7 +372,20 @@ pub(super) fn read_file<T>(
         Some(parent) if !parent.as_os_str().is_empty() => parent.to_owned(),
         _ => PathBuf::from("."),
     };
+    let libraries = match scope {
+        // The other sections would only report the queues that a broken preset did not declare.
+        old_keys::MANIFEST => presets::expand(&mut file, &root).map_err(|problems| {
+            let problems = problems.into_iter().map(|(span, kind)| ManifestProblem {
+                location: source.locate(span),
+                kind: *kind,
+                conflict: None,
+            });
+            invalid(problems.collect())
+        })?,
+        _ => BTreeMap::new(),
+    };
     let mut cx = Context::new(&source, root, declared_names(&file), has_build(&file));
+    cx.libraries = libraries;
     for key in old_keys {
         if let Some(conflict) = key.conflict {
             let (old, new) = (key.rename.old, key.rename.new);
@@ -391,8 +405,6 @@ pub(super) fn read_file<T>(
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
     use crate::Mutants;
 

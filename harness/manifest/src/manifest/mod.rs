@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::{DependencyName, RoleName, StageName};
+use rehearsal_core::normalized::Signature;
 use rehearsal_core::redact::Redactor;
 use rehearsal_core::text::short_list;
 use rehearsal_core::url::match_path;
@@ -19,6 +20,7 @@ use self::load::{read_file, read_manifest, read_mutants_file};
 use crate::error::problem::ManifestProblem;
 use crate::error::{InvalidManifest, ManifestError};
 use crate::old_keys;
+use crate::presets::{self, Library};
 use crate::protocol::http::{HTTP, Route};
 use crate::protocol::{Protocol, ReceiveMode};
 use crate::reader::query::{Query, QueryError};
@@ -26,7 +28,7 @@ use crate::sections::attempts::Attempts;
 use crate::sections::background::Background;
 use crate::sections::command::Command;
 use crate::sections::consumption::Consumption;
-use crate::sections::dependencies::{Dependency, Provide};
+use crate::sections::dependencies::{Dependency, Provide, UsedPreset};
 use crate::sections::explore::Explore;
 use crate::sections::findings::Findings;
 use crate::sections::limits::Limits;
@@ -333,6 +335,56 @@ impl Manifest {
         })
     }
 
+    /// If the system recovers the jobs of `dependency` too late for `limits.idle`, says so and
+    /// explains how to shorten that time.
+    pub fn slow_recovery(&self, dependency: &DependencyName) -> Option<String> {
+        let declared = self.dependencies.get(dependency)?;
+        let time = declared.recovery.filter(|it| *it > self.limits.idle)?;
+        let library = declared.preset.as_ref().map(|it| &it.library);
+        let name = library.map_or("the system", |it| &it.preset.library);
+        let shorten = library.and_then(Library::shorten);
+        Some(format!(
+            "{name} recovers a job after {time:?}; {}, and set `dependencies.{dependency}.recovery` \
+             to the new time",
+            shorten.unwrap_or("shorten its timer")
+        ))
+    }
+
+    /// Describes how the calls to `dependency` contradict its preset, if they do.
+    pub fn preset_mismatch(
+        &self,
+        dependency: &DependencyName,
+        calls: &[&Signature],
+    ) -> Option<String> {
+        let declared = self.dependencies.get(dependency)?;
+        let UsedPreset { library, line } = declared.preset.as_ref()?;
+        let place = format!(
+            "`uses: {}` ({}:{line})",
+            library.preset.name,
+            self.path.display()
+        );
+        if library.matches(calls) {
+            let used = library.queues_in(calls);
+            let is_declared = |queue: &String| declared.config.queues().contains(&queue);
+            let entries: Vec<String> = used.iter().map(|it| format!("{it}: {{}}")).collect();
+            return (!used.is_empty() && !used.iter().any(is_declared) && library.is_default())
+                .then(|| {
+                    format!(
+                        "{place} declares the default queue, but the system uses others; add \
+                         `queues: {{ {} }}` to `{dependency}`",
+                        entries.join(", ")
+                    )
+                });
+        }
+        let fix = match presets::recognize(declared.protocol, calls) {
+            Some(other) => format!("they match `uses: {}`", other.preset.name),
+            None => "remove `uses`, and describe the queues under `queues`".to_owned(),
+        };
+        Some(format!(
+            "the calls to `{dependency}` do not match {place}; {fix}"
+        ))
+    }
+
     /// Returns a hint for a call to `dependency` that could not be correlated with a message.
     pub fn correlation_hint(&self, dependency: &DependencyName) -> String {
         if self.messages.correlate.contains_key(dependency) {
@@ -341,7 +393,10 @@ impl Manifest {
                  selector that matches this call, or include the ID in the call"
             )
         } else {
-            format!("set `messages.correlate.{dependency}` to the location of the job ID")
+            format!(
+                "the call has no ID of a message, and no value that appeared with one; include \
+                 the job ID in the call, or set `messages.correlate.{dependency}`"
+            )
         }
     }
 

@@ -1,7 +1,7 @@
 //! The state that is shared while a manifest is read: the declared names, the errors so far and the
 //! manifest's directory.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use indexmap::{IndexMap, IndexSet};
@@ -10,6 +10,7 @@ use super::placeholders::Placeholders;
 use super::query::Query;
 use super::tls::check_text;
 use crate::error::problem::{ManifestErrorKind, ManifestProblem};
+use crate::presets::Library;
 use crate::protocol::Protocol;
 use crate::suggestion::nearest;
 use crate::values::noun::Noun;
@@ -37,6 +38,8 @@ pub(crate) struct Context<'n> {
     /// Whether the manifest has build commands. If so, a missing program is not an error, because
     /// the build may create it.
     pub(crate) has_build: bool,
+    /// The library of each dependency that uses a preset, with the span of `uses`.
+    pub(crate) libraries: BTreeMap<String, (Library, Span)>,
 }
 
 /// The names that a manifest declares.
@@ -99,6 +102,7 @@ impl<'n> Context<'n> {
             used_placeholders: BTreeSet::new(),
             queues_without_insert: BTreeSet::new(),
             has_build,
+            libraries: BTreeMap::new(),
         }
     }
 

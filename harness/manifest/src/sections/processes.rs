@@ -143,7 +143,8 @@ keys! {
         default: Literal("always"),
         example: "{ after: 500ms }",
     }
-    /// The queue that the process receives from, as `dependency/queue`, or a list of queues. If the
+    /// The queue that the process receives from, as `dependency/queue`, or a list of queues. The
+    /// name of a dependency stands for all of its queues, except for dead-letter queues. If the
     /// process only ever polls a different queue, the verdict is `error`.
     CONSUMES("consumes") {
         shape: AnyOf(&[Text, List(&Text)]),

@@ -71,6 +71,31 @@ impl Node {
         self.key.unwrap_or(self.span)
     }
 
+    /// Returns the value if it is a string.
+    pub(crate) fn text(&self) -> Option<&str> {
+        match &self.value {
+            Value::Text(text) => Some(text),
+            _ => None,
+        }
+    }
+
+    /// Returns the value of a key, if this is a mapping.
+    pub(crate) fn child(&self, name: &str) -> Option<&Self> {
+        let Value::Table(entries) = &self.value else {
+            return None;
+        };
+        let entry = entries.iter().find(|(key, _)| key.text() == Some(name));
+        entry.map(|(_, value)| value)
+    }
+
+    pub(crate) fn child_mut(&mut self, name: &str) -> Option<&mut Self> {
+        let Value::Table(entries) = &mut self.value else {
+            return None;
+        };
+        let entry = entries.iter_mut().find(|(key, _)| key.text() == Some(name));
+        entry.map(|(_, value)| value)
+    }
+
     pub(crate) fn kind(&self) -> ValueKind {
         match self.value {
             Value::Null => ValueKind::Null,

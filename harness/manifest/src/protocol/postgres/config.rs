@@ -61,8 +61,6 @@ pub struct TableQueue {
     /// The statement that makes a row available again after its worker exits. `$1` is the row ID as
     /// text.
     pub expire: Option<String>,
-    /// The tables and columns in which the queue's library records attempts and statistics.
-    pub bookkeeping: Vec<String>,
     /// The name of this queue's dead-letter queue, as written in the manifest.
     pub dead_letter: Option<String>,
     /// Whether the queue is marked `consumed: false`.

@@ -9,6 +9,7 @@ pub(crate) mod tls;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::{DependencyName, RoleName};
@@ -22,6 +23,7 @@ use self::tls::{TlsOptions, read_tls};
 use super::container::read_plain_environment;
 use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
+use crate::presets::Library;
 use crate::protocol::amqp::AMQP;
 use crate::protocol::http::{HTTP, HttpConfig, Route};
 use crate::protocol::postgres::POSTGRES;
@@ -47,6 +49,17 @@ pub struct Dependency {
     /// address.
     pub allow_external: bool,
     pub tls: TlsOptions,
+    pub preset: Option<UsedPreset>,
+    /// How long the system takes to run an interrupted or failed job again.
+    pub recovery: Option<Duration>,
+}
+
+/// The preset that a dependency names with `uses`.
+#[derive(Clone, Debug)]
+pub struct UsedPreset {
+    pub library: Library,
+    /// The line of `uses` in the manifest.
+    pub line: usize,
 }
 
 impl Dependency {
@@ -201,6 +214,14 @@ keys! {
         default: Described("the region in an AWS `url`; otherwise requests are not signed again"),
         example: "eu-central-1",
     }
+    /// The preset of the worker library that uses this dependency, or the path of your own preset.
+    /// It declares the library's default queue, or the queues that you name under `queues`
+    /// (docs/reference/presets.md).
+    USES("uses") { shape: Text, default: Described("none"), example: "celery" }
+    /// How long your system takes to run an interrupted or failed job again. Set this if you have
+    /// changed the library's timers. Up to two minutes, it increases the default `limits`. If it
+    /// exceeds `limits.idle`, a job that stays in flight is `inconclusive` instead of stuck.
+    RECOVERY("recovery") { shape: Duration, default: Described("the preset's value"), example: "5s" }
     /// The dependency's queues, by name. SQS queues are created for each rehearsal. See `SQS
     /// queue`, `Redis queue`, `RabbitMQ queue` or `PostgreSQL queue`.
     QUEUES("queues") {
@@ -211,7 +232,7 @@ keys! {
             Table(TableQueueKeys::ALL),
             Null,
         ])),
-        default: Described("required for SQS"),
+        default: Described("the preset's default queue; otherwise required for SQS"),
         example: "{ orders: {} }",
     }
     /// For HTTP: the expected requests and their replies. If a request matches no route, a stub
@@ -270,7 +291,19 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
         .and_then(|provide| read_tls(cx, &table, protocol, provide));
     reject_other_protocol_keys(cx, &table, protocol);
     let config = read_config(cx, &table, protocol, written);
+    let uses = table.text(cx, DependencyKeys::USES);
+    let preset = cx.libraries.remove(name).map(|(library, span)| UsedPreset {
+        library,
+        line: cx.source.locate(span).line,
+    });
+    let recovery = match table.get(DependencyKeys::RECOVERY) {
+        Some(_) => table.duration(cx, DependencyKeys::RECOVERY).map(Some),
+        None => Some(preset.as_ref().and_then(|it| it.library.recovery())),
+    };
+    uses?;
     Some(Dependency {
+        preset,
+        recovery: recovery?,
         protocol,
         config: config?,
         provide: provide?,
@@ -287,7 +320,7 @@ fn reject_other_protocol_keys<'n>(
     if !protocol.has_queues() {
         table.reject(
             cx,
-            &[DependencyKeys::QUEUES],
+            &[DependencyKeys::QUEUES, DependencyKeys::RECOVERY],
             "a dependency with `protocol: sqs`, `redis`, `amqp` or `postgres`",
         );
     }

@@ -1,0 +1,5 @@
+library: aio-pika
+default_queue: jobs
+amqp:
+  queues:
+    "{queue}": {}

@@ -1,0 +1,26 @@
+library: BullMQ
+default_queue: default
+redis:
+  queues:
+    "{queue}": { list: "bull:{queue}:wait", processing: "bull:{queue}:active", dead_letter: "{queue}-failed" }
+    "{queue}-delayed": { sorted_set: "bull:{queue}:delayed" }
+    "{queue}-failed": { sorted_set: "bull:{queue}:failed" }
+  bookkeeping:
+    - bull:{queue}:events
+    - bull:{queue}:marker
+    - bull:{queue}:meta
+    - bull:{queue}:metrics*
+    - bull:{queue}:pc
+    - bull:{queue}:stalled*
+    # These fields of a job count its attempts and record its last error.
+    - bull:{queue}:*.atm
+    - bull:{queue}:*.ats
+    - bull:{queue}:*.attemptsMade
+    - bull:{queue}:*.delay
+    - bull:{queue}:*.failedReason
+    - bull:{queue}:*.stacktrace
+    - bull:{queue}:*.stalledCounter
+    - bull:{queue}:*.stc
+  signs: [" bull:"]
+  recovery: 60s
+  shorten: set the worker's options `lockDuration` and `stalledInterval`

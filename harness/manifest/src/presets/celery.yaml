@@ -1,0 +1,16 @@
+library: Celery
+commands: [celery]
+default_queue: celery
+redis:
+  queues:
+    "{queue}": { list: "{queue}", processing: unacked }
+  bookkeeping: [_kombu.binding.*, unacked_index, unacked_mutex]
+  signs: [" _kombu.binding.", " unacked_index"]
+  recovery: 1h
+  shorten: set `visibility_timeout` in `broker_transport_options`
+amqp:
+  queues:
+    "{queue}": {}
+sqs:
+  queues:
+    "{queue}": {}

@@ -1,0 +1,17 @@
+# The queue's name is the name of the cluster.
+library: Django Q2
+commands: [qcluster]
+default_queue: default
+postgres:
+  default_queue: jobs
+  queues:
+    "{queue}": { table: django_q_ormq, waiting: lock <= now(), in_flight: lock > now(), claim: lock }
+  bookkeeping: [django_q_task.attempt_count]
+  signs: [django_q_ormq]
+  recovery: 60s
+  shorten: set `retry` and `timeout` in `Q_CLUSTER`
+redis:
+  queues:
+    "{queue}": { list: "django_q:{queue}:q" }
+  bookkeeping: ["django_q:{queue}:cluster*"]
+  signs: [" django_q:"]

@@ -1,0 +1,21 @@
+library: Dramatiq
+commands: [dramatiq]
+default_queue: default
+redis:
+  queues:
+    "{queue}": { list: "dramatiq:{queue}", processing: "dramatiq:__acks__.*.{queue}", dead_letter: "{queue}-dead" }
+    "{queue}-delayed": { list: "dramatiq:{queue}.DQ", processing: "dramatiq:__acks__.*.{queue}.DQ" }
+    "{queue}-dead": { sorted_set: "dramatiq:{queue}.XQ" }
+  bookkeeping: ["dramatiq:__heartbeats__"]
+  signs: ["EVALSHA dramatiq", "EVAL dramatiq"]
+  recovery: 1h
+  shorten: pass a small `heartbeat_timeout` and `maintenance_chance=1_000_000` to `RedisBroker`
+amqp:
+  queues:
+    "{queue}": { dead_letter: "{queue}-dead" }
+    "{queue}-delayed": { name: "{queue}.DQ" }
+    "{queue}-dead": { name: "{queue}.XQ" }
+  signs: [.DQ, -delayed]
+sqs:
+  queues:
+    "{queue}": {}

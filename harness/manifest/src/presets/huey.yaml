@@ -1,0 +1,8 @@
+# The queue's name is the name of the `Huey` instance. huey deletes a task when it delivers it.
+library: huey
+commands: [huey_consumer, huey_consumer.py, run_huey]
+default_queue: huey
+redis:
+  queues:
+    "{queue}": { list: "huey.redis.{queue}" }
+  signs: [" huey."]

@@ -1,0 +1,27 @@
+# With Redis, set `REDIS_PREFIX` to an empty string, so that the keys have these names.
+library: Laravel
+commands: ["queue:work", "queue:listen", artisan horizon]
+default_queue: default
+redis:
+  queues:
+    "{queue}": { list: "queues:{queue}", processing: "queues:{queue}:reserved" }
+    "{queue}-delayed": { sorted_set: "queues:{queue}:delayed" }
+  bookkeeping: ["queues:{queue}:notify"]
+  signs: ["queues:"]
+  recovery: 90s
+  shorten: set `retry_after` in `config/queue.php`
+postgres:
+  queues:
+    "{queue}":
+      table: jobs
+      where: queue = '{queue}'
+      waiting: reserved_at is null
+      in_flight: reserved_at is not null
+      due: available_at <= extract(epoch from now())
+      claim: attempts
+  signs: [reserved_at]
+  recovery: 90s
+  shorten: set `retry_after` in `config/queue.php`
+sqs:
+  queues:
+    "{queue}": {}

@@ -1,0 +1,327 @@
+//! Presets describe how a worker library uses a broker or a database.
+//!
+//! A preset is a YAML file. A dependency names one with `uses`, and [`expand`] then adds the
+//! library's queues to the manifest before it is validated.
+
+mod expand;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use indexmap::IndexMap;
+use rehearsal_core::normalized::Signature;
+use serde::{Deserialize, Deserializer};
+use serde_json::{Map, Value};
+
+pub(crate) use self::expand::expand;
+use crate::error::problem::ManifestErrorKind;
+use crate::protocol::Protocol;
+use crate::suggestion::nearest;
+
+/// Stands for the name of one of the library's queues.
+const QUEUE: &str = "{queue}";
+/// A bookkeeping entry must start with this many literal characters, so that it cannot cover the
+/// application's own state.
+const MIN_LITERAL_LEN: usize = 3;
+
+macro_rules! files {
+    ($($name:literal),*) => { [$(($name, include_str!(concat!($name, ".yaml")))),*] };
+}
+
+static BUILT_IN: LazyLock<Vec<Preset>> = LazyLock::new(|| {
+    let files = files![
+        "aio-pika",
+        "arq",
+        "bullmq",
+        "celery",
+        "delayed-job",
+        "django-q2",
+        "dramatiq",
+        "graphile-worker",
+        "huey",
+        "laravel",
+        "pgmq",
+        "pgqueuer",
+        "procrastinate",
+        "pyqs",
+        "rq",
+        "saq",
+        "sidekiq",
+        "sqs-workers",
+        "symfony-messenger",
+        "taskiq"
+    ];
+    let parse = |(name, text)| Preset::parse(name, text).expect("built-in presets are valid");
+    files.map(parse).into()
+});
+
+/// The description of one worker library.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Preset {
+    /// The value of `uses` that selects this preset.
+    #[serde(skip)]
+    pub name: String,
+    /// The library's name, for messages.
+    pub library: String,
+    /// The words that show that a command line starts one of the library's workers.
+    #[serde(default)]
+    pub commands: Vec<String>,
+    default_queue: String,
+    redis: Option<Transport>,
+    postgres: Option<Transport>,
+    amqp: Option<Transport>,
+    sqs: Option<Transport>,
+}
+
+/// How a library uses one protocol.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Transport {
+    default_queue: Option<String>,
+    /// The manifest's queues for one of the library's queues. [`QUEUE`] is the main one.
+    queues: IndexMap<String, Map<String, Value>>,
+    #[serde(default)]
+    bookkeeping: Vec<String>,
+    /// Texts of which at least one occurs in the library's normalized calls.
+    #[serde(default)]
+    signs: Vec<String>,
+    #[serde(default, deserialize_with = "duration")]
+    recovery: Option<Duration>,
+    shorten: Option<String>,
+}
+
+/// A preset as one dependency uses it.
+#[derive(Clone, Debug)]
+pub struct Library {
+    pub preset: Preset,
+    transport: Transport,
+    /// The library's names of the queues.
+    pub queues: Vec<String>,
+}
+
+/// Returns the presets that `uses` accepts by name.
+pub fn built_in() -> &'static [Preset] {
+    &BUILT_IN
+}
+
+/// Returns the built-in library that made these calls to a dependency, with the queues that the
+/// calls show.
+pub fn recognize(protocol: &dyn Protocol, calls: &[&Signature]) -> Option<Library> {
+    let texts: BTreeSet<String> = calls.iter().map(ToString::to_string).collect();
+    let libraries = built_in().iter();
+    let libraries = libraries.filter_map(|preset| preset.library_for(protocol.key()));
+    let mut library = libraries.into_iter().find(|it| it.has_sign_in(&texts))?;
+    let queues = library.queues_in(calls);
+    if !queues.is_empty() {
+        library.queues = queues;
+    }
+    Some(library)
+}
+
+/// Loads the preset that `uses` names. A file's path is relative to `root`.
+fn load(uses: &str, root: &Path) -> Result<Preset, ManifestErrorKind> {
+    if is_file(uses) {
+        let text = rehearsal_core::text::read(&root.join(uses));
+        let preset = text.map_err(|error| error.to_string());
+        return preset
+            .and_then(|text| Preset::parse(uses, &text))
+            .map_err(|reason| ManifestErrorKind::PresetFile {
+                path: uses.to_owned(),
+                reason,
+            });
+    }
+    let names = || built_in().iter().map(|preset| preset.name.as_str());
+    let name = uses.replace('_', "-");
+    let found = built_in().iter().find(|preset| preset.name == name);
+    found
+        .cloned()
+        .ok_or_else(|| ManifestErrorKind::UnknownPreset {
+            name: uses.to_owned(),
+            nearest: nearest(uses, names()),
+            known: names().collect(),
+        })
+}
+
+fn is_file(uses: &str) -> bool {
+    let extension = Path::new(uses).extension();
+    extension.is_some_and(|it| it == "yaml" || it == "yml")
+}
+
+impl Preset {
+    fn parse(name: &str, text: &str) -> Result<Self, String> {
+        let options = serde_yaml::options! { with_snippet: false };
+        let preset = serde_yaml::from_str_with_options::<Self>(text, options);
+        let mut preset = preset.map_err(|error| error.to_string())?;
+        name.clone_into(&mut preset.name);
+        for (protocol, transport) in preset.transports() {
+            if !transport.queues.contains_key(QUEUE) {
+                return Err(format!("`{protocol}.queues` has no entry `\"{QUEUE}\"`"));
+            }
+            let is_broad =
+                |it: &&String| it.find(['*', '{']).is_some_and(|at| at < MIN_LITERAL_LEN);
+            if let Some(entry) = transport.bookkeeping.iter().find(is_broad) {
+                return Err(format!(
+                    "the bookkeeping entry `{entry}` could hide the application's own state; \
+                     start it with the library's prefix"
+                ));
+            }
+        }
+        Ok(preset)
+    }
+
+    fn transports(&self) -> impl Iterator<Item = (&'static str, &Transport)> {
+        let all = [
+            ("redis", &self.redis),
+            ("amqp", &self.amqp),
+            ("sqs", &self.sqs),
+            ("postgres", &self.postgres),
+        ];
+        let all = all.into_iter();
+        all.filter_map(|(protocol, transport)| Some((protocol, transport.as_ref()?)))
+    }
+
+    /// Returns the protocols over which the library can work, such as `redis`.
+    pub fn protocols(&self) -> Vec<&'static str> {
+        self.transports().map(|(protocol, _)| protocol).collect()
+    }
+
+    /// Returns the library with its default queue, if it supports `protocol`.
+    pub fn library_for(&self, protocol: &str) -> Option<Library> {
+        let (_, transport) = self.transports().find(|(key, _)| *key == protocol)?;
+        let queue = transport.default_queue.as_ref();
+        Some(Library {
+            preset: self.clone(),
+            transport: transport.clone(),
+            queues: vec![queue.unwrap_or(&self.default_queue).clone()],
+        })
+    }
+}
+
+impl Library {
+    /// Returns the tables, columns or Redis keys in which the library keeps its own records.
+    pub fn bookkeeping(&self) -> BTreeSet<String> {
+        let entries = self.transport.bookkeeping.iter();
+        let for_each_queue = |entry: &String| -> Vec<String> {
+            let queues = self.queues.iter();
+            queues.map(|queue| entry.replace(QUEUE, queue)).collect()
+        };
+        entries.flat_map(for_each_queue).collect()
+    }
+
+    /// Returns how long the library takes by default to run a job again.
+    pub fn recovery(&self) -> Option<Duration> {
+        self.transport.recovery
+    }
+
+    /// Returns the instruction that shortens [`Self::recovery`].
+    pub fn shorten(&self) -> Option<&str> {
+        self.transport.shorten.as_deref()
+    }
+
+    /// Returns whether the only queue is the library's default queue.
+    pub fn is_default(&self) -> bool {
+        let default = self.transport.default_queue.as_ref();
+        self.queues == [default.unwrap_or(&self.preset.default_queue).as_str()]
+    }
+
+    /// Returns whether all of the library's queues are the same rows of one table.
+    pub fn has_one_queue(&self) -> bool {
+        let main = &self.transport.queues[QUEUE];
+        let mut values = main.iter().filter(|(key, _)| *key != "dead_letter");
+        main.contains_key("table") && !values.any(|(_, value)| value.to_string().contains(QUEUE))
+    }
+
+    /// Returns whether these calls can come from the library. Any calls can if its preset has no
+    /// signs.
+    pub fn matches(&self, calls: &[&Signature]) -> bool {
+        let texts = calls.iter().map(ToString::to_string).collect();
+        let is_own = |queue: &String| self.queues.contains(queue);
+        self.transport.signs.is_empty()
+            || self.has_sign_in(&texts)
+            || self.queues_in(calls).iter().any(is_own)
+    }
+
+    fn has_sign_in(&self, calls: &BTreeSet<String>) -> bool {
+        let mut signs = self.transport.signs.iter();
+        signs.any(|sign| calls.iter().any(|call| call.contains(sign)))
+    }
+
+    /// Returns the names of the library's queues that these calls use.
+    pub fn queues_in(&self, calls: &[&Signature]) -> Vec<String> {
+        const QUEUE_COMMANDS: [&str; 6] = ["POP", "MOVE", "PUSH", "XREAD", "ZRANGE", "EVAL"];
+        let main = &self.transport.queues[QUEUE];
+        let key = ["list", "stream", "sorted_set"].map(|kind| main.get(kind)?.as_str());
+        let key = key.into_iter().flatten().next().unwrap_or(QUEUE);
+        let (prefix, suffix) = key.split_once(QUEUE).unwrap_or((key, ""));
+        let mut keys: Vec<&str> = Vec::new();
+        for call in calls {
+            match call {
+                Signature::Commands(commands) => {
+                    for mut words in commands.iter().map(|command| command.split(' ')) {
+                        let name = words.next().unwrap_or_default();
+                        // Without a prefix, any list would pass for a queue, so require a consumer.
+                        let commands = match prefix {
+                            "" => &["BRPOP", "BLPOP", "XREADGROUP"][..],
+                            _ => &QUEUE_COMMANDS,
+                        };
+                        if commands.iter().any(|part| name.contains(part)) {
+                            keys.extend(words);
+                        }
+                    }
+                }
+                Signature::Action { action, queue } if action == "basic.consume" => {
+                    keys.extend(queue.as_deref());
+                }
+                _ => {}
+            }
+        }
+        let names = keys.into_iter();
+        let names = names.filter_map(|key| key.strip_prefix(prefix)?.strip_suffix(suffix));
+        let names: BTreeSet<&str> = names.filter(|name| is_queue_name(name)).collect();
+        let is_secondary = |name: &str| {
+            let mut templates = self.transport.queues.keys().filter(|it| *it != QUEUE);
+            templates.any(|it| names.iter().any(|main| it.replace(QUEUE, main) == name))
+        };
+        let main = names.iter().filter(|name| !is_secondary(name));
+        main.map(|name| (*name).to_owned()).collect()
+    }
+
+    /// Returns the manifest's queues for the library's queue `queue`, starting with the main one.
+    fn templates(&self, queue: &str) -> BTreeMap<(bool, String), Map<String, Value>> {
+        let templates = self.transport.queues.iter().map(|(name, keys)| {
+            let keys = keys.iter();
+            let keys = keys.map(|(key, value)| (key.clone(), substitute(value, queue)));
+            ((name != QUEUE, name.replace(QUEUE, queue)), keys.collect())
+        });
+        templates.collect()
+    }
+}
+
+fn is_queue_name(name: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
+    !name.is_empty() && name.chars().all(is_allowed)
+}
+
+fn substitute(value: &Value, queue: &str) -> Value {
+    match value {
+        Value::String(text) => text.replace(QUEUE, queue).into(),
+        Value::Array(items) => items.iter().map(|it| substitute(it, queue)).collect(),
+        Value::Object(members) => {
+            let member = |(key, value): (&String, _)| (key.clone(), substitute(value, queue));
+            Value::Object(members.iter().map(member).collect())
+        }
+        other => other.clone(),
+    }
+}
+
+fn duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    let parsed = rehearsal_core::duration::parse_nonzero(&text);
+    parsed.map(Some).map_err(serde::de::Error::custom)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,24 @@
+# Procrastinate 3, with its default schema. It does not retry the job of a dead worker by itself.
+library: Procrastinate
+commands: [procrastinate]
+default_queue: jobs
+postgres:
+  queues:
+    "{queue}":
+      table: procrastinate_jobs
+      # Exclude periodic jobs, which do not belong to any message.
+      where: &own not (args ? 'timestamp' and task_name in (select task_name from procrastinate_periodic_defers))
+      waiting: status = 'todo'
+      in_flight: status = 'doing'
+      due: scheduled_at is null or scheduled_at <= now()
+      claim: worker_id || ' ' || attempts
+      calls: procrastinate_
+      dead_letter: failed
+    failed: { table: procrastinate_jobs, where: *own, waiting: status = 'failed' }
+  bookkeeping:
+    - procrastinate_events
+    - procrastinate_workers
+    - procrastinate_jobs.attempts
+    - procrastinate_jobs.scheduled_at
+    - procrastinate_jobs.worker_id
+  signs: [procrastinate_]

@@ -1,0 +1,6 @@
+library: PyQS
+commands: [pyqs]
+default_queue: jobs
+sqs:
+  queues:
+    "{queue}": {}

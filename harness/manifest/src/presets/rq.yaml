@@ -1,0 +1,9 @@
+# RQ does not run the job of a dead worker again, unless the job has retries left.
+library: RQ
+commands: [rq worker, rqworker]
+default_queue: default
+redis:
+  queues:
+    "{queue}": { list: "rq:queue:{queue}", processing: ["rq:queue:{queue}:intermediate", "rq:wip:{queue}"] }
+  bookkeeping: ["rq:worker:*", "rq:workers*", "rq:queues", "rq:clean_registries:*", "rq:execution*", "rq:scheduler*"]
+  signs: [" rq:"]

@@ -1,0 +1,10 @@
+library: SAQ
+commands: [saq]
+default_queue: default
+redis:
+  queues:
+    "{queue}": { list: "saq:{queue}:queued", processing: "saq:{queue}:active" }
+  bookkeeping: ["saq:{queue}:stats*", "saq:{queue}:worker_info*", "saq:{queue}:schedule", "saq:{queue}:sweep"]
+  signs: [" saq:"]
+  recovery: 70s
+  shorten: set the worker's `timers={"sweep":1}` and the job's `timeout`

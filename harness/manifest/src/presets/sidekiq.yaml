@@ -1,0 +1,13 @@
+# Sidekiq deletes a job when it delivers it. The harness finds the sets `retry` and `schedule` in
+# the traffic, and waits for the jobs in them.
+library: Sidekiq
+commands: [sidekiq]
+default_queue: default
+redis:
+  queues:
+    "{queue}": { list: "queue:{queue}", dead_letter: dead }
+    dead: { sorted_set: dead }
+  bookkeeping: ["stat:processed*", "stat:failed*", processes, process_cleanup, queues]
+  signs: [" stat:processed", SADD processes, "SADD queues"]
+  recovery: 40s
+  shorten: set `sidekiq_retry_in`, and `average_scheduled_poll_interval` in the server's configuration

@@ -1,0 +1,5 @@
+library: sqs-workers
+default_queue: jobs
+sqs:
+  queues:
+    "{queue}": {}

@@ -1,0 +1,26 @@
+library: Symfony Messenger
+commands: ["messenger:consume"]
+default_queue: messages
+postgres:
+  default_queue: default
+  queues:
+    "{queue}":
+      table: messenger_messages
+      where: queue_name = '{queue}'
+      waiting: delivered_at is null
+      in_flight: delivered_at is not null
+      due: available_at <= now() at time zone 'utc'
+      claim: delivered_at
+  signs: [messenger_messages]
+  recovery: 1h
+  shorten: set the transport's option `redeliver_timeout`
+redis:
+  queues:
+    "{queue}": { stream: "{queue}", group: symfony }
+  signs: [__queue]
+amqp:
+  queues:
+    "{queue}": {}
+sqs:
+  queues:
+    "{queue}": {}

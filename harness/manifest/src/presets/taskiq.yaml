@@ -1,0 +1,8 @@
+# This describes `RedisStreamBroker`. For `ListQueueBroker`, declare a `list` instead.
+library: taskiq
+commands: [taskiq worker]
+default_queue: taskiq
+redis:
+  queues:
+    "{queue}": { stream: "{queue}", group: taskiq }
+  signs: [XREADGROUP taskiq, "autoclaim:taskiq:"]

@@ -1,0 +1,127 @@
+use super::*;
+use crate::protocol::redis::REDIS;
+use crate::{Manifest, ManifestError};
+
+fn parse_in(root: &Path, dependency: &str) -> Result<Manifest, ManifestError> {
+    let text = format!(
+        "version: 1\nname: shop\n\
+         dependencies:\n  broker: {{ provide: embedded, {dependency} }}\n\
+         processes:\n  api: {{ command: [sh], listens: true }}\n  \
+           worker: {{ command: [sh, '${{broker.url}}'], consumes: broker }}\n\
+         messages:\n  submit: {{ process: api, request: POST /orders }}\n"
+    );
+    Manifest::parse(&root.join("rehearsal.yaml"), &text)
+}
+
+fn parse(dependency: &str) -> Manifest {
+    parse_in(Path::new("."), dependency).unwrap_or_else(|it| panic!("{dependency}: {it:?}"))
+}
+
+fn consumed(manifest: &Manifest) -> Vec<&str> {
+    let queues = manifest.processes[1].consumes.iter();
+    queues.map(|(_, queue)| queue.as_str()).collect()
+}
+
+fn commands(texts: &[&str]) -> Vec<Signature> {
+    let command = |text: &&str| Signature::Commands(vec![(*text).to_owned()]);
+    texts.iter().map(command).collect()
+}
+
+#[test]
+fn every_built_in_preset_gives_a_valid_manifest() {
+    for preset in built_in() {
+        for protocol in preset.protocols() {
+            let manifest = parse(&format!("protocol: {protocol}, uses: {}", preset.name));
+            assert!(manifest.dependencies[0].preset.is_some());
+            assert!(!consumed(&manifest).is_empty(), "{}", preset.name);
+            assert_eq!(manifest.warnings, [""; 0], "{}", preset.name);
+        }
+    }
+}
+
+#[test]
+fn declares_the_named_queues_with_overrides() {
+    let manifest = parse(
+        "protocol: redis, uses: dramatiq, queues: { mail:, sms: { list: texts }, \
+         sms-delayed: { consumed: false } }",
+    );
+    assert_eq!(consumed(&manifest), ["mail", "sms", "mail-delayed"]);
+    let config = format!("{:?}", manifest.dependencies[0].config);
+    assert!(config.contains("dramatiq:mail.XQ") && config.contains("\"texts\""));
+    assert!(!config.contains("default"));
+}
+
+#[test]
+fn a_queue_can_use_one_part_of_a_preset() {
+    let manifest = parse(
+        "protocol: postgres, queues: { jobs: { uses: graphile_worker, dead_letter: given-up }, \
+         given-up: { uses: graphile_worker/failed } }",
+    );
+    assert_eq!(consumed(&manifest), ["jobs"]);
+}
+
+#[test]
+fn default_limits_cover_a_recovery_of_up_to_two_minutes() {
+    let idle = |keys: &str| {
+        parse(&format!("protocol: redis, {keys}"))
+            .limits
+            .idle
+            .as_secs()
+    };
+    assert_eq!(idle("uses: bullmq"), 85);
+    assert_eq!(idle("uses: bullmq, recovery: 4s"), 20);
+    assert_eq!(idle("uses: celery"), 20);
+}
+
+#[test]
+fn errors_point_to_uses() {
+    let directory = tempfile::tempdir().unwrap();
+    let broad = "library: Own\ndefault_queue: jobs\n\
+                 redis: { queues: { '{queue}': { list: own } }, bookkeeping: ['*'] }";
+    std::fs::write(directory.path().join("broad.yaml"), broad).unwrap();
+    std::fs::write(
+        directory.path().join("own.yaml"),
+        broad.replace('*', "own:*"),
+    )
+    .unwrap();
+    assert!(parse_in(directory.path(), "protocol: redis, uses: own.yaml").is_ok());
+    for (dependency, expected) in [
+        ("protocol: redis, uses: celeri", "unknown preset `celeri`"),
+        ("protocol: sqs, uses: sidekiq", "does not support"),
+        ("protocol: redis, uses: missing.yaml", "cannot load"),
+        ("protocol: redis, uses: broad.yaml", "could hide"),
+        (
+            "protocol: postgres, uses: pgqueuer, queues: { a:, b: }",
+            "one queue",
+        ),
+    ] {
+        let error = parse_in(directory.path(), dependency).unwrap_err();
+        let [problem] = error.problems() else {
+            panic!("{error:?}")
+        };
+        assert_eq!(problem.location.line, 4);
+        assert!(problem.kind.to_string().contains(expected), "{problem:?}");
+    }
+}
+
+#[test]
+fn recognizes_a_library_and_its_queues() {
+    let recognized = |texts: &[&str]| {
+        let calls = commands(texts);
+        let library = recognize(REDIS, &calls.iter().collect::<Vec<_>>())?;
+        Some(format!(
+            "{} {}",
+            library.preset.name,
+            library.queues.join(" ")
+        ))
+    };
+    let celery = ["SADD _kombu.binding.mail", "BRPOP mail {}", "LPUSH audit"];
+    assert_eq!(recognized(&celery).unwrap(), "celery mail");
+    assert_eq!(
+        recognized(&["ZRANGEBYSCORE arq:queue"]).unwrap(),
+        "arq queue"
+    );
+    let bullmq = ["EVALSHA bull:orders:wait bull:orders:active"];
+    assert_eq!(recognized(&bullmq).unwrap(), "bullmq orders");
+    assert_eq!(recognized(&["BRPOP jobs"]), None);
+}
