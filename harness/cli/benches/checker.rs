@@ -163,6 +163,7 @@ impl HistoryBuilder {
                 others: Vec::new().into(),
                 group: None,
                 bare: false,
+                digest: None,
                 status: 202,
                 route: None,
             });

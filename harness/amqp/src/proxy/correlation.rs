@@ -171,6 +171,9 @@ fn ids(manifest: &Manifest, dependency: &DependencyName, item: Option<&Item>) ->
 /// Returns the values in a message that could be job IDs.
 fn ids_in_item(manifest: &Manifest, dependency: &DependencyName, item: &Item) -> Vec<IdCandidate> {
     match manifest.messages.correlate.get(dependency) {
+        None => values(item)
+            .filter_map(|it| IdCandidate::searched(it))
+            .collect(),
         Some(CorrelationRule::AnyValue) => {
             values(item).map(|text| IdCandidate::text(text)).collect()
         }
@@ -179,7 +182,7 @@ fn ids_in_item(manifest: &Manifest, dependency: &DependencyName, item: &Item) ->
             .flat_map(|selector| select(item, selector))
             .map(IdCandidate::Exact)
             .collect(),
-        Some(CorrelationRule::Binds(_) | CorrelationRule::AnyBind) | None => Vec::new(),
+        Some(CorrelationRule::Binds(_) | CorrelationRule::AnyBind) => Vec::new(),
     }
 }
 

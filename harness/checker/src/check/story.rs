@@ -278,6 +278,7 @@ impl HistoryBuilder {
             others: Vec::new().into(),
             group: None,
             bare: false,
+            digest: None,
             status: 202,
         })
     }

@@ -298,6 +298,10 @@ pub enum Event {
         /// or variable path segment.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         bare: bool,
+        /// A digest of the request. It is set if the manifest does not locate the request's job ID.
+        /// A job may then write to the route several times, but not with the same request.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        digest: Option<String>,
         status: u16,
     },
 

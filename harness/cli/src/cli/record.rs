@@ -71,22 +71,29 @@ pub(super) fn record<A: Application>(
         &Recording::submitted(&manifest),
         sql,
     ));
-    let problems = recording.problems(&manifest, &runs);
+    let failed = runs.iter().find(|run| !run.problems.is_empty());
     let mut output = String::new();
-    if recording.added().is_empty() {
+    if recording.added().is_empty() && recording.rejected().is_empty() {
         output += "found nothing to add to the manifest\n";
     }
     for line in recording.added() {
         let _ = writeln!(output, "+ {line}");
     }
-    for problem in &problems {
-        let _ = writeln!(output, "? {}", sql.format_text(problem));
+    if let Some(run) = failed {
+        let reasons = sql.format_text(&run.problems.join("; "));
+        let _ = writeln!(
+            output,
+            "? even without faults, the run does not pass: {reasons}"
+        );
+    }
+    for line in recording.rejected() {
+        let _ = writeln!(output, "? not added, because no run passed with it: {line}");
     }
     if !recording.added().is_empty() {
         output += &save(arguments, &path, &text, &recording)?;
     }
     console.print(&output);
-    Ok(if problems.is_empty() {
+    Ok(if failed.is_none() {
         Exit::Passed
     } else {
         Exit::Inconclusive

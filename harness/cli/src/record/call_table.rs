@@ -9,13 +9,12 @@ use rehearsal_core::ids::{MessageName, RoleName};
 use rehearsal_core::normalized::{NormalizedCall, SqlDetail};
 use rehearsal_manifest::Manifest;
 
-use super::observed::{IdLocation, ObservedRun};
+use super::observed::ObservedRun;
 
 /// The maximum width of a call in a table, in characters.
 const MAX_WIDTH: usize = 72;
 
-/// Renders one table per process. Each row shows a call, how often it is made per message, and
-/// where it contains the message's ID.
+/// Renders one table per process. Each row shows a call and how often it is made per message.
 pub fn table(
     manifest: &Manifest,
     runs: &[ObservedRun],
@@ -31,7 +30,7 @@ pub fn table(
         }
         let mut table = Table::new();
         table.load_style(UTF8_FULL_CONDENSED);
-        table.set_header([role.as_str(), "calls per message", "ID location"]);
+        table.set_header([role.as_str(), "calls per message"]);
         for row in rows {
             table.add_row(row);
         }
@@ -45,7 +44,7 @@ fn rows(
     runs: &[ObservedRun],
     messages: &[MessageName],
     sql: SqlDetail,
-) -> Vec<[String; 3]> {
+) -> Vec<[String; 2]> {
     let mut distinct_calls: Vec<&NormalizedCall> = Vec::new();
     for recorded in runs.iter().flat_map(|run| &run.calls) {
         let own =
@@ -56,7 +55,6 @@ fn rows(
     }
     let rows = distinct_calls.into_iter().map(|normalized| {
         let mut counts: BTreeSet<usize> = BTreeSet::new();
-        let mut locations: BTreeSet<String> = BTreeSet::new();
         for run in runs {
             let calls = || {
                 let calls = run.calls.iter();
@@ -65,14 +63,7 @@ fn rows(
                 })
             };
             for message in messages {
-                counts.insert(
-                    calls()
-                        .filter(|one| run.messages(one).contains(message))
-                        .count(),
-                );
-            }
-            for occurrence in calls().flat_map(|one| run.occurrences(one)) {
-                locations.insert(describe_location(&occurrence.location));
+                counts.insert(calls().filter(|one| one.messages.contains(message)).count());
             }
         }
         let frequency = match (counts.first(), counts.last()) {
@@ -80,7 +71,6 @@ fn rows(
             (Some(min), Some(max)) if min == max => format!("{min} ×"),
             (Some(min), Some(max)) => format!("{min} to {max} ×"),
         };
-        let locations: Vec<String> = locations.into_iter().collect();
         let call = sql.format_call(&normalized.to_string());
         [
             if sql == SqlDetail::Full {
@@ -89,21 +79,9 @@ fn rows(
                 truncate(&call)
             },
             frequency,
-            locations.join(", "),
         ]
     });
     rows.collect()
-}
-
-fn describe_location(location: &IdLocation) -> String {
-    match location {
-        IdLocation::Selector(selector) => selector.clone(),
-        IdLocation::Segment(index) => format!("path segment {index}"),
-        IdLocation::Bind(position) => format!("${position}"),
-        IdLocation::Literal => "a literal".to_owned(),
-        IdLocation::Receipt => "the receipt handle".to_owned(),
-        IdLocation::Value => "an argument".to_owned(),
-    }
 }
 
 fn truncate(text: &str) -> String {

@@ -1,14 +1,10 @@
 //! Writes the proposals of `rehearse record` into the manifest's text.
 
-use std::collections::BTreeSet;
-
 use rehearsal_core::ids::MessageName;
 use rehearsal_manifest::{Editor, Entry, Manifest, NewValue, Submit};
-use rehearsal_proxy::http::{HttpReply, HttpRequest};
-use rehearsal_proxy::intercept::Reply;
 
 use super::observed::ObservedRun;
-use super::{jobs, names, routes, selectors, stages, timers};
+use super::{jobs, names, presets, routes, stages, timers};
 
 /// A placeholder route, which is needed because a stub must have at least one route.
 const PLACEHOLDER_ROUTE: &str = "{ on: OPTIONS /placeholder }";
@@ -17,11 +13,6 @@ const COMMENTED_TERMINAL: &str = "# terminal:";
 /// Returns a copy of the manifest with placeholders for required entries that are missing.
 pub(super) fn with_placeholders(editor: &Editor) -> Editor {
     let mut completed = editor.clone();
-    let submits_by_request = editor.has(&["messages", "submit", "process"]);
-    if submits_by_request && !editor.has(&["messages", "submit", "job"]) {
-        let whole_body = NewValue::Line("{ body: $ }".to_owned());
-        let _ = completed.insert(&["messages", "submit"], "job", &whole_body, &[]);
-    }
     for service in stubs(editor) {
         let path = ["dependencies", &service];
         let list = ["dependencies", service.as_str(), "routes"];
@@ -50,23 +41,21 @@ fn stubs(editor: &Editor) -> Vec<String> {
     services
 }
 
-/// Adds the missing ID selectors, stub routes, `consumes` entries and `background` entries to the
+/// Adds the missing presets, stub routes, `consumes` entries and `background` entries to the
 /// manifest. Returns a description of each addition.
-pub(super) fn add_correlation(
+pub(super) fn add_essentials(
     editor: &mut Editor,
     manifest: &Manifest,
     runs: &[ObservedRun],
 ) -> Vec<String> {
-    let mut added = Vec::new();
+    let mut added = presets::add(editor, manifest, runs);
+    // Consumers show only in a round in which their queues are declared.
+    let has_new_queues = !added.is_empty();
     add_job_selector(editor, manifest, runs, &mut added);
-    if !added.is_empty() {
-        // The other entries depend on the job IDs. The harness only learns those IDs when it runs
-        // the system again with the selector that was just added.
-        return added;
-    }
     add_routes(editor, manifest, runs, &mut added);
-    add_selectors(editor, manifest, runs, &mut added);
-    add_consumers_and_polls(editor, manifest, runs, &mut added);
+    if !has_new_queues {
+        add_consumers_and_polls(editor, manifest, runs, &mut added);
+    }
     added
 }
 
@@ -118,45 +107,6 @@ fn add_routes(
             if result.is_ok() {
                 added.push(format!("dependencies.{service}.routes: {element}"));
             }
-        }
-    }
-}
-
-fn add_selectors(
-    editor: &mut Editor,
-    manifest: &Manifest,
-    runs: &[ObservedRun],
-    added: &mut Vec<String>,
-) {
-    for dependency in manifest.dependencies.keys() {
-        if editor.has(&["messages", "correlate", dependency.as_str()]) {
-            continue;
-        }
-        let Some(proposal) = selectors::propose(manifest, dependency, runs) else {
-            continue;
-        };
-        let result = if editor.has(&["messages", "correlate"]) {
-            let line = NewValue::Line(proposal.value.clone());
-            let path = ["messages", "correlate"];
-            editor.insert(&path, dependency.as_str(), &line, &[proposal.comment])
-        } else {
-            let entry = Entry {
-                key: dependency.to_string(),
-                value: proposal.value.clone(),
-                comment: Some(proposal.comment),
-            };
-            editor.insert(
-                &["messages"],
-                "correlate",
-                &NewValue::Table(vec![entry]),
-                &[],
-            )
-        };
-        if result.is_ok() {
-            added.push(format!(
-                "messages.correlate.{dependency}: {}",
-                proposal.value
-            ));
         }
     }
 }
@@ -298,64 +248,4 @@ fn add_suggested_terminal(editor: &mut Editor, terminal: &Entry, reason: &str) -
         "\n# Suggested terminal state. It is disabled because {reason}.\n{COMMENTED_TERMINAL}\n#   {line}\n"
     ));
     format!("terminal (commented out, please review): {line}")
-}
-
-/// Describes the missing entries that could not be inferred.
-pub(super) fn problems(
-    editor: &Editor,
-    manifest: &Manifest,
-    runs: &[ObservedRun],
-    messages: &[MessageName],
-) -> Vec<String> {
-    let mut problems: BTreeSet<String> = BTreeSet::new();
-    let submits_by_request = matches!(manifest.messages.submit, Submit::Request(_));
-    if submits_by_request && !editor.has(&["messages", "submit", "job"]) {
-        problems.insert(format!(
-            "cannot find a job ID in the submission responses; set `messages.submit.job` to its \
-             location{}",
-            describe_response(runs)
-        ));
-    }
-    for dependency in manifest.dependencies.keys() {
-        problems.extend(selectors::describe_uncorrelated(dependency, runs));
-    }
-    let observed_stages = || stages::propose(manifest, runs, messages).entries;
-    if !editor.has(&["stages"]) && problems.is_empty() && !observed_stages().is_empty() {
-        problems.insert(
-            "cannot insert the observed stages into the manifest automatically; add a `stages:` \
-             mapping with one stage, then record again"
-                .to_owned(),
-        );
-    }
-    problems.into_iter().collect()
-}
-
-/// Describes the first response to a request from the harness, or explains why the request got no
-/// response.
-fn describe_response(runs: &[ObservedRun]) -> String {
-    let calls = runs.iter().flat_map(|run| &run.calls);
-    let mut client_calls = calls.filter(|recorded| ObservedRun::role(recorded).is_none());
-    let description = client_calls.find_map(|recorded| {
-        match (
-            recorded.call.request.get::<HttpRequest>(),
-            recorded.reply.as_deref(),
-        ) {
-            (Some(request), Some(reply)) if let Some(reply) = reply.get::<HttpReply>() => {
-                let body: String = String::from_utf8_lossy(&reply.body)
-                    .chars()
-                    .take(200)
-                    .collect();
-                Some(format!(
-                    "; {} {} returned {} {body}",
-                    request.method, request.path, reply.status
-                ))
-            }
-            (Some(request), Some(Reply::Broken { reason })) => Some(format!(
-                "; {} {} got no response: {reason}",
-                request.method, request.path
-            )),
-            _ => None,
-        }
-    });
-    description.unwrap_or_default()
 }

@@ -1,5 +1,5 @@
-//! Completes a manifest by running the system without faults. The traffic shows which calls the
-//! system makes for each message, and where each call contains the message's ID.
+//! Completes a manifest by running the system without faults. The traffic shows which worker library
+//! the system uses, and which calls it makes for each message.
 //!
 //! ```text
 //! manifest with placeholders ─▶ two rehearsals with two messages each ─▶ observed calls
@@ -7,18 +7,18 @@
 //!            └────────── add missing entries, until there are none ◀─────────┘
 //! ```
 //!
-//! Each pass through this loop is a *round*. ID selectors are added first, because they are needed
-//! to determine which message a call belongs to. Stages and the terminal state are added next. One
-//! more round then checks that the system still passes with these entries.
+//! Each pass through this loop is a *round*. Presets, routes and consumers are added first, because
+//! the system cannot pass without them. Stages and the terminal state are added next. An addition
+//! is kept only if a later round passes with it.
 
 mod call_table;
 mod edits;
 mod jobs;
 mod names;
 mod observed;
+mod presets;
 mod recording;
 mod routes;
-mod selectors;
 mod stages;
 mod timers;
 

@@ -32,8 +32,12 @@ pub struct Recording {
     /// Descriptions of the entries added so far.
     added: Vec<String>,
     rounds: u32,
-    /// Whether all ID selectors have been added. Stages can only be proposed after that.
-    is_correlated: bool,
+    /// Whether everything that the system needs to pass has been added. Stages come after that.
+    is_complete: bool,
+    /// The latest manifest with which a round passed, or else the original, and its additions.
+    verified: (Editor, Vec<String>),
+    /// The additions that were dropped, because no round passed with them.
+    rejected: Vec<String>,
     /// The manifest to restore if the system does not pass with the proposed terminal state.
     without_terminal: Option<Editor>,
 }
@@ -55,7 +59,9 @@ impl Recording {
             editor: Editor::new(text),
             added: Vec::new(),
             rounds: 0,
-            is_correlated: false,
+            is_complete: false,
+            verified: (Editor::new(text), Vec::new()),
+            rejected: Vec::new(),
             without_terminal: None,
         }
     }
@@ -89,7 +95,7 @@ impl Recording {
     pub fn manifest(&self) -> Result<Manifest, ManifestError> {
         let text = edits::with_placeholders(&self.editor);
         let mut manifest = Manifest::parse(&self.path, text.text())?;
-        if !self.is_correlated {
+        if !self.is_complete {
             manifest.limits.idle = manifest.limits.idle.min(INITIAL_IDLE_TIMEOUT);
         }
         Ok(manifest)
@@ -105,8 +111,28 @@ impl Recording {
         &self.added
     }
 
+    /// Returns the additions that were dropped, because the system did not pass with them.
+    pub fn rejected(&self) -> &[String] {
+        &self.rejected
+    }
+
     /// Extends the manifest, based on the calls that were observed in one round.
     pub fn learn(&mut self, manifest: &Manifest, runs: &[ObservedRun]) -> Step {
+        let has_passed = runs.iter().all(|run| run.problems.is_empty());
+        if has_passed {
+            self.verified = (self.editor.clone(), self.added.clone());
+        }
+        let step = self.extend(manifest, runs);
+        if step == Step::Done && !has_passed {
+            let (editor, added) = self.verified.clone();
+            self.rejected = std::mem::replace(&mut self.added, added);
+            self.rejected.retain(|line| !self.added.contains(line));
+            self.editor = editor;
+        }
+        step
+    }
+
+    fn extend(&mut self, manifest: &Manifest, runs: &[ObservedRun]) -> Step {
         self.rounds += 1;
         if let Some(without_terminal) = self.without_terminal.take() {
             return self.confirm_terminal(manifest, runs, without_terminal);
@@ -115,16 +141,19 @@ impl Recording {
         if !last_round {
             // Look for missing entries in every round, not just the first. On a slow machine, the
             // first round may time out before the system has made all its calls.
-            let added = edits::add_correlation(&mut self.editor, manifest, runs);
+            let added = edits::add_essentials(&mut self.editor, manifest, runs);
             if !added.is_empty() {
                 self.added.extend(added);
                 return Step::Again;
             }
-            let first = !std::mem::replace(&mut self.is_correlated, true);
+            let first = !std::mem::replace(&mut self.is_complete, true);
             let has_failure = runs.iter().any(|run| !run.problems.is_empty());
             if first && has_failure && self.has_reduced_timeout(manifest) {
                 return Step::Again;
             }
+        }
+        if runs.iter().any(|run| !run.problems.is_empty()) {
+            return Step::Done;
         }
         let before = self.editor.clone();
         let (added, added_terminal) =
@@ -163,21 +192,7 @@ impl Recording {
         let added =
             edits::add_stages_with_suggestion(&mut self.editor, manifest, runs, &Self::messages());
         self.added.extend(added);
-        Step::Done
-    }
-
-    /// Describes the remaining problems that would prevent `rehearse explore` from running.
-    pub fn problems(&self, manifest: &Manifest, runs: &[ObservedRun]) -> Vec<String> {
-        let mut problems = edits::problems(&self.editor, manifest, runs, &Self::messages());
-        for run in runs {
-            if !run.problems.is_empty() && problems.is_empty() {
-                let reasons = run.problems.join("; ");
-                problems.push(format!(
-                    "even without faults, the run does not pass: {reasons}"
-                ));
-            }
-        }
-        problems
+        Step::Again
     }
 }
 
@@ -242,8 +257,12 @@ async fn record_run(
     let violations = check.violations.iter();
     problems.extend(violations.map(|it| format!("{}: {}", it.rule, it.text)));
     problems.extend(problem?);
-    let (calls, known) = rehearsal.recording();
-    Ok(ObservedRun::new(calls, known, problems))
+    let (calls, known_ids) = rehearsal.recording();
+    Ok(ObservedRun {
+        known_ids,
+        calls,
+        problems,
+    })
 }
 
 /// Submits all messages and waits until the system is idle. Returns the reason if that fails.
@@ -254,7 +273,7 @@ async fn submit_and_wait(
     for message in messages {
         if let Submission::Rejected { reason, .. } = rehearsal.submit(message).await? {
             return Ok(Some(format!(
-                "the client never received a job ID for {message}: {reason}"
+                "the system did not accept {message}: {reason}"
             )));
         }
     }

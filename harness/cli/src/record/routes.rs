@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use rehearsal_core::ids::DependencyName;
+use rehearsal_core::normalized::path::without_ids;
 use rehearsal_core::url::{decode, match_path};
-use rehearsal_engine::rehearsal::search;
-use rehearsal_engine::rehearsal::search::IdMatch;
 use rehearsal_manifest::protocol::http::HttpConfig;
 use rehearsal_manifest::{Manifest, Provide};
 use rehearsal_proxy::http;
@@ -26,7 +25,7 @@ pub(super) fn missing(
         else {
             continue;
         };
-        let mut requests: BTreeMap<(String, String), Requests> = BTreeMap::new();
+        let mut requests: BTreeMap<(String, String), Vec<Option<String>>> = BTreeMap::new();
         for run in runs {
             for recorded in run.calls_to(name) {
                 let Some(request) = recorded.call.request.get::<HttpRequest>() else {
@@ -41,14 +40,13 @@ pub(super) fn missing(
                 }
                 let path = pattern(run, &request.path);
                 let method = request.method.to_ascii_uppercase();
-                let requests = requests.entry((method, path)).or_default();
-                requests.id_matches.extend(run.ids_in_request(request));
-                requests.keys.push(idempotency_header(request));
+                let headers = requests.entry((method, path)).or_default();
+                headers.push(idempotency_header(request));
             }
         }
         let elements = requests
             .into_iter()
-            .map(|((method, path), requests)| route_yaml(&method, &path, requests));
+            .map(|((method, path), headers)| route_yaml(&method, &path, headers));
         let elements: Vec<String> = elements.collect();
         if !elements.is_empty() {
             missing.insert(name.clone(), elements);
@@ -57,49 +55,26 @@ pub(super) fn missing(
     missing
 }
 
-/// The observed requests for one method and path pattern.
-#[derive(Default)]
-struct Requests {
-    id_matches: Vec<IdMatch>,
-    /// The name of each request's idempotency header, if it has one.
-    keys: Vec<Option<String>>,
-}
-
-/// Replaces the IDs in a path with placeholders: `{message}` for a message name, or `{job}` for an
-/// ID that the system assigned.
+/// Replaces the IDs in a path with placeholders: `{message}` for a message name, `{job}` for a
+/// known ID, and `*` for any other.
 fn pattern(run: &ObservedRun, path: &str) -> String {
     let segments = path.split('/').map(|segment| {
         let text = decode(segment);
         match run.known_ids.get(&text) {
             Some(message) if text == message.as_str() => "{message}".to_owned(),
             Some(_) => "{job}".to_owned(),
-            None => segment.to_owned(),
+            None => without_ids(segment, []).replace("{}", "*"),
         }
     });
     segments.collect::<Vec<_>>().join("/")
 }
 
-fn route_yaml(method: &str, path: &str, requests: Requests) -> String {
+/// `headers` has the name of each request's idempotency header, if it has one.
+fn route_yaml(method: &str, path: &str, headers: Vec<Option<String>>) -> String {
     let mut parts = vec![format!("on: {}", request_yaml(method, path))];
-    let has_id_in_path = path.contains("{job}") || path.contains("{message}");
-    let is_read_only = http::is_read_only(method);
-    if !is_read_only {
-        parts.push("write: true".to_owned());
-        let all = requests
-            .keys
-            .iter()
-            .cloned()
-            .collect::<Option<Vec<String>>>();
-        let key = all.and_then(|keys| keys.into_iter().next());
-        let job = search::rank(requests.id_matches)
-            .into_iter()
-            .find(|id_match| id_match.exact);
-        if let (false, Some(job)) = (has_id_in_path, job) {
-            parts.push(format!("job: {}", job.selector));
-        }
-        if let Some(header) = key {
-            parts.push(format!("idempotency: {{ header: {header} }}"));
-        }
+    let headers: Option<Vec<String>> = headers.into_iter().collect();
+    if let Some([header, ..]) = headers.as_deref().filter(|_| !http::is_read_only(method)) {
+        parts.push(format!("idempotency: {{ header: {header} }}"));
     }
     let reply = match method {
         "POST" => "{ status: 201, body: { text: \"{}\" } }",

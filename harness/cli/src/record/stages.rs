@@ -8,12 +8,13 @@ use rehearsal_engine::rehearsal::RecordedCall;
 use rehearsal_manifest::protocol::QueueOperation;
 use rehearsal_manifest::{Entry, Manifest};
 use rehearsal_postgres::proxy::{PgReply, PgRequest, Statement};
+use rehearsal_proxy::call::DurableStatement as _;
 use rehearsal_proxy::http;
 use rehearsal_proxy::http::{HttpReply, HttpRequest};
 use rehearsal_sqs::proxy::{SqsReply, SqsRequest};
 
 use super::names;
-use super::observed::{ObservedRun, delivered};
+use super::observed::{ObservedRun, is_delivery};
 
 /// A call that may become a stage. The call has a durable effect, and a process makes it for every
 /// message.
@@ -61,7 +62,7 @@ pub(super) fn propose(
         value: format!("{{ process: {}, after: {} }}", one.role, one.call),
         comment: None,
     });
-    let terminal = last_effect(&candidates, runs, messages);
+    let terminal = last_effect(manifest, &candidates, runs, messages);
     let terminal_name = terminal.map(|index| names::yaml_string(&names[index]));
     let total = terminal.and_then(|index| {
         candidates[index]
@@ -119,7 +120,7 @@ fn candidates_for_role(
     let durable_calls = |run: usize| {
         let calls = runs[run].calls.iter();
         calls.filter(|recorded| {
-            ObservedRun::role(recorded) == Some(role) && has_durable_effect(recorded)
+            ObservedRun::role(recorded) == Some(role) && has_durable_effect(manifest, recorded)
         })
     };
     let mut candidates: Vec<Candidate> = Vec::new();
@@ -133,7 +134,7 @@ fn candidates_for_role(
         let is_made_for_all = (0..runs.len()).all(|run| {
             let same = durable_calls(run).filter(|other| other.normalized == recorded.normalized);
             let correlated: BTreeSet<MessageName> =
-                same.flat_map(|other| runs[run].messages(other)).collect();
+                same.flat_map(|other| other.messages.clone()).collect();
             messages.iter().all(|message| correlated.contains(message))
         });
         if is_made_for_all {
@@ -144,7 +145,7 @@ fn candidates_for_role(
 }
 
 /// Returns whether a call had a durable effect.
-fn has_durable_effect(recorded: &RecordedCall) -> bool {
+fn has_durable_effect(manifest: &Manifest, recorded: &RecordedCall) -> bool {
     let (request, Some(reply)) = (&recorded.call.request, recorded.reply.as_deref()) else {
         return false;
     };
@@ -157,7 +158,7 @@ fn has_durable_effect(recorded: &RecordedCall) -> bool {
         ];
         return reply.error.is_none()
             && (queue_actions.contains(&request.action.as_str())
-                || delivered(recorded).next().is_some());
+                || is_delivery(manifest, recorded));
     }
     if let (Some(request), Some(reply)) = (request.get::<HttpRequest>(), reply.get::<HttpReply>()) {
         return (200..300).contains(&reply.status) && !http::is_read_only(&request.method);
@@ -263,8 +264,8 @@ fn as_pattern(manifest: &Manifest, dependency: &DependencyName, path: &str) -> S
 fn main_statement<'s>(runs: &[ObservedRun], recorded: &'s RecordedCall) -> Option<&'s Statement> {
     let reply = recorded.reply.as_deref()?.get::<PgReply>()?;
     let has_id = |statement: &&Statement| {
-        runs.iter()
-            .any(|run| !run.ids_in_statement(statement).is_empty())
+        let is_known = |value: &String| runs.iter().any(|run| run.known_ids.contains_key(value));
+        statement.values().iter().any(is_known)
     };
     let wrote = || {
         reply
@@ -337,6 +338,7 @@ fn unique_names(candidates: &[Candidate]) -> Vec<String> {
 /// Calls that send, receive or delete a queue message are never chosen. The process that last
 /// deleted a queue message, if any, must make the call.
 fn last_effect(
+    manifest: &Manifest,
     candidates: &[Candidate],
     runs: &[ObservedRun],
     messages: &[MessageName],
@@ -351,8 +353,8 @@ fn last_effect(
                         && recorded.normalized == one.normalized
                 });
                 if let Some(index) = position
-                    && has_durable_effect(recorded)
-                    && run.messages(recorded).contains(message)
+                    && has_durable_effect(manifest, recorded)
+                    && recorded.messages.contains(message)
                 {
                     hits.push(index);
                 }

@@ -13,8 +13,7 @@ use rehearsal_postgres::proxy::{PgRequest, Statement};
 use rehearsal_redis::proxy::RedisRequest;
 
 use super::names;
-use super::observed::ObservedRun;
-use super::selectors::all_statements;
+use super::observed::{ObservedRun, all_statements, is_delivery};
 
 /// A query counts as polling if a process runs it at least this many times.
 const MIN_POLLS: usize = 3;
@@ -49,6 +48,24 @@ pub(super) fn consumers(
         if known {
             let role_queues = consumers.entry(role.clone()).or_default();
             role_queues.insert(format!("{dependency}/{queue}"));
+        }
+    }
+    for recorded in runs.iter().flat_map(|run| &run.calls) {
+        let dependency = &recorded.call.dependency;
+        if let Some(role) = ObservedRun::role(recorded)
+            && manifest
+                .processes
+                .get(role)
+                .is_some_and(|it| it.consumes.is_empty())
+            && manifest
+                .dependencies
+                .get(dependency)
+                .is_some_and(|it| it.preset.is_some())
+            && is_delivery(manifest, recorded)
+        {
+            let queues = consumers.entry(role.clone()).or_default();
+            queues.retain(|queue| !queue.starts_with(&format!("{dependency}/")));
+            queues.insert(dependency.to_string());
         }
     }
     consumers
@@ -130,9 +147,9 @@ fn is_pop(command: &str) -> bool {
 /// Returns a `background` entry for each process that polls a database.
 pub(super) fn polls(manifest: &Manifest, runs: &[ObservedRun]) -> Vec<String> {
     let mut polls = Vec::new();
-    let redis_consumers = redis_consumers(manifest, runs);
+    let consumers = consumers(manifest, runs);
     let is_receiver = |role: &RoleName| {
-        let is_consumer = redis_consumers.contains_key(role)
+        let is_consumer = consumers.contains_key(role)
             || manifest
                 .processes
                 .get(role)
@@ -173,15 +190,14 @@ fn polling_query<'s>(
     let mut min_count = usize::MAX;
     for run in runs {
         counts.clear();
-        for recorded in run
-            .calls
-            .iter()
-            .filter(|one| ObservedRun::role(one) == Some(role))
-        {
+        // A process can repeat a query while it starts, so skip the calls before the first message.
+        let calls = run.calls.iter();
+        let calls = calls.skip_while(|one| one.messages.is_empty());
+        for recorded in calls.filter(|one| ObservedRun::role(one) == Some(role)) {
             let Some(request) = recorded.call.request.get::<PgRequest>() else {
                 continue;
             };
-            let anonymous = run.messages(recorded).is_empty() && !recorded.durable;
+            let anonymous = recorded.messages.is_empty() && !recorded.durable;
             for statement in request.statements.iter().filter(|_| anonymous) {
                 let text = statement.sql.original();
                 let first_word = text.trim_start().get(..6);

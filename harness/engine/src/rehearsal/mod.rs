@@ -98,6 +98,10 @@ pub use preflight::unchecked_warning;
 pub use process_error::ProcessError;
 pub use snapshot::Snapshot;
 
+/// Sequences start after this value, so that a key from the database cannot be mistaken for another
+/// number.
+const SEQUENCE_OFFSET: i64 = 700_000;
+
 /// The metadata of a rehearsal, which is written to the history header.
 #[derive(Clone, Debug)]
 pub struct RehearsalInfo {
@@ -300,7 +304,14 @@ impl Rehearsal {
 
     /// Applies the plan and starts the processes.
     async fn begin(&mut self, plan: &Plan) -> Result<(), RehearsalError> {
-        if let Some(offset) = plan.survey_offset() {
+        let mut databases = self.manifest.dependencies.iter();
+        let follows_keys = databases.any(|(name, it)| {
+            it.protocol.is_database() && self.manifest.correlates_automatically(name)
+        });
+        if let Some(offset) = plan
+            .survey_offset()
+            .or(follows_keys.then_some(SEQUENCE_OFFSET))
+        {
             self.dependencies.advance_sequences(offset).await?;
         }
         let unchecked = unchecked_warning(&self.manifest).filter(|_| !plan.is_surveyed());
@@ -545,10 +556,13 @@ impl Rehearsal {
     /// Returns every call with its reply, and a map from each known ID to its message. The list of
     /// calls is empty unless [`Plan::enable_recording`] was called.
     pub fn recording(&self) -> (Vec<RecordedCall>, BTreeMap<String, MessageName>) {
-        (
-            self.coordinator.call_recording().calls(),
-            self.coordinator.messages().known_ids(),
-        )
+        let messages = self.coordinator.messages();
+        let mut calls = self.coordinator.call_recording().calls();
+        for recorded in &mut calls {
+            recorded.messages =
+                messages.messages_of_call(&recorded.call, recorded.reply.as_deref());
+        }
+        (calls, messages.known_ids())
     }
 
     /// Records in the history whether the scenario's steps succeeded. The checker's rules are

@@ -385,6 +385,17 @@ impl Manifest {
         ))
     }
 
+    /// Returns whether the harness itself finds the IDs in calls to `dependency`.
+    pub fn correlates_automatically(&self, dependency: &DependencyName) -> bool {
+        self.dependencies.contains_key(dependency)
+            && !self.messages.correlate.contains_key(dependency)
+    }
+
+    /// Returns whether any dependency needs the harness to follow the IDs that the system generates.
+    pub fn follows_generated_ids(&self) -> bool {
+        self.messages.correlate.len() < self.dependencies.len()
+    }
+
     /// Returns a hint for a call to `dependency` that could not be correlated with a message.
     pub fn correlation_hint(&self, dependency: &DependencyName) -> String {
         if self.messages.correlate.contains_key(dependency) {

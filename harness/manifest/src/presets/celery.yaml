@@ -11,6 +11,7 @@ redis:
 amqp:
   queues:
     "{queue}": {}
+  signs: [" celery"]
 sqs:
   queues:
     "{queue}": {}

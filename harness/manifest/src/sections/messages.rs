@@ -125,14 +125,11 @@ keys! {
 
     /// Defines how rehearse submits a message. See `submit`.
     SUBMIT("submit") { shape: Table(SubmitKeys::ALL), default: Required }
-    /// Defines where to find the job ID in the calls to each dependency. For PostgreSQL, list the
-    /// bind values that hold the ID. If your IDs are globally unique, you can instead use
-    /// `any-bind`, which accepts any bind value that equals a known ID. For other protocols, use a
-    /// list of selectors. For SQS, Redis and AMQP, you can instead use `any-value` to search the
-    /// whole message or command, including JSON, base64, compressed and pickled data. In a pickled
-    /// SQS body, IDs need at least 16 characters. If you do not list a PostgreSQL database, you get
-    /// a warning. rehearse then searches all bind values, except numbers with fewer than six
-    /// digits. See `selector` and `bind`.
+    /// Overrides where rehearse looks for the job ID in the calls to a dependency. Most manifests do
+    /// not need it (docs/concepts/correlation.md). For PostgreSQL, list the bind values that hold
+    /// the ID, or use `any-bind` to accept any bind value that equals a known ID. For other
+    /// protocols, list selectors. For SQS, Redis and AMQP, `any-value` searches the whole message
+    /// or command. See `selector` and `bind`.
     CORRELATE("correlate") {
         shape: Map(&AnyOf(&[
             Word("any-bind"),
@@ -140,7 +137,7 @@ keys! {
             List(&AnyOf(&[Table(SelectorKeys::ALL), Table(BindKeys::ALL)])),
             Table(SelectorKeys::ALL),
         ])),
-        default: Described("none"),
+        default: Described("automatic"),
         example: "{ queue: [{ body: $.id }], database: any-bind }",
     }
     /// The kinds of content that a message can have, by name. The first is the default. See `kind`.

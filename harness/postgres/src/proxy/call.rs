@@ -46,8 +46,8 @@ pub struct Statement {
     pub row_count: Option<u64>,
     /// The rows of a completed `COPY FROM STDIN`.
     pub copied_rows: Option<Arc<CopiedRows>>,
-    /// The rows that the statement returned. The proxy keeps them only if a stage in the manifest
-    /// captures the value of a result column.
+    /// The rows that the statement returned. The proxy keeps them for an insert, or if a stage in
+    /// the manifest captures the value of a result column.
     pub returned: Option<Arc<[ReturnedRow]>>,
 }
 
@@ -59,6 +59,11 @@ impl Statement {
             let earlier = self.returned.as_deref().unwrap_or_default();
             self.returned = Some([earlier, more].concat().into());
         }
+    }
+
+    pub(super) fn is_insert(&self) -> bool {
+        let verb = self.sql.original().trim_start().get(..6);
+        verb.is_some_and(|verb| verb.eq_ignore_ascii_case("insert"))
     }
 
     pub fn normalized(&self) -> String {

@@ -4,7 +4,7 @@ use rehearsal_core::ids::DependencyName;
 use rehearsal_manifest::protocol::postgres::PgConfig;
 use rehearsal_manifest::protocol::postgres::TableQueue;
 use rehearsal_manifest::{CorrelationRule, Manifest};
-use rehearsal_proxy::call::is_distinctive;
+use rehearsal_proxy::call::{IdCandidate, is_distinctive};
 use rustc_hash::FxHashSet;
 
 use super::Statement;
@@ -75,6 +75,24 @@ impl<'m> IdSelector<'m> {
             ids.extend(row.values().map(|value| table::message_id(name, value)));
         }
         ids
+    }
+
+    /// Turns values into candidates. By default, a value that is more than one word, such as JSON,
+    /// is also searched for IDs.
+    pub(super) fn candidates(&self, values: Vec<String>) -> Vec<IdCandidate> {
+        let is_searched = |value: &&String| {
+            matches!(self.values, Values::Distinctive)
+                && value.contains(|c: char| !c.is_alphanumeric() && c != '-')
+                && !self
+                    .queues
+                    .iter()
+                    .any(|(name, _)| value.starts_with(&table::message_id(name, "")))
+        };
+        let texts = values.iter().filter(is_searched);
+        let texts: Vec<_> = texts
+            .filter_map(|it| IdCandidate::searched(it.as_bytes()))
+            .collect();
+        [IdCandidate::from_values(values), texts].concat()
     }
 
     pub(super) fn in_rows(&self, rows: &[InputRow]) -> Vec<String> {

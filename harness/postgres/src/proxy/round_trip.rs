@@ -343,7 +343,7 @@ impl RoundTrip {
         body: &[u8],
         session: &mut PgSession,
     ) -> Result<Progress, MalformedPg> {
-        if session.rows != RowHandling::Ignored {
+        if tag != b'D' || session.rows != RowHandling::Ignored || self.is_inserting() {
             self.read_rows(tag, body, session)?;
         }
         match (tag, self.steps.front_mut()) {
@@ -457,7 +457,7 @@ impl RoundTrip {
                 };
                 if let Some(columns) = self.columns.as_ref().or(described) {
                     let row = columns.values(body)?;
-                    if session.rows == RowHandling::Kept {
+                    if session.rows == RowHandling::Kept || self.is_inserting() {
                         self.kept_rows.push(row.clone());
                     }
                     for (column, value) in row {
@@ -469,6 +469,16 @@ impl RoundTrip {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Returns whether the server is answering an insert, whose rows hold the keys that it generated.
+    fn is_inserting(&self) -> bool {
+        let execution = match self.steps.front() {
+            Some(Step::Execute(execution)) => Some(execution),
+            Some(Step::Query(executions)) => executions.front(),
+            _ => None,
+        };
+        execution.is_some_and(|it| it.statement.is_insert())
     }
 
     fn take_kept(&mut self) -> Option<Arc<[ReturnedRow]>> {

@@ -251,7 +251,7 @@ fn duplicate_subjects(
     }
     let selector = IdSelector::new(context.manifest, context.dependency, statement);
     let subject = |row: &InputRow| Subject {
-        ids: IdCandidate::from_values(selector.in_row(row)),
+        ids: selector.candidates(selector.in_row(row)),
         captured: first.captured.clone(),
         is_repeated_row: true,
         ..Subject::default()
@@ -277,13 +277,10 @@ fn ids<'s>(
     statements: impl IntoIterator<Item = &'s Statement>,
 ) -> Vec<IdCandidate> {
     let statement_ids = |statement| {
-        IdSelector::new(manifest, dependency, statement).in_rows(&input_rows::rows(statement))
+        let selector = IdSelector::new(manifest, dependency, statement);
+        selector.candidates(selector.in_rows(&input_rows::rows(statement)))
     };
-    statements
-        .into_iter()
-        .flat_map(statement_ids)
-        .map(IdCandidate::Exact)
-        .collect()
+    statements.into_iter().flat_map(statement_ids).collect()
 }
 
 /// Returns the values of each input row.
@@ -345,7 +342,7 @@ fn subjects_for_statement(
             let mut captured = statement_captures.clone();
             captured.extend(captured_columns(stage, value));
             Subject {
-                ids: IdCandidate::from_values(ids),
+                ids: selector.candidates(ids),
                 captured,
                 ..Subject::default()
             }
@@ -354,7 +351,7 @@ fn subjects_for_statement(
     }
     if stage.capture.is_empty() || rows.len() < 2 {
         return vec![Subject {
-            ids: IdCandidate::from_values(selector.in_rows(&rows)),
+            ids: selector.candidates(selector.in_rows(&rows)),
             captured: captured(&rows),
             idempotent_state: idempotent::resulting_state(statement).map(Arc::from),
             ..Subject::default()
@@ -362,7 +359,7 @@ fn subjects_for_statement(
     }
     rows.iter()
         .map(|row| Subject {
-            ids: IdCandidate::from_values(selector.in_row(row)),
+            ids: selector.candidates(selector.in_row(row)),
             captured: captured(std::slice::from_ref(row)),
             ..Subject::default()
         })
@@ -412,5 +409,11 @@ impl DurableStatement for Statement {
     fn values(&self) -> Vec<String> {
         let rows = value_groups(std::slice::from_ref(self));
         rows.into_iter().flatten().collect()
+    }
+
+    fn inserted_values(&self) -> Vec<String> {
+        let rows = self.returned.iter().filter(|_| self.is_insert());
+        let values = rows.flat_map(|rows| rows.iter().flatten());
+        values.map(|(_, value)| value.clone()).collect()
     }
 }

@@ -136,4 +136,7 @@ pub trait DurableStatement {
 
     /// Returns the statement's literals and bound parameters.
     fn values(&self) -> Vec<String>;
+
+    /// Returns the values that the database returned for the rows that the statement inserted.
+    fn inserted_values(&self) -> Vec<String>;
 }

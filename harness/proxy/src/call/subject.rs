@@ -63,7 +63,14 @@ pub enum IdCandidate {
 impl IdCandidate {
     /// Returns a [`Self::Text`] for content that may not be UTF-8.
     pub fn text(content: &[u8]) -> Self {
-        Self::Text(String::from_utf8_lossy(content).into_owned())
+        Self::Text(readable(content))
+    }
+
+    /// Returns a [`Self::TextWithoutSmallNumbers`] for content in which the manifest does not locate
+    /// the ID. Returns `None` if the content is too plain to identify anything.
+    pub fn searched(content: &[u8]) -> Option<Self> {
+        let text = readable(content);
+        is_distinctive(&text).then_some(Self::TextWithoutSmallNumbers(text))
     }
 
     /// Returns an [`Self::Exact`] for each value.
@@ -87,6 +94,13 @@ impl IdCandidate {
         };
         candidates.into_iter().filter_map(value).collect()
     }
+}
+
+/// Converts content to text. Compressed data would not survive that, so it is decompressed first.
+fn readable(content: &[u8]) -> String {
+    let decompressed = rehearsal_manifest::lookup::decompress(content);
+    let content = decompressed.as_ref().map_or(content, |(_, bytes)| bytes);
+    String::from_utf8_lossy(content).into_owned()
 }
 
 /// Returns whether a value is unlikely to equal an ID by chance. This is true for everything except

@@ -6,10 +6,10 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use rehearsal_core::call::Payload;
 use rehearsal_core::redact::Redactor;
-use rehearsal_core::url::match_path;
+use rehearsal_core::url::{decode, match_path};
 
 use super::HeaderList;
-use crate::call::{Announcement, ProtocolRequest, ProtocolResponse, Replayer};
+use crate::call::{Announcement, IdCandidate, ProtocolRequest, ProtocolResponse, Replayer};
 use crate::intercept::{Reply, Request};
 use crate::protocol::INJECTED_ERROR_TEXT;
 
@@ -35,6 +35,18 @@ pub struct HttpReply {
     /// The headers in their original order, with names in lower case.
     pub headers: HeaderList,
     pub body: Bytes,
+}
+
+impl HttpRequest {
+    /// Returns the parts of the request to search for IDs if the manifest does not locate them.
+    pub fn searched_ids(&self) -> Vec<IdCandidate> {
+        let query = self.query.as_deref().unwrap_or_default();
+        let url = [&self.path, query].map(decode);
+        let headers = self.headers.iter().map(|(_, value)| value);
+        let texts = url.iter().chain(headers).map(String::as_bytes);
+        let texts = texts.chain([&self.body[..]]);
+        texts.filter_map(IdCandidate::searched).collect()
+    }
 }
 
 impl ProtocolRequest for HttpRequest {

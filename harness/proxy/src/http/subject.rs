@@ -14,6 +14,9 @@ use crate::http::lookup;
 
 impl Correlate for HttpRequest {
     fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<IdCandidate> {
+        if manifest.correlates_automatically(dependency) {
+            return self.searched_ids();
+        }
         let Some(CorrelationRule::Selectors(selectors)) =
             manifest.messages.correlate.get(dependency)
         else {

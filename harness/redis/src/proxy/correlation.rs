@@ -300,18 +300,17 @@ pub(crate) fn part_ids(
     dependency: &DependencyName,
     part: &Part,
 ) -> Vec<IdCandidate> {
+    let fields = part.fields.iter().flat_map(|(name, value)| [name, value]);
+    let all = part.keys.iter().chain(&part.texts).chain(fields);
     let mut ids: Vec<IdCandidate> = match manifest.messages.correlate.get(dependency) {
-        Some(CorrelationRule::AnyValue) => {
-            let fields = part.fields.iter().flat_map(|(name, value)| [name, value]);
-            let all = part.keys.iter().chain(&part.texts).chain(fields);
-            all.map(|text| IdCandidate::text(text)).collect()
-        }
+        None => all.filter_map(|text| IdCandidate::searched(text)).collect(),
+        Some(CorrelationRule::AnyValue) => all.map(|text| IdCandidate::text(text)).collect(),
         Some(CorrelationRule::Selectors(selectors)) => selectors
             .iter()
             .flat_map(|selector| select(part, selector))
             .map(IdCandidate::Exact)
             .collect(),
-        Some(CorrelationRule::Binds(_) | CorrelationRule::AnyBind) | None => Vec::new(),
+        Some(CorrelationRule::Binds(_) | CorrelationRule::AnyBind) => Vec::new(),
     };
     ids.extend(entry_message_id(manifest, dependency, part).map(IdCandidate::Exact));
     ids

@@ -218,21 +218,19 @@ fn ids_in_message(
     dependency: &DependencyName,
     message: &Value,
 ) -> Vec<IdCandidate> {
+    let attributes = message.get("MessageAttributes").and_then(Value::as_object);
+    let attributes = attributes.into_iter().flatten();
+    let attributes = attributes.filter_map(|(_, value)| value.get("StringValue")?.as_str());
+    let texts = lookup::message_body(message).into_iter().chain(attributes);
+    let texts = texts.map(str::as_bytes);
     match manifest.messages.correlate.get(dependency) {
         Some(CorrelationRule::Selectors(selectors)) => selectors
             .iter()
             .flat_map(|selector| lookup::lookup_message(selector, message))
             .map(IdCandidate::Exact)
             .collect(),
-        Some(CorrelationRule::AnyValue) => {
-            let attributes = message.get("MessageAttributes").and_then(Value::as_object);
-            let attributes = attributes.into_iter().flatten();
-            let texts = attributes.filter_map(|(_, value)| value.get("StringValue")?.as_str());
-            let texts_to_search = lookup::message_body(message).into_iter().chain(texts);
-            texts_to_search
-                .map(|text| IdCandidate::text(text.as_bytes()))
-                .collect()
-        }
-        _ => Vec::new(),
+        Some(CorrelationRule::AnyValue) => texts.map(IdCandidate::text).collect(),
+        None => texts.filter_map(IdCandidate::searched).collect(),
+        Some(CorrelationRule::Binds(_) | CorrelationRule::AnyBind) => Vec::new(),
     }
 }

@@ -171,6 +171,7 @@ fn write_without_job_is_ambiguous() {
                 others: Vec::new().into(),
                 group: None,
                 bare: false,
+                digest: None,
                 status: 202,
             })
     };

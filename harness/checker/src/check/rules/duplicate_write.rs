@@ -2,7 +2,8 @@
 //!
 //! `duplicate-write` reports an external write that was performed twice for one job. The count
 //! restarts when the job is replayed. `missing-write` reports a job that finished without a write
-//! that its terminal state requires. Each HTTP route is checked separately.
+//! that its terminal state requires. Each HTTP route is checked separately. If the harness found
+//! the job by searching the request, only equal requests count as the same write.
 
 use std::collections::BTreeMap;
 
@@ -15,17 +16,26 @@ use crate::history::Event;
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let mut violations = Vec::new();
     let routes = routes(evidence);
+    let digests = evidence.entries.iter().filter_map(|it| match &it.event {
+        Event::Performed { digest, .. } => Some((it.seq, digest.as_ref()?)),
+        _ => None,
+    });
+    let digests: FxHashMap<u64, &String> = digests.collect();
     for (message, account) in &ledger.accounts {
         let all = 0..account.generations.len().max(1);
         for generation in all.filter(|_| account.writes.len() > 1) {
-            let mut by_route: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
+            let mut by_route: BTreeMap<_, Vec<u64>> = BTreeMap::new();
             for seq in &account.writes {
                 if account.generation_at(*seq) == generation {
                     let route = routes.get(seq).copied().unwrap_or_default();
-                    by_route.entry(route).or_default().push(*seq);
+                    by_route
+                        .entry((route, digests.get(seq)))
+                        .or_default()
+                        .push(*seq);
                 }
             }
-            for (route, writes) in by_route.into_iter().filter(|(_, writes)| writes.len() > 1) {
+            for ((route, _), writes) in by_route.into_iter().filter(|(_, writes)| writes.len() > 1)
+            {
                 let at = if route.is_empty() {
                     String::new()
                 } else {

@@ -308,6 +308,7 @@ mod writes {
                 others: Vec::new().into(),
                 group: None,
                 bare: false,
+                digest: None,
                 status: 202,
             })
             .accepted("M1")

@@ -129,10 +129,13 @@ impl CallRecorder {
             .correlator
             .record_service_call(call, &ids, !messages.is_empty());
         state.correlator.record_co_occurrences(call);
+        state.correlator.link_request(call, &ids);
         if !messages.is_empty() {
             (messages, Attribution::Id)
         } else if let Some(message) = state.journal.sole_in_flight(&call.caller) {
             (BTreeSet::from([message]), Attribution::InFlight)
+        } else if let Some(message) = state.correlator.linked_message(&call.dependency, &ids) {
+            (BTreeSet::from([message]), Attribution::Id)
         } else {
             (messages, Attribution::None)
         }
@@ -176,16 +179,27 @@ impl CallRecorder {
         });
         let mut orphans = Vec::new();
         self.record_external_action(call, reply);
+        let written = wrote.then(|| call.durable_ids(self.shared.manifest(), reply));
+        if let Some(ids) = &written {
+            let state = &mut *self.shared.state();
+            state.correlator.link_reply(call, reply, ids);
+            self.messages.resolve(state);
+        }
         for effect in call.confirmed_effects(self.shared.manifest(), reply) {
             orphans.extend(
                 self.queue_events
                     .apply_queue_effect(call, effect, deliverable),
             );
         }
-        if wrote {
-            let ids = call.durable_ids(self.shared.manifest(), reply);
+        if let Some(ids) = written {
             let mut state = self.shared.state();
-            if !state.correlator.messages_of(&ids).is_empty() {
+            let is_linked = || {
+                state
+                    .correlator
+                    .linked_message(&call.dependency, &ids)
+                    .is_some()
+            };
+            if !state.correlator.messages_of(&ids).is_empty() || is_linked() {
                 state
                     .activity
                     .record_effect(&call.caller, self.shared.history().last());

@@ -115,6 +115,7 @@ impl MessageTracker {
 
     pub(crate) fn record_submitting(&self, message: &MessageName) {
         self.shared.state().routine.record_submission();
+        self.shared.state().correlator.record_submission();
         self.shared.history().append(Event::Submitting {
             message: message.clone(),
             probe: false,
@@ -158,6 +159,9 @@ impl MessageTracker {
         let message = job
             .as_ref()
             .and_then(|job| self.shared.state().correlator.message_of(job).cloned());
+        let searched = self.searched_ids(dependency, job.as_ref(), performed);
+        let mut found = self.messages_in(dependency, &searched).into_iter();
+        let message = message.or_else(|| found.next());
         if performed.is_unmatched() {
             self.shared.record_ambiguous_once(&format!(
                 "`{dependency}` received `{request}`, which matches none of its routes; add the \
@@ -174,7 +178,12 @@ impl MessageTracker {
             job: job.as_str().into(),
             message: self.shared.state().correlator.message_of(job).cloned(),
         });
-        let others = others.collect();
+        let inferred = found.map(|message| OtherJob {
+            job: message.as_str().into(),
+            message: Some(message),
+        });
+        let others = others.chain(inferred).collect();
+        let is_pending = message.is_none() && !searched.is_empty();
         let uncorrelated = job.clone().filter(|_| message.is_none());
         let mut state = self.shared.state();
         if let Some(key) = &performed.repeated_key {
@@ -191,13 +200,67 @@ impl MessageTracker {
             others,
             group: performed.group.clone(),
             bare: performed.is_bare(),
+            digest: (!searched.is_empty()).then(|| performed.digest()),
             status: performed.status,
         });
         if let Some(job) = uncorrelated {
             state
                 .correlator
                 .defer_entry(entry, &[IdCandidate::Exact(job)], RecordKind::Entry);
+        } else if is_pending && !state.journal.outstanding_messages().is_empty() {
+            state
+                .correlator
+                .defer_entry(entry, &searched, RecordKind::Entry);
         }
+    }
+
+    /// Returns the parts of a request to search for IDs. There are none if the manifest says where
+    /// its ID is.
+    fn searched_ids(
+        &self,
+        dependency: &DependencyName,
+        job: Option<&String>,
+        performed: &HandledRequest,
+    ) -> Vec<IdCandidate> {
+        let manifest = self.shared.manifest();
+        let mut routes = manifest.dependencies[dependency].routes().iter();
+        let has_selector = routes.any(|route| {
+            Some(route.request_line()) == performed.route
+                && (route.job.is_some() || route.group.is_some())
+        });
+        if job.is_some() || has_selector || !manifest.correlates_automatically(dependency) {
+            return Vec::new();
+        }
+        performed.request.searched_ids()
+    }
+
+    /// Returns the messages whose IDs appear in a call, its transaction or its reply.
+    pub(crate) fn messages_of_call(
+        &self,
+        call: &Call,
+        reply: Option<&Reply>,
+    ) -> BTreeSet<MessageName> {
+        let manifest = self.shared.manifest();
+        let mut ids = call.ids(manifest);
+        if let Some(reply) = reply {
+            let subjects = call.subjects_after(manifest, reply).into_iter().flatten();
+            ids.extend(subjects.flat_map(|subject| subject.ids));
+            ids.extend(call.durable_ids(manifest, reply));
+        }
+        self.messages_in(&call.dependency, &ids)
+    }
+
+    fn messages_in(
+        &self,
+        dependency: &DependencyName,
+        ids: &[IdCandidate],
+    ) -> BTreeSet<MessageName> {
+        let correlator = &self.shared.state().correlator;
+        let mut messages = correlator.messages_of(ids);
+        if messages.is_empty() {
+            messages.extend(correlator.linked_message(dependency, ids));
+        }
+        messages
     }
 
     /// Records that the harness sent a message from a dead-letter queue back to its source `queue`.

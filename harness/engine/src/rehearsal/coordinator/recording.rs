@@ -1,8 +1,9 @@
 //! Stores complete calls and their replies for `rehearse record`.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use rehearsal_core::ids::Caller;
+use rehearsal_core::ids::{Caller, MessageName};
 use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_proxy::intercept::{Call, Reply};
 
@@ -41,6 +42,7 @@ impl Recording {
             normalized: normalized.clone(),
             reply: None,
             durable: false,
+            messages: BTreeSet::new(),
         });
     }
 
@@ -72,6 +74,8 @@ pub struct RecordedCall {
     pub reply: Option<Arc<Reply>>,
     /// Whether the call made a durable change.
     pub durable: bool,
+    /// The messages whose IDs appear in the call, its transaction or its reply.
+    pub messages: BTreeSet<MessageName>,
 }
 
 impl RecordedCall {

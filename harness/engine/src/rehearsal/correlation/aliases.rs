@@ -6,7 +6,7 @@ use rehearsal_core::ids::MessageName;
 use rehearsal_proxy::call::{IdCandidate, Subject, is_distinctive};
 
 use super::occurrences::occurrences;
-use super::search;
+use super::search::{self, MIN_UNIQUE_LEN};
 
 /// Maps IDs to messages. Once learned, an ID always identifies the same message.
 #[derive(Debug, Default)]
@@ -75,9 +75,6 @@ impl Aliases {
     }
 }
 
-/// An ID with at least this many characters is assumed never to appear in unrelated text by chance.
-const MIN_UNIQUE_LEN: usize = 16;
-
 /// Returns the messages that `candidate` identifies. The candidate can be an ID, or a text that
 /// contains IDs.
 pub(crate) fn identified_messages<'k>(
@@ -108,9 +105,7 @@ pub(crate) fn identified_messages<'k>(
     }
     // The ID may be inside an encoded value.
     let matches = search::find(known, &search::Root::Body, text.as_bytes());
-    let reliable = matches.iter().filter(|found_id| {
-        is_usable(&found_id.id) && (found_id.exact || found_id.id.len() >= MIN_UNIQUE_LEN)
-    });
+    let reliable = matches.iter().filter(|found_id| is_usable(&found_id.id));
     reliable
         .filter_map(|found_id| known.get(&found_id.id))
         .collect()

@@ -11,7 +11,8 @@
 //!    a queue message ID or a receipt handle. An ID always identifies the same message.
 //! 2. **Inherited IDs.** Another statement or command in the same transaction contains a known ID.
 //! 3. **Sole delivery.** The calling process has exactly one delivery in flight, and the harness
-//!    knows which message that delivery belongs to.
+//!    knows which message that delivery belongs to. Failing that, the subject contains a generated
+//!    ID that is [linked](links) to one message.
 //!
 //! A job ID is *outstanding* from the submission until the client receives the ID. During that
 //! time, any unknown value in a call may be that job ID. Rules 4 to 6 therefore guess the message.
@@ -34,9 +35,13 @@
 //! subject that has an unrelated ID and no known ID gets no message. Neither does a hit of a stage
 //! that the manifest marks as `global`.
 //!
-//! A queue message is correlated by rule 1. If that fails, rule 4 is tried against the submissions
-//! that got no reply. If that fails too, the queue message is reported as [unattributed] when the
-//! rehearsal ends.
+//! A queue message is correlated by rule 1. If that fails, it belongs to the same message as the
+//! call that sent it, which covers a library that queues only its own job number. Next come links,
+//! and rule 4 against the submissions that got no reply. If all of these fail, the queue message is
+//! reported as [unattributed] when the rehearsal ends.
+//!
+//! Links and the sender's message are used only for dependencies that have no entry in
+//! `messages.correlate`.
 //!
 //! # Short IDs
 //!
@@ -50,6 +55,7 @@ mod aliases;
 mod co_occurrence;
 pub(crate) mod deferred;
 pub(crate) mod delivered_message;
+mod links;
 pub(crate) mod occurrences;
 pub mod search;
 pub(crate) mod unattributed;
@@ -62,7 +68,7 @@ use rehearsal_checker::history::Event;
 use rehearsal_core::ids::{Caller, DependencyName, Incarnation, MessageName, StageName};
 use rehearsal_core::url::match_path;
 use rehearsal_manifest::{Manifest, Stage};
-use rehearsal_proxy::call::{Effect, IdCandidate, Request, Subject};
+use rehearsal_proxy::call::{DurableStatement, Effect, IdCandidate, Reply, Request, Subject};
 use rehearsal_proxy::dependency::stub::HandledRequest;
 use rehearsal_proxy::intercept::Call;
 
@@ -70,6 +76,7 @@ use self::aliases::Aliases;
 use self::co_occurrence::CoOccurrences;
 use self::deferred::{Deferrals, DeferredRecord, ProvisionalInjection, RecordKind, UndecidedFault};
 use self::delivered_message::DeliveredMessage;
+use self::links::{Links, Origin, generated_ids};
 use self::search::KnownIds;
 use self::unattributed::{Content, Diagnosis, TrafficKind, Unattributed};
 use crate::fault::armed::Faults;
@@ -123,6 +130,9 @@ pub(crate) struct Correlator {
     journal: Journal,
     aliases: Aliases,
     co_occurrences: CoOccurrences,
+    links: Links,
+    /// Whether a message has been submitted. Values that appear earlier belong to no message.
+    has_submission: bool,
     deferred: Deferrals,
     unattributed: Unattributed,
     /// IDs that are known to belong to no message.
@@ -142,6 +152,8 @@ impl Correlator {
             journal,
             aliases: Aliases::default(),
             co_occurrences: CoOccurrences::default(),
+            links: Links::default(),
+            has_submission: false,
             deferred: Deferrals::default(),
             unattributed: Unattributed::default(),
             unrelated: BTreeSet::new(),
@@ -191,6 +203,7 @@ impl Correlator {
 
     /// Records that the harness is about to put this body on a queue.
     pub(crate) fn expect_put(&mut self, message: &MessageName, body: &str) {
+        self.has_submission = true;
         self.pending_puts.push((body.to_owned(), message.clone()));
     }
 
@@ -260,6 +273,10 @@ impl Correlator {
         let guessed = own.is_empty();
         if messages.is_empty() {
             messages.extend(self.journal.sole_in_flight(&call.caller));
+        }
+        if messages.is_empty() {
+            let linked = |ids| self.linked_message(&call.dependency, ids);
+            messages.extend(linked(&subject.ids).or_else(|| linked(&subject.inherited)));
         }
         let outstanding = self.journal.outstanding_messages();
         let unknown = |ids: &[IdCandidate]| -> Vec<IdCandidate> {
@@ -372,6 +389,127 @@ impl Correlator {
         })
     }
 
+    pub(crate) fn record_submission(&mut self) {
+        self.has_submission = true;
+    }
+
+    /// Returns the only message that `ids` are linked to, unless the manifest says where the IDs in
+    /// calls to `dependency` are.
+    pub(crate) fn linked_message(
+        &self,
+        dependency: &DependencyName,
+        ids: &[IdCandidate],
+    ) -> Option<MessageName> {
+        let is_automatic = self.manifest.correlates_automatically(dependency);
+        is_automatic.then(|| self.links.message(ids))?
+    }
+
+    /// Returns the message that the IDs of a whole call identify, if there is exactly one.
+    fn sole_message(&self, ids: &[IdCandidate]) -> Option<MessageName> {
+        let mut messages = self.aliases.messages(ids);
+        match messages.len() {
+            0 => self.links.message(ids),
+            1 => messages.pop_first(),
+            _ => None,
+        }
+    }
+
+    /// Returns the message that `caller` is working on, judging by its deliveries, or by the
+    /// submissions if it is the process that accepts them.
+    fn current_message(&self, caller: &Caller) -> Option<MessageName> {
+        let process = caller.incarnation()?;
+        if !self.journal.peek_in_flight(caller).is_empty() {
+            return self.journal.sole_in_flight(caller);
+        }
+        let is_consumer = (self.manifest.processes.get(&process.role))
+            .is_some_and(|it| !it.listens || !it.consumes.is_empty());
+        let accepts = self.manifest.messages.submit.role() == Some(&process.role) || !is_consumer;
+        self.journal.read(|model| {
+            let submitting = model.submitting();
+            let sole = submitting.first().filter(|_| submitting.len() == 1);
+            sole.filter(|_| accepts).cloned()
+        })
+    }
+
+    /// Links the generated IDs in a request to its message. `ids` are the request's candidates.
+    pub(crate) fn link_request(&mut self, call: &Call, ids: &[IdCandidate]) {
+        if call.caller.incarnation().is_none() || !self.manifest.follows_generated_ids() {
+            return;
+        }
+        let message = self.sole_message(ids);
+        if message.is_some() || !self.has_submission {
+            let texts = call.request.inner().searchable_texts();
+            let values = texts.iter().flat_map(|text| generated_ids(text));
+            self.link(values, message.as_ref(), Origin::Sent);
+        }
+    }
+
+    /// Links the keys that the database returned for the inserts of a committed transaction. `ids`
+    /// are the candidates of the whole transaction.
+    pub(crate) fn link_reply(&mut self, call: &Call, reply: &Reply, ids: &[IdCandidate]) {
+        let Some(response) = reply.response() else {
+            return;
+        };
+        let statements = (0..).map_while(|index| response.durable_statement(index));
+        let returned: Vec<String> = statements
+            .flat_map(DurableStatement::inserted_values)
+            .collect();
+        if returned.is_empty() || !self.manifest.follows_generated_ids() {
+            return;
+        }
+        let message = self.sole_message(ids);
+        if let Some(message) = message.or_else(|| self.current_message(&call.caller)) {
+            let values = returned.iter().flat_map(|it| generated_ids(it.as_bytes()));
+            self.link(values, Some(&message), Origin::Returned);
+        }
+    }
+
+    fn link(
+        &mut self,
+        values: impl Iterator<Item = String>,
+        message: Option<&MessageName>,
+        origin: Origin,
+    ) {
+        let mut is_new = false;
+        for value in values.filter(|value| self.aliases.get(value).is_none()) {
+            is_new |= self.links.add(value, message, origin);
+        }
+        if !is_new {
+            return;
+        }
+        // Another process can act on a committed row before the proxy has seen the commit's reply.
+        let waiting = self.deferred.pending().filter_map(|it| match &it.kind {
+            RecordKind::QueueMessage { message_id, .. } => {
+                let texts = it.ids.iter().filter(|id| id.as_exact().is_none());
+                let texts: Vec<IdCandidate> = texts.cloned().collect();
+                Some((message_id.clone(), self.links.message(&texts)?))
+            }
+            _ => None,
+        });
+        for (message_id, message) in waiting.collect::<Vec<_>>() {
+            self.learn(&message_id, &message);
+        }
+    }
+
+    /// Infers the message of a queue message that has no known ID.
+    fn infer(&self, call: &Call, kind: &TrafficKind, ids: &[IdCandidate]) -> Option<MessageName> {
+        if !self.manifest.correlates_automatically(&call.dependency) {
+            return None;
+        }
+        if !matches!(kind, TrafficKind::Sent { .. }) {
+            return self.links.message(ids);
+        }
+        let subjects = call.subjects_before(&self.manifest);
+        let of_call = subjects
+            .iter()
+            .flat_map(|it| it.ids.iter().chain(&*it.inherited));
+        let mut of_call = self.aliases.messages(of_call);
+        let of_call = of_call.pop_first().filter(|_| of_call.is_empty());
+        of_call
+            .or_else(|| self.links.message(ids))
+            .or_else(|| self.current_message(&call.caller))
+    }
+
     /// Records the values that appear together in a call while a job ID is outstanding.
     pub(crate) fn record_co_occurrences(&mut self, call: &Call) {
         if !self.journal.is_submitting() {
@@ -425,6 +563,7 @@ impl Correlator {
         item: &serde_json::Value,
     ) -> Option<MessageName> {
         let message = self.aliases.messages(ids).into_iter().next();
+        let message = message.or_else(|| self.infer(call, &kind, ids));
         let message = message.or_else(|| self.correlate_unanswered(ids));
         if message.is_none() && call.caller.incarnation().is_some() {
             self.unattributed.record(

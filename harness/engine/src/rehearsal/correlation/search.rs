@@ -23,6 +23,9 @@ const MAX_VALUES: usize = 20_000;
 /// chance.
 const MIN_EMBEDDED_LEN: usize = 6;
 
+/// An ID with at least this many characters is assumed never to appear in unrelated text by chance.
+pub(super) const MIN_UNIQUE_LEN: usize = 16;
+
 /// The message that each known ID identifies.
 pub type KnownIds = BTreeMap<String, MessageName>;
 
@@ -131,8 +134,23 @@ impl Search<'_> {
                     search.search_json(&fields, &mut Vec::new(), pipeline);
                 });
             });
+        } else if let Some(text) = text {
+            self.search_segments(text, pipeline);
         }
         self.record_embedded(bytes, pipeline);
+    }
+
+    /// Searches the base64 segments of a signed value, such as `payload:time:signature` or a JWT.
+    /// No selector can read a segment, so the matches are inexact.
+    fn search_segments(&mut self, text: &str, pipeline: &mut Vec<PipelineStep>) {
+        let first = self.matches.len();
+        let segments = text.split([':', '.']).filter(|it| it.len() < text.len());
+        for decoded in segments.filter_map(decode_likely_base64) {
+            self.search_decoded(pipeline, PipelineStep::Base64, &decoded);
+        }
+        for found in &mut self.matches[first..] {
+            found.exact = false;
+        }
     }
 
     fn search_decoded(
@@ -229,7 +247,7 @@ impl Search<'_> {
 
     fn record_embedded(&mut self, bytes: &[u8], pipeline: &[PipelineStep]) {
         for (id, message) in occurrences(self.known, bytes) {
-            if id.len() >= MIN_EMBEDDED_LEN {
+            if id.len() >= MIN_EMBEDDED_LEN && is_delimited(bytes, id) {
                 self.matches.push(IdMatch {
                     selector: self.selector(pipeline),
                     id: id.clone(),
@@ -255,6 +273,20 @@ impl Search<'_> {
             format!("{{ {key}: {} }}", Value::from(value))
         }
     }
+}
+
+/// Returns whether `id` occurs in `bytes` as more than a part of a longer ID. In binary formats a
+/// letter can follow a string, so letters extend only a number.
+fn is_delimited(bytes: &[u8], id: &str) -> bool {
+    let is_number = id.bytes().all(|byte| byte.is_ascii_digit());
+    let extends = |byte: &u8| byte.is_ascii_digit() || is_number && byte.is_ascii_alphabetic();
+    let mut windows = bytes.windows(id.len()).enumerate();
+    id.len() >= MIN_UNIQUE_LEN
+        || windows.any(|(at, window)| {
+            window == id.as_bytes()
+                && !(is_number && bytes[..at].last().is_some_and(extends))
+                && !bytes.get(at + id.len()).is_some_and(extends)
+        })
 }
 
 /// Decodes base64, but only if the result looks like real data. The check is needed because

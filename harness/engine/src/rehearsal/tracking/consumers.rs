@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use rehearsal_core::ids::{DependencyName, RoleName};
 use rehearsal_core::text::short_list;
+use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::ReceiveMode;
-use rehearsal_manifest::{Manifest, Pattern, StageTrigger};
 
 use super::QueueNames;
 
@@ -155,8 +155,6 @@ impl Consumers {
         }
         ambiguities.extend(self.unexpected_polls());
         ambiguities.extend(self.manifest.idle_detection_warning().map(str::to_owned));
-
-        inferred.extend(self.inferred_binds());
         (inferred, ambiguities)
     }
 
@@ -172,32 +170,6 @@ impl Consumers {
                 format!(
                     "the {role} polls `{dependency}/{queue}`, but the manifest declares that \
                      queue as `consumed: false`"
-                )
-            })
-            .collect()
-    }
-
-    /// Warns about each terminal stage's database that is missing from `messages.correlate`.
-    fn inferred_binds(&self) -> Vec<String> {
-        let manifest = &self.manifest;
-        let terminal_stages = manifest.terminal.values().map(|terminal| &terminal.stage);
-        let bound: BTreeSet<&DependencyName> = terminal_stages
-            .filter_map(|stage| match &manifest.stages.get(stage)?.trigger {
-                StageTrigger::Call {
-                    dependency,
-                    pattern: Pattern::Statement(_) | Pattern::Transaction(_),
-                    ..
-                } => Some(dependency),
-                _ => None,
-            })
-            .collect();
-        bound
-            .into_iter()
-            .filter(|database| !manifest.messages.correlate.contains_key(*database))
-            .map(|database| {
-                format!(
-                    "`messages.correlate` has no entry for `{database}`, so every bind value is \
-                     searched; add `{database}: any-bind` if you intend that"
                 )
             })
             .collect()

@@ -1,7 +1,10 @@
 //! A stub's own log of the requests that it handled.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::{Mutex, PoisonError};
+
+use rehearsal_core::timestamps::mask_timestamps;
 
 use super::routes::RouteOutcome;
 use crate::http::HttpRequest;
@@ -74,6 +77,16 @@ impl HandledRequest {
             stored_key: outcome.stored_key.clone(),
             status,
         }
+    }
+
+    /// Returns a digest that is equal for requests that differ only in their headers and timestamps.
+    pub fn digest(&self) -> String {
+        let HttpRequest { method, path, .. } = &self.request;
+        let query = self.request.query.as_deref().unwrap_or_default();
+        let body = String::from_utf8_lossy(&self.request.body);
+        let mut hasher = DefaultHasher::new();
+        mask_timestamps(&format!("{method} {path}?{query} {body}")).hash(&mut hasher);
+        format!("{:016x}", hasher.finish())
     }
 
     /// Returns whether the request has no path parameter, query, body or custom header. Such a
