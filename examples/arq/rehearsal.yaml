@@ -2,12 +2,8 @@
 version: 1
 name: arq
 dependencies:
-  redis:
-    protocol: redis
-    provide: embedded
-    queues: { jobs: { sorted_set: "arq:queue", claim: "arq:in-progress:{job}" } }
-  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
-
+  redis: { protocol: redis, provide: embedded, uses: arq }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges }] }
 processes:
   api:
     command: [python3, app.py]
@@ -17,12 +13,9 @@ processes:
   worker:
     command: [arq, app.WorkerSettings]
     environment: { REDIS_URL: "${redis.url}", SERVICE_URL: "${service.url}", PYTHONPATH: "${root}" }
-    consumes: redis/jobs
-
+    consumes: redis
 messages:
-  submit: { process: api, request: POST /jobs, body: { name: "${message.name}" }, job: { body: $.job } }
-  correlate: { redis: any-value, service: [{ body: $.job }] }
-
+  submit: { process: api, request: POST /jobs, body: { name: "${message.name}" } }
 stages: { finished: { process: worker, after: { dependency: redis, command: ZREM, key: "arq:queue" } } }
 terminal: { completed: { stage: finished } }
 totals: { completed: { observed: { add: [finished], distinct: true } } }

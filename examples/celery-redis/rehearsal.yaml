@@ -2,11 +2,11 @@
 version: 1
 name: celery-redis
 dependencies:
-  redis: { protocol: redis, provide: embedded, queues: { celery: { list: celery, processing: unacked } } }
-  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+  redis: { protocol: redis, provide: embedded, uses: celery }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges }] }
 settings:
   acknowledgement: { default: late, doc: "When to acknowledge: early, late, or rejecting (late with task_reject_on_worker_lost)." }
-  visibility: { default: 30, doc: The visibility timeout in seconds. }
+  visibility: { default: 3600, doc: The visibility timeout in seconds. }
   countdown: { default: 0, doc: Seconds until a task is due. }
 processes:
   api:
@@ -16,10 +16,9 @@ processes:
   worker:
     command: celery --app app worker --concurrency 1 --without-gossip --without-mingle --without-heartbeat
     environment: { REDIS_URL: "${redis.url}", SERVICE_URL: "${service.url}", ACKNOWLEDGEMENT: "${setting.acknowledgement}", VISIBILITY: "${setting.visibility}" }
-    consumes: redis/celery
+    consumes: redis
 messages:
-  submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
-  correlate: { redis: any-value, service: [{ body: $.job }] }
+  submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" } }
 stages: { charged: { process: worker, after: { dependency: service, request: POST /charges } } }
 terminal: { completed: { stage: charged } }
 totals: { completed: { observed: { add: [charged], distinct: true } } }

@@ -2,8 +2,8 @@
 version: 1
 name: celery-sqs
 dependencies:
-  queue: { protocol: sqs, provide: embedded, queues: { celery: { attributes: { VisibilityTimeout: "${setting.visibility}" } } } }
-  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+  queue: { protocol: sqs, provide: embedded, uses: celery, queues: { celery: { attributes: { VisibilityTimeout: "${setting.visibility}" } } } }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges }] }
 settings:
   acknowledgement: { default: late, doc: "When to acknowledge: early, late, or rejecting (late with task_reject_on_worker_lost)." }
   visibility: { default: 30, doc: The visibility timeout in seconds. }
@@ -16,10 +16,9 @@ processes:
   worker:
     command: celery --app app worker --concurrency 1 --without-gossip --without-mingle --without-heartbeat
     environment: { QUEUE: "${queue.url}", SERVICE_URL: "${service.url}", ACKNOWLEDGEMENT: "${setting.acknowledgement}" }
-    consumes: queue/celery
+    consumes: queue
 messages:
-  submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
-  correlate: { queue: [{ body: "$ | base64 | json | $.headers.id" }], service: [{ body: $.job }] }
+  submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" } }
 stages: { charged: { process: worker, after: { dependency: service, request: POST /charges } } }
 terminal: { completed: { stage: charged } }
 totals: { completed: { observed: { add: [charged], distinct: true } } }

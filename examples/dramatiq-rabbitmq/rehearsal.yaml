@@ -2,11 +2,8 @@
 version: 1
 name: dramatiq-rabbitmq
 dependencies:
-  broker:
-    protocol: amqp
-    provide: embedded
-    queues: { default: { dead_letter: dead }, delayed: { name: default.DQ }, dead: { name: default.XQ } }
-  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+  broker: { protocol: amqp, provide: embedded, uses: dramatiq }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges }] }
 processes:
   api:
     command: [python3, app.py]
@@ -16,11 +13,10 @@ processes:
   worker:
     command: dramatiq app --processes 1 --threads 1
     environment: { AMQP_URL: "${broker.url}", SERVICE_URL: "${service.url}" }
-    consumes: [broker/default, broker/delayed]
+    consumes: broker
     ready_within: 60s
 messages:
-  submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
-  correlate: { broker: any-value, service: [{ body: $.job }] }
+  submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" } }
 stages: { charged: { process: worker, after: { dependency: service, request: POST /charges } } }
 terminal: { completed: { stage: charged } }
 totals: { completed: { observed: { add: [charged], distinct: true } } }

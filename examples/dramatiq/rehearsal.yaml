@@ -2,14 +2,8 @@
 version: 1
 name: dramatiq
 dependencies:
-  redis:
-    protocol: redis
-    provide: embedded
-    queues:
-      jobs: { list: "dramatiq:default", processing: "dramatiq:__acks__.*.default", dead_letter: dead }
-      delayed: { list: "dramatiq:default.DQ", processing: "dramatiq:__acks__.*.default.DQ" }
-      dead: { sorted_set: "dramatiq:default.XQ" }
-  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+  redis: { protocol: redis, provide: embedded, uses: dramatiq, recovery: 8s }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges }] }
 processes:
   api:
     command: [python3, app.py]
@@ -18,10 +12,9 @@ processes:
   worker:
     command: dramatiq app --processes 1 --threads 2
     environment: { REDIS_URL: "${redis.url}", SERVICE_URL: "${service.url}" }
-    consumes: [redis/jobs, redis/delayed]
+    consumes: redis
 messages:
-  submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
-  correlate: { redis: any-value, service: [{ body: $.job }] }
+  submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" } }
 stages: { charged: { process: worker, after: { dependency: service, request: POST /charges } } }
 terminal: { completed: { stage: charged } }
 totals: { completed: { observed: { add: [charged], distinct: true } } }

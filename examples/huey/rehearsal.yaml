@@ -2,8 +2,8 @@
 version: 1
 name: huey
 dependencies:
-  redis: { protocol: redis, provide: embedded, queues: { jobs: { list: huey.redis.jobs } } }
-  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+  redis: { protocol: redis, provide: embedded, uses: huey, queues: { jobs: {} } }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges }] }
 processes:
   api:
     command: [python3, app.py]
@@ -12,10 +12,9 @@ processes:
   worker:
     command: huey_consumer app.huey
     environment: { REDIS_URL: "${redis.url}", SERVICE_URL: "${service.url}" }
-    consumes: redis/jobs
+    consumes: redis
 messages:
-  submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
-  correlate: { redis: any-value, service: [{ body: $.job }] }
+  submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" } }
 stages: { charged: { process: worker, after: { dependency: service, request: POST /charges } } }
 terminal: { completed: { stage: charged } }
 totals: { completed: { observed: { add: [charged], distinct: true } } }

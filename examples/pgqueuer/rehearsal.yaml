@@ -2,12 +2,10 @@
 version: 1
 name: pgqueuer
 dependencies:
-  database: { protocol: postgres, provide: embedded, queues: { jobs: { uses: pgqueuer } } }
-  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
-
+  database: { protocol: postgres, provide: embedded, uses: pgqueuer }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges }] }
 prepare:
   - { command: [pgq, install], environment: { PGDSN: "${database.url}" } }
-
 processes:
   api:
     command: [python3, app.py, api]
@@ -16,12 +14,9 @@ processes:
   worker:
     command: [python3, app.py, work]
     environment: { DATABASE_URL: "${database.url}", SERVICE_URL: "${service.url}" }
-    consumes: database/jobs
-
+    consumes: database
 messages:
-  submit: { process: api, request: POST /jobs, body: { name: "${message.name}" }, job: { body: $.job } }
-  correlate: { service: [{ body: $.job }] }
-
+  submit: { process: api, request: POST /jobs, body: { name: "${message.name}" } }
 stages:
   finished: { process: worker, after: { dependency: database, row: finished } }
 terminal: { completed: { stage: finished } }

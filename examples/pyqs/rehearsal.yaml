@@ -2,8 +2,8 @@
 version: 1
 name: pyqs
 dependencies:
-  queue: { protocol: sqs, provide: embedded, queues: { jobs: { attributes: { VisibilityTimeout: "${setting.visibility}" } } } }
-  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+  queue: { protocol: sqs, provide: embedded, uses: pyqs, queues: { jobs: { attributes: { VisibilityTimeout: "${setting.visibility}" } } } }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges }] }
 settings: { visibility: { default: 30, doc: The visibility timeout in seconds. } }
 processes:
   api:
@@ -13,10 +13,9 @@ processes:
   worker:
     command: pyqs jobs
     environment: { AWS_ENDPOINT_URL: "${queue.url}", SERVICE_URL: "${service.url}", PYTHONPATH: "${root}" }
-    consumes: queue/jobs
+    consumes: queue
 messages:
-  submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
-  correlate: { queue: [{ body: "$.args[0]" }], service: [{ body: $.job }] }
+  submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" } }
 stages: { charged: { process: worker, after: { dependency: service, request: POST /charges } } }
 terminal: { completed: { stage: charged } }
 totals: { completed: { observed: { add: [charged], distinct: true } } }

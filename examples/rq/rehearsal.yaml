@@ -2,12 +2,8 @@
 version: 1
 name: rq
 dependencies:
-  redis:
-    protocol: redis
-    provide: embedded
-    queues:
-      jobs: { list: "rq:queue:default", processing: ["rq:queue:default:intermediate", "rq:wip:default"] }
-  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+  redis: { protocol: redis, provide: embedded, uses: rq }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges }] }
 processes:
   api:
     command: [python3, app.py]
@@ -17,10 +13,9 @@ processes:
   worker:
     command: [rq, worker, --url, "${redis.url}"]
     environment: { SERVICE_URL: "${service.url}", PYTHONPATH: "${root}" }
-    consumes: redis/jobs
+    consumes: redis
 messages:
-  submit: { process: api, request: POST /jobs, body: { name: "${message.name}" }, job: { body: $.job } }
-  correlate: { redis: any-value, service: [{ body: $.job }] }
+  submit: { process: api, request: POST /jobs, body: { name: "${message.name}" } }
 stages:
   finished: { process: worker, after: { dependency: redis, command: ZADD, key: "rq:finished:default" } }
   failed: { process: worker, after: { dependency: redis, command: ZADD, key: "rq:failed:default" } }

@@ -2,8 +2,8 @@
 version: 1
 name: sqs-workers
 dependencies:
-  queue: { protocol: sqs, provide: embedded, queues: { jobs: { attributes: { VisibilityTimeout: 30 } } } }
-  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+  queue: { protocol: sqs, provide: embedded, uses: sqs-workers }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges }] }
 processes:
   api:
     command: [python3, app.py]
@@ -12,10 +12,9 @@ processes:
   worker:
     command: [python3, -c, "import app; app.queue.process_queue()"]
     environment: { AWS_ENDPOINT_URL: "${queue.url}", SERVICE_URL: "${service.url}" }
-    consumes: queue/jobs
+    consumes: queue
 messages:
-  submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
-  correlate: { queue: any-value, service: [{ body: $.job }] }
+  submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" } }
 stages: { charged: { process: worker, after: { dependency: service, request: POST /charges } } }
 terminal: { completed: { stage: charged } }
 totals: { completed: { observed: { add: [charged], distinct: true } } }

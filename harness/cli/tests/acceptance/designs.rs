@@ -8,6 +8,7 @@ use std::{env, fs, thread};
 
 use tempfile::TempDir;
 
+use crate::mentions::assert_mentions;
 use crate::needs;
 use crate::python::{PythonFixture, copy_dir, output_text};
 use crate::summary::{failures, outcomes, rerun_arguments};
@@ -44,8 +45,11 @@ impl Design {
     }
 
     fn explore(&self, arguments: &str) -> Output {
+        self.rehearse(&format!("explore --jobs 2 {arguments}"))
+    }
+
+    fn rehearse(&self, arguments: &str) -> Output {
         Command::new(env!("CARGO_BIN_EXE_rehearse"))
-            .args(["explore", "--jobs", "2"])
             .args(arguments.split_whitespace())
             .current_dir(&self.directory)
             .env("PATH", &self.path)
@@ -131,6 +135,37 @@ fn suggests_ignoring_attempt_log() {
     let lines: Vec<&str> = printed.lines().map(str::trim).collect();
     let hint = ["explore:", "ignore: [attempt_log]"];
     assert!(lines.windows(2).any(|it| it == hint), "{printed}");
+}
+
+#[test]
+fn scenarios_follow_generated_keys() {
+    let Some(design) = Design::new("numbered-jobs") else {
+        return;
+    };
+    let passed = design.rehearse("orders.feature --name without");
+    assert_eq!(passed.status.code(), Some(0), "{}", output_text(&passed));
+    let failed = design.rehearse("orders.feature --name after");
+    let printed = output_text(&failed);
+    assert_eq!(failed.status.code(), Some(1), "{printed}");
+    assert_mentions(&printed, &["duplicate-write", "for M2"]);
+}
+
+#[test]
+fn record_proposes_the_preset_that_the_traffic_matches() {
+    let Some(design) = Design::new("sidekiq-keys") else {
+        return;
+    };
+    let recorded = design.rehearse("record --write");
+    let printed = output_text(&recorded);
+    assert_eq!(recorded.status.code(), Some(0), "{printed}");
+    let path = design.directory.join("rehearsal.yaml");
+    let text = fs::read_to_string(&path).unwrap();
+    let entries = ["uses: sidekiq", "queues: { mail: {} }", "consumes: redis"];
+    assert_mentions(&text, &entries);
+
+    fs::write(&path, text.replace("uses: sidekiq", "uses: rq")).unwrap();
+    let printed = design.expect_exit(3, "");
+    assert_mentions(&printed, &["rehearsal.yaml:4", "`uses: sidekiq`"]);
 }
 
 #[test]

@@ -97,8 +97,6 @@ fn record_only_adds_missing_keys() {
         "{written}"
     );
     for line in [
-        "    database: any-bind",
-        "    queue: [{ body: $.id }]",
         "    consumes: queue/orders",
         "  received: { process: worker, after: { dependency: queue, action: ReceiveMessage, queue: orders } }",
         "  insert into parcels: { process: worker, after: { dependency: database, transaction: insert into parcels } }",
@@ -123,7 +121,7 @@ fn record_only_adds_missing_keys() {
 }
 
 #[test]
-fn init_infers_routes_and_selectors() {
+fn init_infers_routes() {
     let Some(system) = System::new("calls-without-a-key") else {
         return;
     };
@@ -145,13 +143,9 @@ fn init_infers_routes_and_selectors() {
     ];
     let printed = system.expect_exit(0, &arguments);
     let text = system.text();
-    assert!(text.contains("on: POST /labels, write: true"), "{text}");
+    assert!(text.contains("on: POST /labels"), "{text}{printed}");
     assert!(text.contains("PARTNER: \"${partner.url}\""), "{text}");
     assert!(text.contains("ORDERS: \"${queue.orders.url}\""), "{text}");
-    assert!(
-        text.contains("partner: [{ body: $.order }]"),
-        "{text}{printed}"
-    );
     let found = system.expect_exit(1, &["explore"]);
     assert!(found.contains("after \"POST /labels\""), "{found}");
     let rejected = system.expect_exit(2, &arguments);

@@ -1,0 +1,26 @@
+version: 1
+name: numbered-jobs
+dependencies:
+  database: { protocol: postgres, provide: embedded }
+  queue: { protocol: redis, provide: embedded, uses: preset.yaml }
+  partner: { protocol: http, provide: stub, routes: [{ on: POST /notices }] }
+prepare: [{ command: [python3, ../../worker.py, migrate], environment: { VARIANT: numbered-jobs, DATABASE_URL: "${database.url}" } }]
+processes:
+  api:
+    command: [python3, ../../worker.py, api]
+    environment: { VARIANT: numbered-jobs, DATABASE_URL: "${database.url}", PORT: "${port}" }
+    listens: true
+  relay:
+    command: [python3, ../../worker.py, relay]
+    environment: { VARIANT: numbered-jobs, DATABASE_URL: "${database.url}", REDIS_URL: "${queue.url}" }
+  worker:
+    command: [python3, ../../worker.py, work]
+    environment: { VARIANT: numbered-jobs, REDIS_URL: "${queue.url}", PARTNER: "${partner.url}" }
+    consumes: queue
+messages:
+  submit: { process: api, request: "PUT /orders/${message.key}" }
+stages:
+  acknowledging: { process: worker, before: { dependency: queue, command: LREM } }
+  acknowledged: { process: worker, after: { dependency: queue, command: LREM } }
+terminal: { completed: { stage: acknowledged } }
+limits: { observe: 0s }
