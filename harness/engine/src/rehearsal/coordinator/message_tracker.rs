@@ -161,7 +161,11 @@ impl MessageTracker {
             .and_then(|job| self.shared.state().correlator.message_of(job).cloned());
         let searched = self.searched_ids(dependency, job.as_ref(), performed);
         let mut found = self.messages_in(dependency, &searched).into_iter();
-        let message = message.or_else(|| found.next());
+        let message = message.or_else(|| found.next()).or_else(|| {
+            let correlator = &mut self.shared.state().correlator;
+            let sender = correlator.take_anonymous_request(dependency, &performed.request.body);
+            sender.filter(|_| !searched.is_empty())
+        });
         if performed.is_unmatched() {
             self.shared.record_ambiguous_once(&format!(
                 "`{dependency}` received `{request}`, which matches none of its routes; add the \
@@ -228,7 +232,13 @@ impl MessageTracker {
             Some(route.request_line()) == performed.route
                 && (route.job.is_some() || route.group.is_some())
         });
-        if job.is_some() || has_selector || !manifest.correlates_automatically(dependency) {
+        let request = format!("{} {}", performed.request.method, performed.request.path);
+        let is_global = manifest.is_global_request(dependency, &request);
+        if job.is_some()
+            || has_selector
+            || is_global
+            || !manifest.correlates_automatically(dependency)
+        {
             return Vec::new();
         }
         performed.request.searched_ids()

@@ -65,7 +65,7 @@ use std::sync::Arc;
 
 use indexmap::IndexSet;
 use rehearsal_checker::history::Event;
-use rehearsal_core::ids::{Caller, DependencyName, Incarnation, MessageName, StageName};
+use rehearsal_core::ids::{CallId, Caller, DependencyName, Incarnation, MessageName, StageName};
 use rehearsal_core::url::match_path;
 use rehearsal_manifest::{Manifest, Stage};
 use rehearsal_proxy::call::{DurableStatement, Effect, IdCandidate, Reply, Request, Subject};
@@ -119,6 +119,14 @@ pub(crate) struct PendingCorrelation {
     pub(crate) max_extra: usize,
 }
 
+/// A request without an ID, and the message that its caller had in flight.
+struct AnonymousRequest {
+    call: CallId,
+    dependency: DependencyName,
+    content: Vec<u8>,
+    message: Option<MessageName>,
+}
+
 /// Returns the candidates that must equal an ID exactly.
 fn exact(candidates: &[IdCandidate]) -> impl Iterator<Item = &String> {
     candidates.iter().filter_map(IdCandidate::as_exact)
@@ -133,6 +141,8 @@ pub(crate) struct Correlator {
     links: Links,
     /// Whether a message has been submitted. Values that appear earlier belong to no message.
     has_submission: bool,
+    /// The requests to services that contain no ID and have not been handled yet.
+    anonymous_requests: Vec<AnonymousRequest>,
     deferred: Deferrals,
     unattributed: Unattributed,
     /// IDs that are known to belong to no message.
@@ -154,6 +164,7 @@ impl Correlator {
             co_occurrences: CoOccurrences::default(),
             links: Links::default(),
             has_submission: false,
+            anonymous_requests: Vec::new(),
             deferred: Deferrals::default(),
             unattributed: Unattributed::default(),
             unrelated: BTreeSet::new(),
@@ -565,6 +576,11 @@ impl Correlator {
         let message = self.aliases.messages(ids).into_iter().next();
         let message = message.or_else(|| self.infer(call, &kind, ids));
         let message = message.or_else(|| self.correlate_unanswered(ids));
+        if message.is_some() && self.manifest.follows_generated_ids() {
+            // A database function returns a job's number without an insert that the proxy can see.
+            let values = exact(ids).flat_map(|id| generated_ids(id.as_bytes()));
+            self.link(values, message.as_ref(), Origin::Sent);
+        }
         if message.is_none() && call.caller.incarnation().is_some() {
             self.unattributed.record(
                 (call.dependency.clone(), kind),
@@ -580,14 +596,25 @@ impl Correlator {
     /// Records whether a call to an HTTP service contained a known ID. If no call to the service
     /// ever does, the final report can point out a wrong selector.
     pub(crate) fn record_service_call(&mut self, call: &Call, ids: &[IdCandidate], by_id: bool) {
-        if !call.request.inner().is_service_request()
-            || call.caller.incarnation().is_none()
-            || !self
-                .manifest
-                .messages
-                .correlate
-                .contains_key(&call.dependency)
+        if !call.request.inner().is_service_request() || call.caller.incarnation().is_none() {
+            return;
+        }
+        if !self
+            .manifest
+            .messages
+            .correlate
+            .contains_key(&call.dependency)
         {
+            let journal = &self.journal;
+            self.anonymous_requests
+                .retain(|it| journal.open_calls(|open| open.contains(it.call)));
+            self.anonymous_requests
+                .extend((!by_id).then(|| AnonymousRequest {
+                    call: call.id,
+                    dependency: call.dependency.clone(),
+                    content: call.request.inner().payload().content,
+                    message: journal.sole_in_flight(&call.caller),
+                }));
             return;
         }
         if by_id {
@@ -601,6 +628,26 @@ impl Correlator {
             || Content::Request(call.request.clone()),
             self.aliases.known(),
         );
+    }
+
+    /// Returns the message of the process that sent a request without an ID. A stub does not know its
+    /// callers, so this looks among the calls that are open. Equal requests are interchangeable.
+    pub(crate) fn take_anonymous_request(
+        &mut self,
+        dependency: &DependencyName,
+        body: &[u8],
+    ) -> Option<MessageName> {
+        let requests = &mut self.anonymous_requests;
+        let to_service = || {
+            requests
+                .iter()
+                .enumerate()
+                .filter(|(_, it)| it.dependency == *dependency)
+        };
+        let equal = to_service().rfind(|(_, it)| it.content == body);
+        let only = to_service().next().filter(|_| to_service().count() == 1);
+        let (index, _) = equal.or(only)?;
+        requests.remove(index).message
     }
 
     /// Records a write to a stub service that could not be correlated with a message.
