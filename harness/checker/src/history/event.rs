@@ -293,7 +293,7 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "<[_]>::is_empty")]
         others: List<OtherJob>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        group: Option<String>,
+        group: Option<Text>,
         /// Whether the request cannot contain an ID, because it has no body, query, custom header
         /// or variable path segment.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -301,7 +301,7 @@ pub enum Event {
         /// A digest of the request. It is set if the manifest does not locate the request's job ID.
         /// A job may then write to the route several times, but not with the same request.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        digest: Option<String>,
+        digest: Option<Text>,
         status: u16,
     },
 

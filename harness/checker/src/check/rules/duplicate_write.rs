@@ -17,10 +17,10 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let mut violations = Vec::new();
     let routes = routes(evidence);
     let digests = evidence.entries.iter().filter_map(|it| match &it.event {
-        Event::Performed { digest, .. } => Some((it.seq, digest.as_ref()?)),
+        Event::Performed { digest, .. } => Some((it.seq, digest.as_deref()?)),
         _ => None,
     });
-    let digests: FxHashMap<u64, &String> = digests.collect();
+    let digests: FxHashMap<u64, &str> = digests.collect();
     for (message, account) in &ledger.accounts {
         let all = 0..account.generations.len().max(1);
         for generation in all.filter(|_| account.writes.len() > 1) {

@@ -202,9 +202,9 @@ impl MessageTracker {
             message,
             job: job.map(Into::into),
             others,
-            group: performed.group.clone(),
+            group: performed.group.as_deref().map(Into::into),
             bare: performed.is_bare(),
-            digest: (!searched.is_empty()).then(|| performed.digest()),
+            digest: (!searched.is_empty()).then(|| performed.digest().into()),
             status: performed.status,
         });
         if let Some(job) = uncorrelated {
