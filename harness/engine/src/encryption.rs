@@ -13,7 +13,6 @@ use std::sync::{Arc, OnceLock};
 
 use rehearsal_core::ids::{Caller, DependencyName};
 use rehearsal_manifest::Verification;
-use rehearsal_manifest::protocol::Protocol;
 use rehearsal_manifest::{Dependency, Manifest, Provide};
 use rehearsal_process::{Registry, Variables};
 use rehearsal_proxy::dependency::ProvideError;
@@ -112,23 +111,14 @@ impl Encryption {
         relays
     }
 
-    /// Opens a TLS relay to a database, for the manifest's `prepare` commands. Returns `None`
-    /// unless the database's proxies offer TLS.
-    pub(crate) async fn open_prepare_relay(
+    /// Returns the configuration of a relay between the `prepare` commands and a database.
+    pub(crate) fn prepare_relay(
         &self,
         name: &DependencyName,
-        protocol: &'static dyn Protocol,
         database: SocketAddr,
-    ) -> io::Result<Option<Proxy>> {
-        if !self.offered.contains(name) {
-            return Ok(None);
-        }
-        let context = relay_context(
-            name,
-            self.relays().server_address(database),
-            self.config_for(name),
-        );
-        runtime(protocol).open(context).await.map(Some)
+    ) -> ProxyContext {
+        let upstream = self.relays().server_address(database);
+        relay_context(name, upstream, self.config_for(name))
     }
 
     /// Adjusts the values of a dependency's placeholders if its proxies offer TLS. Changes URL

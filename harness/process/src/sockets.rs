@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
-use nix::unistd::{Pid, Uid};
+use nix::unistd::{Pid, Uid, getpgid};
 
+use super::child::marker::Marker;
 use super::procfs;
 
 /// The kernel's `TCP_LISTEN` state.
@@ -59,13 +60,7 @@ pub fn is_trusted(client: Endpoints) -> bool {
         return true;
     }
     let this = Pid::this();
-    // Read the socket table up to three times, because the kernel can skip a row if the table
-    // changes during a read. Ignore closed sockets, which have inode 0 and no owner.
-    let mut sockets = (0..3).flat_map(|_| table(this));
-    let found = sockets.find(|it| {
-        it.inode != 0 && (canonical(it.endpoints.0), canonical(it.endpoints.1)) == client
-    });
-    found.is_some_and(|socket| {
+    find_open(client).is_some_and(|socket| {
         let holds = |pid| socket_inodes(pid).contains(&socket.inode);
         socket.owner == Uid::effective().as_raw() || procfs::tree(this).into_iter().any(holds)
     })
@@ -76,6 +71,53 @@ pub async fn is_trusted_peer(peer: std::io::Result<SocketAddr>, local: SocketAdd
     let Ok(peer) = peer else { return false };
     let trusted = tokio::task::spawn_blocking(move || is_trusted((peer, local)));
     trusted.await.unwrap_or(false)
+}
+
+/// The holder of the client's end of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Holder {
+    /// This process, or one of its descendants.
+    Process(Pid),
+    Other,
+    /// The client has closed its socket, so the kernel no longer knows who held it.
+    Closed,
+}
+
+/// Finds out which of `roots` made a connection. Each root must be a host process that the harness
+/// started. This function blocks.
+pub fn holder(client: Endpoints, roots: &[Pid]) -> Holder {
+    let Some(socket) = find_open(client) else {
+        return Holder::Closed;
+    };
+    let holds = |pid: &Pid| socket_inodes(*pid).contains(&socket.inode);
+    let by_descendant = || {
+        let markers: Vec<_> = roots
+            .iter()
+            .map(|root| (*root, Marker::of(*root)))
+            .collect();
+        procfs::pids().into_iter().find_map(|pid| {
+            let (group, marker) = (getpgid(Some(pid)), Marker::of(pid));
+            let (root, _) = markers
+                .iter()
+                .find(|(root, own)| group == Ok(*root) || own.is_some() && *own == marker)?;
+            holds(&pid).then_some(*root)
+        })
+    };
+    match roots.iter().copied().find(holds).or_else(by_descendant) {
+        Some(root) => Holder::Process(root),
+        None if find_open(client).is_some() => Holder::Other,
+        None => Holder::Closed,
+    }
+}
+
+/// Finds the client's socket of a connection in the harness's network namespace.
+fn find_open(client: Endpoints) -> Option<Socket> {
+    // Read the socket table up to three times, because the kernel can skip a row if the table
+    // changes during a read. Ignore closed sockets, which have inode 0 and no owner.
+    let mut sockets = (0..3).flat_map(|_| table(Pid::this()));
+    sockets.find(|it| {
+        it.inode != 0 && (canonical(it.endpoints.0), canonical(it.endpoints.1)) == client
+    })
 }
 
 /// Converts an IPv4-mapped IPv6 address to IPv4.

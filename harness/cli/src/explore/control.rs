@@ -248,11 +248,15 @@ fn makes_calls_unasked(manifest: &Manifest, role: &RoleName) -> bool {
     let templates = process.command.words.iter();
     let templates = templates.chain(process.command.environment.values());
     let mut placeholders = templates.flat_map(Template::placeholders);
-    !process.listens
-        && placeholders.any(|placeholder| {
-            let name = placeholder.split('.').next().unwrap_or_default();
-            manifest.dependencies.keys().any(|it| it.as_str() == name)
-        })
+    let is_given = placeholders.any(|placeholder| {
+        let name = placeholder.split('.').next().unwrap_or_default();
+        manifest.dependencies.keys().any(|it| it.as_str() == name)
+    });
+    let is_hard_coded = manifest
+        .dependencies
+        .values()
+        .any(|it| it.address.is_some());
+    !process.listens && (is_given || is_hard_coded)
 }
 
 async fn start_all(

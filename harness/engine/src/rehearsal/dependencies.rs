@@ -19,6 +19,7 @@ use rehearsal_proxy::dependency::{
 };
 use serde_json::{Map, Value};
 
+use super::addresses::StableAddresses;
 use super::external_requests::ExternalRequests;
 use super::scratch::Scratch;
 use crate::encryption::Encryption;
@@ -89,6 +90,7 @@ pub(super) struct Dependencies {
     pub(super) settings: BTreeMap<String, String>,
     pub(super) manifest: Arc<Manifest>,
     pub(super) encryption: Arc<Encryption>,
+    pub(super) addresses: Arc<StableAddresses>,
     pub(super) requests: ExternalRequests,
     /// `None` if the manifest does not use `${scratch}`.
     pub(super) scratch: Option<Scratch>,

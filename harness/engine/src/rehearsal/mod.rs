@@ -9,6 +9,7 @@
 //! The `processes` module supervises the system under test. The child modules have no import
 //! cycles, and none of them imports `Rehearsal`.
 
+mod addresses;
 mod backlog;
 mod bypass;
 mod client;
@@ -79,6 +80,7 @@ use self::resources::Resources;
 use self::snapshot::Snapshotter;
 use crate::fault::Fault;
 
+pub use addresses::AddressError;
 pub use client::{ClientResponse, Submission, SubmissionRequest};
 pub use error::{BacklogError, RehearsalError};
 

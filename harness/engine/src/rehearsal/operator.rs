@@ -193,6 +193,7 @@ impl Operator {
         self.coordinator
             .processes()
             .record_started(incarnation, child.pid().as_raw());
+        wiring.set_process(child.pid());
         let outcome = match tokio::time::timeout(COMMAND_TIMEOUT, child.exited()).await {
             Ok(outcome) => outcome,
             Err(_) => child.kill().await,

@@ -12,10 +12,10 @@ use std::sync::Arc;
 
 use rehearsal_core::ids::{Caller, DependencyName, Incarnation};
 use rehearsal_manifest::{Command, Manifest};
-use rehearsal_process::{Logs, Placement, ProcessSpec, Variables};
+use rehearsal_process::{Logs, Pid, Placement, ProcessSpec, Variables};
 use rehearsal_proxy::checkpoint;
 use rehearsal_proxy::checkpoint::Checkpoint;
-use rehearsal_proxy::intercept::{Gate, Interceptor, Proxy, ProxyContext};
+use rehearsal_proxy::intercept::{Gate, Interceptor, Proxy, ProxyContext, SharedRoute};
 use rehearsal_proxy::tls::Tls;
 
 use super::coordinator::Coordinator;
@@ -27,6 +27,8 @@ use super::process_error::ProcessError;
 pub(super) struct Wiring {
     pub(super) gate: Arc<Gate>,
     proxies: Vec<Proxy>,
+    /// The routes from the stable addresses to `proxies`.
+    routes: Vec<SharedRoute>,
     checkpoint: Checkpoint,
     /// The proxy between the client and the process.
     pub(super) client_proxy: Option<Proxy>,
@@ -89,7 +91,7 @@ impl Wiring {
         let caller = Caller::Process(incarnation.clone());
         let interceptor: Arc<dyn Interceptor> = Arc::new(coordinator.clone());
         let manifest = coordinator.manifest();
-        let mut proxies = Vec::new();
+        let (mut proxies, mut routes) = (Vec::new(), Vec::new());
         let mut values = dependencies.settings().clone();
         values.insert("root".to_owned(), manifest.root_for_commands());
         let encryption = &dependencies.encryption;
@@ -107,14 +109,22 @@ impl Wiring {
             };
             let lease = &dependencies.provided[name].lease;
             let opened = lease
-                .open_proxy(crate::protocols::runtime(dependency.protocol), context)
+                .open_proxy(
+                    crate::protocols::runtime(dependency.protocol),
+                    context.clone(),
+                )
                 .await;
             let proxy = opened.map_err(|source| ProcessError::Proxy {
                 incarnation: incarnation.clone(),
                 dependency: name.clone(),
                 source,
             })?;
-            values.extend(dependencies.values(name, proxy.address()));
+            let mut address = proxy.address();
+            if let Some(listener) = dependencies.addresses.get(name) {
+                routes.push(listener.add_route(&proxy, context));
+                address = listener.address();
+            }
+            values.extend(dependencies.values(name, address));
             coordinator
                 .outages()
                 .attach(incarnation, name, proxy.address(), proxy.control())
@@ -132,6 +142,7 @@ impl Wiring {
         Ok(Self {
             gate,
             proxies,
+            routes,
             checkpoint,
             client_proxy: None,
             values,
@@ -148,6 +159,14 @@ impl Wiring {
             .extend(overrides.settings_of(incarnation).map(owned));
         self.variables
             .extend(overrides.variables_of(incarnation).map(owned));
+    }
+
+    /// Sets the process that was started with this wiring. Until then, its connections to stable
+    /// addresses wait.
+    pub(super) fn set_process(&self, pid: Pid) {
+        for route in &self.routes {
+            route.set_process(pid);
+        }
     }
 
     /// Adds a value for a placeholder.

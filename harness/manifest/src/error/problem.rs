@@ -320,6 +320,9 @@ pub enum ManifestErrorKind {
     #[error("{key_path} requires process `{process}` to listen on a port")]
     #[diagnostic(help("add `listens: true` to `{process}`, or use another process"))]
     NotListening { key_path: String, process: String },
+    #[error("port {port} is used twice")]
+    #[diagnostic(help("give each process and each dependency its own port"))]
+    DuplicatePort { port: u16 },
     #[error("invalid queue reference `{written}`")]
     #[diagnostic(help("use the form `DEPENDENCY/QUEUE`, such as `queue/jobs`"))]
     Consumes { written: String },

@@ -182,6 +182,16 @@ impl Manifest {
         }
     }
 
+    /// Returns whether all processes of a run reach a dependency at the same address. That is the
+    /// case if it has an `address`, or if it is a service whose address `prepare` uses.
+    pub fn has_stable_address(&self, name: &DependencyName) -> bool {
+        let dependency = &self.dependencies[name];
+        let mut placeholders = self.prepare.iter().flat_map(Command::placeholders);
+        dependency.address.is_some()
+            || dependency.protocol.is_service()
+                && placeholders.any(|it| it.split('.').next() == Some(name.as_str()))
+    }
+
     /// Returns whether reaching `stage` puts a job in a terminal state.
     pub fn is_terminal(&self, stage: &StageName) -> bool {
         self.terminal

@@ -51,7 +51,8 @@ pub(crate) fn warnings<'n>(
             .used_placeholders
             .iter()
             .any(|used| used.starts_with(&prefix));
-        if !used {
+        let declared = dependencies.get(&DependencyName::new(name));
+        if !used && declared.is_none_or(|it| it.address.is_none()) {
             warn(
                 span,
                 format!(

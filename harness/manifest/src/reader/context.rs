@@ -1,7 +1,7 @@
 //! The state that is shared while a manifest is read: the declared names, the errors so far and the
 //! manifest's directory.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use indexmap::{IndexMap, IndexSet};
@@ -34,6 +34,8 @@ pub(crate) struct Context<'n> {
     pub(crate) used_placeholders: BTreeSet<String>,
     /// The names of the PostgreSQL queues that have no `insert` key.
     pub(crate) queues_without_insert: BTreeSet<String>,
+    /// The fixed ports read so far.
+    pub(crate) fixed_ports: BTreeMap<u16, Span>,
     /// Whether the manifest has build commands. If so, a missing program is not an error, because
     /// the build may create it.
     pub(crate) has_build: bool,
@@ -98,6 +100,7 @@ impl<'n> Context<'n> {
             queries: Vec::new(),
             used_placeholders: BTreeSet::new(),
             queues_without_insert: BTreeSet::new(),
+            fixed_ports: BTreeMap::new(),
             has_build,
         }
     }

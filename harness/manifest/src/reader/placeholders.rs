@@ -36,11 +36,13 @@ impl Placeholders {
     }
 
     /// Returns the placeholders for `prepare` commands. These commands run before any rehearsal and
-    /// can only connect to databases.
+    /// can only connect to databases. They can store the address of a service.
     pub(crate) fn for_prepare(names: &DeclaredNames<'_>) -> Self {
         Self::default()
             .with(&["root"])
-            .dependencies(names, |protocol| protocol.is_none_or(Protocol::is_database))
+            .dependencies(names, |protocol| {
+                protocol.is_none_or(|it| it.is_database() || it.is_service())
+            })
     }
 
     pub(crate) fn for_process(names: &DeclaredNames<'_>, process: &str) -> Self {

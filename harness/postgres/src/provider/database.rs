@@ -106,6 +106,7 @@ impl Database {
     pub(crate) fn shared(&self) -> DatabaseState {
         DatabaseState {
             database: Some(self.name.clone()),
+            login: Some(self.template.login()),
             prepared: self.prepared.clone(),
             watcher: Arc::clone(&self.watcher),
         }

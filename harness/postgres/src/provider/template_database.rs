@@ -1,6 +1,7 @@
 //! Manages the template database. The manifest's `prepare` commands set up this database, and each
 //! rehearsal gets its own copy.
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -11,12 +12,14 @@ use rehearsal_core::url::encode;
 use rehearsal_manifest::{Manifest, Provide, QueryError};
 use rehearsal_proxy::dependency::server::CONTAINER_START_TIMEOUT;
 use rehearsal_proxy::dependency::{DatabaseTemplate, ProvideError, Server, ServerContext};
+use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgSslMode};
 use sqlx::{AssertSqlSafe, Connection, Executor};
 use uuid::Uuid;
 
 use super::error::describe_error;
 use super::queries::rejected_queries;
+use crate::proxy::{DatabaseState, Login, open_for_database};
 
 /// The interval between connection attempts.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -56,6 +59,13 @@ impl TemplateDatabase {
                 context.name
             ),
             in_container: matches!(context.provide(), Provide::Container { .. }),
+        }
+    }
+
+    pub(super) fn login(&self) -> Login {
+        Login {
+            user: self.user.clone(),
+            password: self.password.clone(),
         }
     }
 
@@ -148,6 +158,14 @@ impl DatabaseTemplate for TemplateDatabase {
         self.placeholders_for(&self.name, address)
     }
 
+    fn open_proxy(&self, context: ProxyContext) -> BoxFuture<'_, io::Result<Proxy>> {
+        let state = DatabaseState {
+            login: Some(self.login()),
+            ..DatabaseState::new(&self.name)
+        };
+        Box::pin(open_for_database(context, state))
+    }
+
     fn create(&self) -> BoxFuture<'_, Result<(), ProvideError>> {
         Box::pin(async {
             if self.in_container {
@@ -183,7 +201,7 @@ pub(super) async fn connect(options: &PgConnectOptions) -> Result<PgConnection, 
         let message = format!(
             "the server accepted the connection but did not respond within {CONNECT_TIMEOUT:?}"
         );
-        let timeout = std::io::Error::new(std::io::ErrorKind::TimedOut, message);
+        let timeout = io::Error::new(io::ErrorKind::TimedOut, message);
         Err(sqlx::Error::Io(timeout))
     })
 }

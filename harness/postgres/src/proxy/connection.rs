@@ -50,6 +50,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::FutureExt;
+use postgres_protocol::authentication::md5_hash;
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
 use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::sql::StatementKind;
@@ -59,6 +60,7 @@ use rehearsal_proxy::intercept::{
     Call, CloseMode, ConnectionContext, Reply, ReplyAction, Request, RequestAction,
 };
 
+use super::Login;
 use super::copy::{CopyContext, CopyIn};
 use super::frame::{self, HEADER_LEN, MalformedPg, lossy};
 use super::round_trip::{PgSession, Progress, RoundTrip};
@@ -530,6 +532,7 @@ impl PgConnection {
     pub(super) async fn authenticate(
         &mut self,
         startup: &[u8],
+        login: Option<&Login>,
         keys: &CancelKeys,
         key: &mut Option<CancelKeyGuard>,
     ) -> Result<(), CloseReason> {
@@ -549,7 +552,10 @@ impl PgConnection {
                         }
                         *key = Some(keys.add(Bytes::copy_from_slice(body)));
                     }
-                    b'R' if offers_binding(body) => Box::pin(self.run_scram(body.len())).await?,
+                    b'R' => {
+                        let request = body.to_vec();
+                        Box::pin(self.answer_login_request(&request, login)).await?;
+                    }
                     b'S' => self.session.on_parameter_status(body),
                     b'Z' => ready = true,
                     _ => {}
@@ -571,16 +577,42 @@ impl PgConnection {
         }
     }
 
-    /// Runs the SCRAM exchange on the client's behalf. The last parsed frame must be
-    /// `AuthenticationSASL`, with a body of `offer_len` bytes.
-    async fn run_scram(&mut self, offer_len: usize) -> Result<(), CloseReason> {
-        let mut request = self.take_scanned();
-        request.truncate(request.len() - offer_len - HEADER_LEN);
-        frame::put(&mut request, b'R', |body| body.put_u32(CLEARTEXT));
-        self.deliver_instead(&request).await?;
-        let password = self.read_password().await?;
+    /// Answers an authentication request on the client's behalf, if the client cannot. `request` is
+    /// the body of the last parsed frame. With a `login`, the client is not asked for a password.
+    async fn answer_login_request(
+        &mut self,
+        request: &[u8],
+        login: Option<&Login>,
+    ) -> Result<(), CloseReason> {
+        let Some((method, rest)) = request.split_first_chunk() else {
+            return Ok(());
+        };
+        let method = u32::from_be_bytes(*method);
+        let has_password = login.is_some() && [CLEARTEXT, MD5, SASL].contains(&method);
+        if !has_password && !offers_binding(request) {
+            return Ok(());
+        }
+        let mut earlier = self.take_scanned();
+        earlier.truncate(earlier.len() - request.len() - HEADER_LEN);
+        let Some(Login { user, password }) = login else {
+            frame::put(&mut earlier, b'R', |body| body.put_u32(CLEARTEXT));
+            self.deliver_instead(&earlier).await?;
+            let password = self.read_password().await?;
+            return self.run_scram(&password).await;
+        };
+        self.deliver_instead(&earlier).await?;
+        let response = match (method, rest.first_chunk()) {
+            (SASL, _) => return self.run_scram(password.as_bytes()).await,
+            (MD5, Some(salt)) => md5_hash(user.as_bytes(), password.as_bytes(), *salt),
+            _ => password.clone(),
+        };
+        let mut framed = BytesMut::new();
+        frame::put(&mut framed, b'p', |body| frame::put_text(body, &response));
+        self.forward(&framed).await.1.map_or(Ok(()), Err)
+    }
 
-        let mut scram = ScramSha256::new(&password, ChannelBinding::unsupported());
+    async fn run_scram(&mut self, password: &[u8]) -> Result<(), CloseReason> {
+        let mut scram = ScramSha256::new(password, ChannelBinding::unsupported());
         let mut initial = BytesMut::new();
         frame::put_text(&mut initial, SCRAM_SHA_256);
         initial.put_u32(u32::try_from(scram.message().len()).expect("the SCRAM message is short"));
@@ -1128,6 +1160,8 @@ fn not_postgres(malformed: &MalformedPg) -> CloseReason {
 }
 
 const CLEARTEXT: u32 = 3;
+
+const MD5: u32 = 5;
 
 const SASL: u32 = 10;
 

@@ -103,6 +103,7 @@ mod value;
 use std::io;
 
 pub use self::call::{Bind, CopiedRows, PgError, PgReply, PgRequest, Statement, TransactionStatus};
+pub(crate) use self::shared::Login;
 pub use self::shared::{DatabaseState, PreparedTransactions};
 pub use self::statements::Statements;
 pub use rehearsal_manifest::protocol::postgres::{POSTGRES, PgConfig};

@@ -12,10 +12,25 @@ pub struct DatabaseState {
     /// The database's name. If `None`, every database on the server is treated as the declared
     /// database.
     pub database: Option<String>,
+    /// The login that replaces the client's own on a connection to the dependency's `address`.
+    pub(crate) login: Option<Login>,
     /// The transactions that are prepared for two-phase commit.
     pub prepared: PreparedTransactions,
     /// Tracks the rows of queue tables.
     pub(crate) watcher: Arc<TableWatcher>,
+}
+
+/// The credentials for the declared database.
+#[derive(Clone)]
+pub(crate) struct Login {
+    pub(crate) user: String,
+    pub(crate) password: String,
+}
+
+impl std::fmt::Debug for Login {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.user)
+    }
 }
 
 impl DatabaseState {

@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, BufMut, Bytes};
 use rehearsal_core::call::Extent;
 use rehearsal_core::sql::search_path_schema;
 use rehearsal_proxy::intercept::socket::{BufferedSocket, close_reason};
@@ -120,6 +120,13 @@ pub(super) async fn serve(
             return format!("cannot connect to the dependency: {error}");
         }
     };
+    // An application with a hard-coded port usually has a hard-coded login too. Only the processes
+    // of the run are handed over, so no other client gets in without the password.
+    let login = shared.login.as_ref().filter(|_| context.is_handed_over);
+    let startup = match (login, &shared.database) {
+        (Some(login), Some(database)) => with_login(&startup, &login.user, database),
+        _ => startup,
+    };
     let mut connection = PgConnection::new(
         context,
         client,
@@ -139,7 +146,10 @@ pub(super) async fn serve(
         .begin_session(schema(&startup[8..]));
     connection.session.prepared = shared.prepared;
     let mut key = None;
-    let end = match connection.authenticate(&startup, &keys, &mut key).await {
+    let end = match connection
+        .authenticate(&startup, login, &keys, &mut key)
+        .await
+    {
         Ok(()) => connection.run().await,
         Err(end) => Err(end),
     };
@@ -235,6 +245,32 @@ fn check(version: u32, parameters: &[u8]) -> Result<(), MalformedPg> {
         }
     }
     Ok(())
+}
+
+/// Returns a copy of a startup packet with another user and database.
+fn with_login(startup: &[u8], user: &str, database: &str) -> Bytes {
+    let mut pairs = vec![
+        [&b"user"[..], user.as_bytes()],
+        [&b"database"[..], database.as_bytes()],
+    ];
+    let mut parameters = Body::new(b'0', &startup[8..]);
+    while let (Ok(name), Ok(value)) = (
+        parameters.text("a parameter name"),
+        parameters.text("a parameter value"),
+    ) {
+        if name != b"user" && name != b"database" {
+            pairs.push([name, value]);
+        }
+    }
+    let mut packet = startup[..8].to_vec();
+    for text in pairs.into_iter().flatten() {
+        packet.put_slice(text);
+        packet.put_u8(0);
+    }
+    packet.put_u8(0);
+    let length = u32::try_from(packet.len()).expect("a startup packet is short");
+    packet[..4].copy_from_slice(&length.to_be_bytes());
+    packet.into()
 }
 
 /// Returns the database name in a startup packet. If the packet has none, returns the user name, as

@@ -58,6 +58,11 @@ impl Marker {
         let _ = crate::kernel::limit_resident_set(self.0);
     }
 
+    /// Returns the marker of a process, if it has one.
+    pub(crate) fn of(pid: Pid) -> Option<Self> {
+        read(pid).filter(|marker| marker.0 >> 62 == 1)
+    }
+
     /// Returns whether a process has exactly this marker.
     pub(crate) fn matches(self, pid: Pid) -> bool {
         read(pid) == Some(self)

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
+use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use super::container::ContainerSpec;
 use super::error::ProvideError;
 use super::lease::Lease;
 use super::server::{ManagedServer, Server};
+use crate::intercept::{Proxy, ProxyContext};
 
 /// Starts the servers of one dependency and creates a [`Lease`] for each rehearsal.
 pub trait Provider: Send + Sync {
@@ -115,6 +117,9 @@ pub trait DatabaseTemplate: Send + Sync {
     /// Returns the values of manifest placeholders, such as `${database.url}`, for a `prepare`
     /// command that connects to `address`. The placeholders `host` and `port` are not included.
     fn placeholders(&self, address: SocketAddr) -> Vec<(String, String)>;
+
+    /// Opens a proxy in front of the database, for a `prepare` command.
+    fn open_proxy(&self, context: ProxyContext) -> BoxFuture<'_, io::Result<Proxy>>;
 
     /// Creates the empty database.
     fn create(&self) -> BoxFuture<'_, Result<(), ProvideError>>;

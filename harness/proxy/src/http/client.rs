@@ -6,6 +6,7 @@ use std::pin::{Pin, pin};
 use std::task::Poll;
 
 use bytes::Bytes;
+use tokio::net::TcpStream;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::body::BodyDecoder;
@@ -251,4 +252,17 @@ impl Client {
             ClientClose::Disconnect(CloseMode::Reset) => self.writer.reset(),
         }
     }
+}
+
+/// Answers a client's first request with status 503 and `reason`, and closes the connection.
+pub async fn reject(client: TcpStream, reason: String) {
+    let mut client = Client::new(client.into(), CancellationToken::new());
+    client.next_request(0).await;
+    let response = ResponseMessage::error(503, &reason);
+    client
+        .send(&response, &RequestMessage::default(), false)
+        .await;
+    client
+        .close(ClientClose::Disconnect(CloseMode::Close))
+        .await;
 }

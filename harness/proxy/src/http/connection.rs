@@ -9,7 +9,6 @@
 //! At `before` and `after`, the interceptor can pause the call or inject a fault. The *gate* is
 //! closed just before a process is killed, and then blocks all traffic from that process.
 
-use std::net::SocketAddr;
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::pin::pin;
 use std::sync::Arc;
@@ -35,18 +34,13 @@ use crate::tls::Stream;
 /// Serves a connection until both the client and the dependency have closed it. Returns the reason
 /// why the connection ended.
 pub async fn serve<D: Dialect>(stream: Stream, context: ConnectionContext, dialect: D) -> String {
-    let listen_address = stream.local_addr().ok();
     let mut client = Client::new(stream, context.closing.clone());
     let mut upstream = Upstream::new(context.proxy.clone());
     let (closing, reset) = (context.closing.clone(), context.reset.clone());
     let gate = Arc::clone(&context.proxy.gate);
-    let mut end = Connection {
-        context,
-        dialect,
-        listen_address,
-    }
-    .run(&mut client, &mut upstream)
-    .await;
+    let mut end = Connection { context, dialect }
+        .run(&mut client, &mut upstream)
+        .await;
     // If the process is about to be killed, keep its connection open. Otherwise it could react to
     // the disconnect before it dies.
     if gate.is_closed() && matches!(end.close, ClientClose::Disconnect(_)) {
@@ -71,8 +65,6 @@ pub async fn serve<D: Dialect>(stream: Stream, context: ConnectionContext, diale
 pub(super) struct Connection<D> {
     pub(super) context: ConnectionContext,
     dialect: D,
-    /// The address that the proxy listens on.
-    listen_address: Option<SocketAddr>,
 }
 
 /// The number of body bytes to buffer when the interceptor does not need the body.
@@ -377,7 +369,7 @@ impl<D: Dialect> Connection<D> {
     /// Sends a call to this proxy again, on a new connection, as if the process had sent it. The
     /// reply is discarded.
     fn spawn_replay(&self, call: &Arc<Call>, request: &RequestMessage, delay: Option<Duration>) {
-        let (context, listen_address) = (self.context.clone(), self.listen_address);
+        let context = self.context.clone();
         let (call, mut request) = (Arc::clone(call), request.clone());
         // Use a new invocation ID. Otherwise the replay would look like a retry and get the same
         // fault.
@@ -408,8 +400,7 @@ impl<D: Dialect> Connection<D> {
                 );
             }
             let sent = async {
-                let listen_address = listen_address.ok_or(std::io::ErrorKind::NotConnected)?;
-                let mut stream = TcpStream::connect(listen_address).await?;
+                let mut stream = TcpStream::connect(context.listen_address).await?;
                 stream.write_all(&request.encode_head()).await?;
                 stream.write_all(&request.body).await?;
                 interceptor.on_mutation_result(&call, Ok("was replayed"));

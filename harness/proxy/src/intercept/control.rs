@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rehearsal_core::ids::ConnectionId;
-use tokio::sync::watch;
+use tokio::net::TcpStream;
+use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 /// Controls the client connections of one proxy. Clones control the same proxy.
@@ -19,6 +20,8 @@ struct Shared {
     /// Cancelled when the listener stops permanently.
     stopped: CancellationToken,
     connections: Mutex<BTreeMap<ConnectionId, ConnectionTokens>>,
+    /// Connections that another listener accepted. That listener may run on another runtime.
+    handed_over: mpsc::UnboundedSender<std::net::TcpStream>,
 }
 
 /// The tokens that end one connection.
@@ -35,16 +38,32 @@ pub(super) struct ConnectionGuard {
 
 impl Default for ListenerControl {
     fn default() -> Self {
-        Self(Arc::new(Shared {
-            should_refuse: watch::Sender::new(false),
-            is_refusing: watch::Sender::new(false),
-            stopped: CancellationToken::new(),
-            connections: Mutex::default(),
-        }))
+        Self::new().0
     }
 }
 
 impl ListenerControl {
+    /// Also returns the receiver of the connections that are passed to [`Self::hand_over`].
+    pub(super) fn new() -> (Self, mpsc::UnboundedReceiver<std::net::TcpStream>) {
+        let (handed_over, receiver) = mpsc::unbounded_channel();
+        let shared = Shared {
+            should_refuse: watch::Sender::new(false),
+            is_refusing: watch::Sender::new(false),
+            stopped: CancellationToken::new(),
+            connections: Mutex::default(),
+            handed_over,
+        };
+        (Self(Arc::new(shared)), receiver)
+    }
+
+    /// Makes the proxy serve a connection that another listener accepted. The connection is reset
+    /// if the proxy refuses connections, and closed if the proxy has stopped.
+    pub(crate) fn hand_over(&self, client: TcpStream) {
+        if let Ok(client) = client.into_std() {
+            let _ = self.0.handed_over.send(client);
+        }
+    }
+
     /// Makes the operating system refuse new connections, and waits until that takes effect.
     /// Existing connections stay open.
     pub async fn refuse(&self) {

@@ -91,7 +91,7 @@ pub trait Interceptor: Send + Sync + 'static {
 
     /// Reports a failed TLS handshake with the client or the dependency. Calls that fail because of
     /// the handshake do not indicate bugs in the system under test.
-    fn on_tls_error(&self, reason: &str) {
+    fn on_connection_error(&self, reason: &str) {
         let _ = reason;
     }
 

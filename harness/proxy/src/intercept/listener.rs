@@ -5,9 +5,11 @@ use std::future::Future;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use rehearsal_core::ids::{Caller, ConnectionId, DependencyName};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::sync::mpsc::UnboundedReceiver;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -54,7 +56,7 @@ impl ProxyContext {
             if let Some(error) = secured.as_ref().err().filter(|error| is_tls_error(error)) {
                 let (name, hint) = (&self.dependency, Remote::hint(error));
                 let reason = format!("cannot connect to `{name}` over TLS: {error}; {hint}");
-                self.interceptor.on_tls_error(&reason);
+                self.interceptor.on_connection_error(&reason);
             }
             secured?;
         }
@@ -76,7 +78,7 @@ impl ProxyContext {
                 .incarnation()
                 .map_or("client", |it| it.role.as_str());
             let name = &self.dependency;
-            self.interceptor.on_tls_error(&format!(
+            self.interceptor.on_connection_error(&format!(
                 "the TLS handshake between the {role} and the proxy for `{name}` failed: \
                  {error}; configure the {role} to trust the file `${{{name}.ca}}`"
             ));
@@ -90,6 +92,11 @@ impl ProxyContext {
 pub struct ConnectionContext {
     pub proxy: ProxyContext,
     pub id: ConnectionId,
+    /// The address of the proxy's own listener.
+    pub listen_address: SocketAddr,
+    /// Whether another listener accepted the connection, such as a
+    /// [`SharedListener`](super::SharedListener).
+    pub is_handed_over: bool,
     /// Cancelled when the proxy closes. The task that serves the connection then behaves as if the
     /// client had disconnected.
     pub closing: CancellationToken,
@@ -130,7 +137,7 @@ pub struct Proxy {
     control: ListenerControl,
 }
 
-const BACKLOG: u32 = 4096;
+pub(super) const BACKLOG: u32 = 4096;
 
 impl Proxy {
     /// Listens on a free port and passes each connection to `handle`. `handle` must not finish
@@ -148,27 +155,29 @@ impl Proxy {
         // Raise Tokio's limit of 128 connections that can wait for `accept`. With that limit, some
         // clients in a larger burst would have to wait a second and retry.
         socket2::SockRef::from(&listener).listen(BACKLOG.cast_signed())?;
+        let (control, handed_over) = ListenerControl::new();
         let proxy = Self {
             address: listener.local_addr()?,
             accepting: CancellationToken::new(),
             closing: CancellationToken::new(),
             connections: TaskTracker::new(),
-            control: ListenerControl::default(),
+            control,
         };
         let accept_loop = AcceptLoop {
             context,
+            address: proxy.address,
+            handed_over,
             handle: Arc::new(handle),
             control: proxy.control.clone(),
             closing: proxy.closing.clone(),
             connections: proxy.connections.clone(),
         };
         let accepting = proxy.accepting.clone();
-        let address = proxy.address;
         proxy.connections.spawn(async move {
             tokio::select! {
                 biased;
                 () = accepting.cancelled() => {}
-                () = accept_loop.run(listener, address) => {}
+                () = accept_loop.run(listener) => {}
             }
         });
         Ok(proxy)
@@ -212,6 +221,8 @@ impl Drop for Proxy {
 /// The state of a proxy's accept loop.
 struct AcceptLoop<H> {
     context: ProxyContext,
+    address: SocketAddr,
+    handed_over: UnboundedReceiver<std::net::TcpStream>,
     handle: Arc<H>,
     control: ListenerControl,
     closing: CancellationToken,
@@ -223,17 +234,22 @@ where
     H: Fn(Stream, ConnectionContext) -> F + Send + Sync + 'static,
     F: Future<Output = String> + Send + 'static,
 {
-    async fn run(self, mut listener: TcpListener, address: SocketAddr) {
+    async fn run(mut self, mut listener: TcpListener) {
         loop {
             tokio::select! {
                 biased;
                 () = self.control.wait_for_request(true) => {
-                    let Some(reopened) = self.refuse(listener, address).await else { return };
+                    let Some(reopened) = self.refuse(listener).await else { return };
                     listener = reopened;
                 }
                 // Ignore a client that disconnected before it was accepted.
                 accepted = listener.accept() => if let Ok((client, _)) = accepted {
-                    self.spawn_connection(client);
+                    self.spawn_connection(client, false);
+                },
+                Some(client) = self.handed_over.recv() => {
+                    if let Ok(client) = TcpStream::from_std(client) {
+                        self.spawn_connection(client, true);
+                    }
                 }
             }
         }
@@ -241,25 +257,34 @@ where
 
     /// Refuses connections until asked to accept again. The port stays bound, so that no other
     /// process can take it.
-    async fn refuse(&self, listener: TcpListener, address: SocketAddr) -> Option<TcpListener> {
+    async fn refuse(&mut self, listener: TcpListener) -> Option<TcpListener> {
         drain(listener.into_std().ok()?, |client| {
-            self.spawn_connection(client);
+            self.spawn_connection(client, false);
         })
         .await;
         let bound = loop {
-            if let Ok(bound) = bind(address) {
+            if let Ok(bound) = bind(self.address) {
                 break bound;
             }
             tokio::task::yield_now().await;
         };
         self.control.confirm_refusing(true);
-        self.control.wait_for_request(false).await;
+        loop {
+            tokio::select! {
+                biased;
+                () = self.control.wait_for_request(false) => break,
+                // The other listener has completed the handshake, so it is too late to refuse.
+                Some(client) = self.handed_over.recv() => {
+                    let _ = socket2::SockRef::from(&client).set_linger(Some(Duration::ZERO));
+                }
+            }
+        }
         let listener = bound.listen(BACKLOG).ok()?;
         self.control.confirm_refusing(false);
         Some(listener)
     }
 
-    fn spawn_connection(&self, client: TcpStream) {
+    fn spawn_connection(&self, client: TcpStream, is_handed_over: bool) {
         let _ = client.set_nodelay(true);
         let context = &self.context;
         let id = context
@@ -275,6 +300,8 @@ where
                 ..context.clone()
             },
             id,
+            listen_address: self.address,
+            is_handed_over,
             closing: self.closing.child_token(),
             reset: CancellationToken::new(),
         };
@@ -374,6 +401,23 @@ mod tests {
             }
             proxy.control().accept().await;
         }
+        proxy.close().await;
+    }
+
+    #[tokio::test]
+    async fn handed_over_connection_is_reset_while_refusing() {
+        let proxy = proxy().await;
+        let other = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let first_byte = async || {
+            let mut client = TcpStream::connect(other.local_addr()?).await?;
+            proxy.control().hand_over(other.accept().await?.0);
+            client.read_u8().await
+        };
+        proxy.control().refuse().await;
+        let reset = first_byte().await.unwrap_err();
+        assert_eq!(reset.kind(), io::ErrorKind::ConnectionReset);
+        proxy.control().accept().await;
+        assert_eq!(first_byte().await.unwrap(), b'a');
         proxy.close().await;
     }
 

@@ -22,6 +22,7 @@ mod interceptor;
 mod listener;
 mod passthrough;
 mod recorder;
+mod shared_listener;
 pub mod socket;
 
 pub use crate::call::{Call, Reply, Request};
@@ -32,3 +33,4 @@ pub use listener::{ConnectionContext, Proxy, ProxyContext};
 pub use passthrough::Passthrough;
 pub use recorder::{ProxyEvent, Recorder};
 pub use rehearsal_core::call::{Extent, Side};
+pub use shared_listener::{SharedListener, SharedRoute};

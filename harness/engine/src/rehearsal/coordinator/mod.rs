@@ -509,7 +509,7 @@ impl Interceptor for Coordinator {
         self.0.shared.state().correlator.add_unrelated(id);
     }
 
-    fn on_tls_error(&self, reason: &str) {
+    fn on_connection_error(&self, reason: &str) {
         self.0.shared.record_ambiguous_once(reason);
     }
 

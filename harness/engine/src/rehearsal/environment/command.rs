@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use rehearsal_manifest::{Command, Manifest};
 use rehearsal_process::{Child, Logs, ProcessSpec, Registry, Variables};
+use rehearsal_proxy::intercept::SharedRoute;
 
 use super::EnvironmentError;
 
@@ -21,7 +22,8 @@ pub(super) fn display_command(command: &Command) -> String {
         .join(" ")
 }
 
-/// Runs a command and waits for it to exit.
+/// Runs a command and waits for it to exit. Its connections to stable addresses take `routes`.
+#[expect(clippy::too_many_arguments, reason = "the arguments are unrelated")]
 pub(super) async fn run_command(
     manifest: &Manifest,
     command: &Command,
@@ -30,6 +32,7 @@ pub(super) async fn run_command(
     mut environment: Variables,
     log: PathBuf,
     registry: &Registry,
+    routes: &[SharedRoute],
 ) -> Result<(), EnvironmentError> {
     let manifest_path = manifest.path.display().to_string();
     let rendered = command
@@ -64,6 +67,9 @@ pub(super) async fn run_command(
             manifest: manifest_path.clone(),
             source,
         })?;
+    for route in routes {
+        route.set_process(child.pid());
+    }
     let timeout = manifest.limits.build;
     let Ok(outcome) = tokio::time::timeout(timeout, child.exited()).await else {
         child.kill().await;

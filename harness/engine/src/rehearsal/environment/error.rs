@@ -7,6 +7,8 @@ use rehearsal_process::container::EngineError;
 use rehearsal_process::{DriverError, ExitOutcome, RunError, StartError};
 use rehearsal_proxy::dependency::ProvideError;
 
+use crate::rehearsal::addresses::AddressError;
+
 /// A failure to set up the environment of a run.
 #[derive(Debug, thiserror::Error)]
 pub enum EnvironmentError {
@@ -56,6 +58,8 @@ pub enum EnvironmentError {
         manifest: String,
         source: UnknownPlaceholder,
     },
+    #[error(transparent)]
+    Address(#[from] AddressError),
     #[error(transparent)]
     Driver(DriverError),
     #[error(transparent)]

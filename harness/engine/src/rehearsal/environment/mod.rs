@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use self::command::{display_command, run_command};
 pub use self::error::EnvironmentError;
+use super::addresses::StableAddresses;
 use super::dependencies::Dependencies;
 use super::external_requests::ExternalRequests;
 use super::plan::Plan;
@@ -36,9 +37,8 @@ use rehearsal_process::{
     Driver, DriverContext, DriverKind, Registry, RunGuard, RunOptions, Variables, WatchdogCommand,
 };
 use rehearsal_proxy::dependency::stub::Stub;
-use rehearsal_proxy::dependency::{DatabaseTemplate, ProgressFn};
+use rehearsal_proxy::dependency::{AddressOnly, DatabaseTemplate, Lease as _, ProgressFn};
 use rehearsal_proxy::dependency::{ProvideError, RunResources};
-use rehearsal_proxy::intercept::Proxy;
 
 /// The options for setting up a run.
 #[derive(Clone, Debug)]
@@ -68,6 +68,7 @@ pub struct Environment {
     manifest: Arc<Manifest>,
     guard: Mutex<Option<RunGuard>>,
     servers: Servers,
+    addresses: Arc<StableAddresses>,
     driver: Arc<dyn Driver>,
     versions: BTreeMap<String, String>,
     rehearsals: AtomicU32,
@@ -98,6 +99,7 @@ impl Environment {
         let kind = options
             .driver
             .unwrap_or_else(|| DriverKind::from_manifest(manifest.driver));
+        let addresses = Arc::new(StableAddresses::bind(&manifest, kind).await?);
         let mut provisions = manifest.dependencies.values().map(|it| &it.provide);
         let needs_engine =
             kind.needs_engine || provisions.any(|it| matches!(it, Provide::Container { .. }));
@@ -142,6 +144,7 @@ impl Environment {
             manifest,
             guard: Mutex::new(Some(guard)),
             servers,
+            addresses,
             driver,
             versions,
             rehearsals: AtomicU32::new(0),
@@ -162,7 +165,13 @@ impl Environment {
         created.map_err(ProvideError::TlsSetup)?;
         if !self.manifest.prepare.is_empty() {
             report("preparing the database");
-            self.prepare(None, "prepare.log").await?;
+            let prepared = self.prepare(None, "prepare.log").await;
+            for (name, _) in self.addresses.iter().filter(|(_, it)| it.has_rejected()) {
+                report(&format!(
+                    "rejected a connection to `{name}`; `prepare` can only connect to databases"
+                ));
+            }
+            prepared?;
             self.servers.save_prepared().await?;
         }
         Ok(())
@@ -201,25 +210,32 @@ impl Environment {
         let mut values = BTreeMap::from([("root".to_owned(), self.manifest.root_for_commands())]);
         let mut relays = Vec::new();
         let encryption = &self.servers.encryption;
+        values.extend(self.service_placeholders());
         for shared in self.servers.templates() {
             let name = shared.dependency();
             let template = replacement
                 .filter(|own| own.dependency() == name)
                 .unwrap_or(&**shared);
-            let protocol = self.manifest.protocol_of(name);
-            let relay = encryption
-                .open_prepare_relay(name, protocol, template.address())
-                .await;
-            let relay = relay.map_err(ProvideError::TlsSetup)?;
-            let at = relay.as_ref().map_or(template.address(), Proxy::address);
+            let context = encryption.prepare_relay(name, template.address());
+            let mut at = template.address();
+            if context.tls.authority.is_some() || self.addresses.get(name).is_some() {
+                let relay = template.open_proxy(context.clone()).await;
+                let relay = relay.map_err(ProvideError::TlsSetup)?;
+                at = relay.address();
+                relays.push((relay, context));
+            }
             values.extend(
                 encryption
                     .adjust_placeholders(name, placeholders(name, at, template.placeholders(at))),
             );
-            relays.extend(relay);
         }
         for command in &self.manifest.prepare {
             let log = self.servers.context.logs.join(log);
+            let routes = relays.iter().filter_map(|(relay, context)| {
+                let listener = self.addresses.get(&context.dependency)?;
+                Some(listener.add_route(relay, context.clone()))
+            });
+            let routes: Vec<_> = routes.collect();
             run_command(
                 &self.manifest,
                 command,
@@ -228,11 +244,26 @@ impl Environment {
                 encryption.variables(),
                 log,
                 self.registry(),
+                &routes,
             )
             .await?;
         }
-        futures::future::join_all(relays.iter().map(Proxy::close)).await;
+        futures::future::join_all(relays.iter().map(|(relay, _)| relay.close())).await;
         Ok(())
+    }
+
+    /// Returns the placeholders of the services that have a stable address.
+    fn service_placeholders(&self) -> Vec<(String, String)> {
+        let mut values = Vec::new();
+        for (name, listener) in self.addresses.iter() {
+            let (protocol, at) = (self.manifest.protocol_of(name), listener.address());
+            if protocol.is_service() {
+                let scheme = protocol.syntax().schemes[0];
+                let own = placeholders(name, at, AddressOnly { scheme }.placeholders(at));
+                values.extend(self.servers.encryption.adjust_placeholders(name, own));
+            }
+        }
+        values
     }
 
     /// Returns the registry of everything that the run has started.
@@ -257,6 +288,7 @@ impl Environment {
     /// Stops the servers and removes everything that the run created. Returns the cleanup errors,
     /// including any leftover processes.
     pub async fn close(&self) -> Vec<String> {
+        self.addresses.close().await;
         self.driver.close().await;
         self.servers.close().await;
         let guard = self
@@ -302,6 +334,7 @@ impl Environment {
             settings: provision_request.settings.clone(),
             manifest: Arc::clone(&context.manifest),
             encryption: Arc::clone(&self.servers.encryption),
+            addresses: Arc::clone(&self.addresses),
             requests,
             scratch,
         };
@@ -422,6 +455,7 @@ async fn build(
             no_variables,
             log,
             registry,
+            &[],
         )
         .await?;
     }

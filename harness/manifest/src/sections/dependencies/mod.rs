@@ -31,7 +31,7 @@ use crate::protocol::{self, Config, Protocol};
 use crate::reader::context::Context;
 use crate::reader::placeholders::RESERVED;
 use crate::reader::table::Table;
-use crate::reader::value::{child_path, choice, named_entries, number, text};
+use crate::reader::value::{child_path, choice, fixed_port, named_entries, number, text};
 use crate::values::noun::Noun;
 use crate::yaml::node::Node;
 use crate::yaml::source::Span;
@@ -47,6 +47,8 @@ pub struct Dependency {
     /// address.
     pub allow_external: bool,
     pub tls: TlsOptions,
+    /// The fixed loopback port at which processes reach the dependency.
+    pub address: Option<u16>,
 }
 
 impl Dependency {
@@ -166,6 +168,13 @@ keys! {
         default: Described("`5432` (PostgreSQL), `9324` (SQS), `6379` (Redis), `5672` (AMQP); required for HTTP"),
         example: "4566",
     }
+    /// The port on `localhost` at which your processes reach the dependency. Set this if the port
+    /// is hard-coded in your application (docs/guides/applications.md).
+    ADDRESS("address") {
+        shape: Integer,
+        default: Described("a free port for each process"),
+        example: "5432",
+    }
     /// The management API port of an external RabbitMQ server. The API must be on the same host as
     /// `url`. It is accessed over HTTPS if `url` starts with `amqps://`.
     MANAGEMENT_PORT("management_port") {
@@ -270,12 +279,16 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
         .and_then(|provide| read_tls(cx, &table, protocol, provide));
     reject_other_protocol_keys(cx, &table, protocol);
     let config = read_config(cx, &table, protocol, written);
+    let address = table.optional(cx, DependencyKeys::ADDRESS, |cx, node| {
+        fixed_port(cx, node, table.key_path(DependencyKeys::ADDRESS)).map(Some)
+    });
     Some(Dependency {
         protocol,
         config: config?,
         provide: provide?,
         allow_external: allow_external?,
         tls: tls?,
+        address: address?,
     })
 }
 
