@@ -227,6 +227,10 @@ impl Project for Suite {
         }
     }
 
+    fn is_serial(&self) -> bool {
+        self.manifest.is_serial()
+    }
+
     fn skip_reason(&self, run: &RunInfo, tags: &[String]) -> Option<String> {
         // Ignore an invalid driver name here, because `prepare` reports it.
         let driver = self.driver(run).ok()?;

@@ -407,7 +407,11 @@ fn describe_request(request: &Request, manifest: &Manifest) -> String {
         manifest.name,
         messages.unwrap_or_default(),
         fault_names.join(", "),
-        request.jobs,
+        if manifest.is_serial() {
+            1
+        } else {
+            request.jobs.get()
+        },
         request.seed,
     )
 }

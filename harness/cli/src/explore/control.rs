@@ -8,7 +8,7 @@
 //!
 //! Each has one instance of every process, and gets one message at a time, so no race can affect it.
 //! They run at the same time. The idle run therefore lasts as long as the others, and shows every
-//! periodic call that they make.
+//! periodic call that they make. If a process has a fixed port, they run one after another.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
@@ -34,7 +34,7 @@ use super::routine::{ProcessCalls, Routine};
 
 /// Startup is over once no process has made a new kind of call for this long.
 const STARTUP_PAUSE: Duration = Duration::from_millis(250);
-/// The same, if the control runs have not all made the same calls.
+/// The same, if the control runs have not all made the same calls, or there is only one.
 const UNEVEN_STARTUP_PAUSE: Duration = Duration::from_secs(2);
 /// The second run starts its workload later, so that timestamps in whole seconds differ too.
 const STAGGER: Duration = Duration::from_secs(1);
@@ -93,6 +93,9 @@ pub(super) async fn run_controls(
         })
     });
     let runs: Vec<Serial> = runs.collect();
+    if context.manifest().is_serial() {
+        return run_controls_in_turn(context, &runs, routine).await;
+    }
     let idle = [("idle", 0), ("restart", 1)].map(|(name, variant)| (name.to_owned(), 0, variant));
     let all = idle.into_iter().chain(runs.iter().map(Serial::setup));
     let mut deployments = start_all(context, all).await?;
@@ -118,11 +121,93 @@ pub(super) async fn run_controls(
     })
 }
 
+/// Runs the controls one at a time. A short idle run comes first, because the others need the
+/// routine to tell when their work is finished. The last idle run lasts as long as any of them.
+async fn run_controls_in_turn(
+    context: &Context,
+    runs: &[Serial],
+    routine: &watch::Sender<Arc<Routine>>,
+) -> Result<Controls, ExploreError> {
+    let observe_idle = async |name, period, others: &[(Incarnation, ProcessCalls)]| {
+        run_alone(context, name, 0, async |idle| {
+            let (started_up, first) = (Instant::now(), idle.state().await?);
+            tokio::time::sleep(period).await;
+            let last = idle.state().await?;
+            routine.send_replace(learn_routine(idle, started_up, others));
+            Ok([first, last])
+        })
+        .await
+    };
+    let mut period = context.manifest().limits.observe;
+    observe_idle("first-idle", period, &[]).await?;
+    let graceful = context.request.fault_kinds.contains(&FaultKind::Terminate);
+    let mut others = Vec::new();
+    let (before_restart, restarted) = run_alone(context, "restart", 1, async |restart| {
+        others.extend(restart.calls().running.clone());
+        let mut confirmed = Routine::clone(&restart.routine());
+        confirm_routine(&mut confirmed, &others);
+        routine.send_replace(Arc::new(confirmed));
+        let before = restart.state().await?;
+        let mut states = restart_all(restart, graceful).await?;
+        tokio::time::sleep(period).await;
+        states.push(restart.state().await?);
+        others.splice(..0, restart.calls().running.clone());
+        Ok((before, states))
+    })
+    .await?;
+    let mut fault_free: BTreeMap<u32, Vec<FaultFree>> = BTreeMap::new();
+    for run in runs {
+        let started = Instant::now();
+        let results = run_together(context, std::slice::from_ref(run)).await?;
+        fault_free.entry(run.count()).or_default().extend(results);
+        period = period.max(started.elapsed());
+    }
+    let [first, last] = observe_idle("idle", period, &others).await?;
+    Ok(Controls {
+        idle: vec![first, before_restart, last],
+        restarted,
+        fault_free,
+    })
+}
+
+/// Starts a deployment that gets no messages, and calls `observe` after its startup.
+async fn run_alone<T>(
+    context: &Context,
+    name: &str,
+    variant: u8,
+    observe: impl AsyncFnOnce(&Deployment) -> Result<T, RehearsalError>,
+) -> Result<T, RehearsalError> {
+    let mut deployments =
+        start_all(context, std::iter::once((name.to_owned(), 0, variant))).await?;
+    let observed = match wait_for_startup(&deployments).await {
+        Ok(()) => observe(&deployments[0]).await,
+        Err(error) => Err(error),
+    };
+    deployments
+        .remove(0)
+        .end(Conclusion::Passed, Vec::new())
+        .await;
+    observed
+}
+
 /// Runs more fault-free runs, after the routine is known.
 pub(super) async fn run_serial(
     context: &Context,
     runs: &[Serial],
 ) -> Result<Vec<FaultFree>, ExploreError> {
+    let at_once = if context.manifest().is_serial() {
+        1
+    } else {
+        usize::MAX
+    };
+    let mut results = Vec::new();
+    for runs in runs.chunks(at_once) {
+        results.extend(run_together(context, runs).await?);
+    }
+    Ok(results)
+}
+
+async fn run_together(context: &Context, runs: &[Serial]) -> Result<Vec<FaultFree>, ExploreError> {
     let deployments = start_all(context, runs.iter().map(Serial::setup)).await?;
     let results = deployments.iter().zip(runs).map(async |(deployment, run)| {
         deployment.watch(async |_, _| Ok(true)).await?;
@@ -334,19 +419,6 @@ async fn observe_controls(
     let mut idle_states = vec![idle.state().await?, restart.state().await?];
     let others = deployments[1..].iter();
     let first_starts: Vec<_> = others.flat_map(|it| it.calls().running.clone()).collect();
-    let learn = |restarts: &BTreeMap<Incarnation, ProcessCalls>| {
-        let mut learned = Routine::default();
-        for (process, calls) in &idle.calls().running {
-            learned.learn(&process.role, calls, started_up);
-        }
-        for (process, calls) in restarts
-            .iter()
-            .chain(first_starts.iter().map(|it| (&it.0, &it.1)))
-        {
-            learned.confirm(&process.role, calls, process.start > 1);
-        }
-        routine.send_replace(Arc::new(learned));
-    };
     let workloads = deployments[2..].iter().zip(runs);
     let workloads = workloads.map(async |(deployment, run)| {
         // Both runs end at the same time, and the first has had the whole observation period.
@@ -363,7 +435,7 @@ async fn observe_controls(
     let graceful = context.request.fault_kinds.contains(&FaultKind::Terminate);
     let keep_learning = async {
         loop {
-            learn(&BTreeMap::new());
+            routine.send_replace(learn_routine(idle, started_up, &first_starts));
             tokio::time::sleep(5 * TICK).await;
         }
     };
@@ -374,8 +446,30 @@ async fn observe_controls(
     };
     idle_states.push(idle.state().await?);
     restarted.push(restart.state().await?);
-    learn(&restart.calls().running);
+    let restarts = restart.calls().running.clone().into_iter();
+    let others: Vec<_> = restarts.chain(first_starts).collect();
+    routine.send_replace(learn_routine(idle, started_up, &others));
     Ok(([idle_states, restarted], results))
+}
+
+/// Learns the routine from the idle run, and confirms it with the processes of other runs.
+fn learn_routine(
+    idle: &Deployment,
+    started_up: Instant,
+    others: &[(Incarnation, ProcessCalls)],
+) -> Arc<Routine> {
+    let mut learned = Routine::default();
+    for (process, calls) in &idle.calls().running {
+        learned.learn(&process.role, calls, started_up);
+    }
+    confirm_routine(&mut learned, others);
+    Arc::new(learned)
+}
+
+fn confirm_routine(routine: &mut Routine, others: &[(Incarnation, ProcessCalls)]) {
+    for (process, calls) in others {
+        routine.confirm(&process.role, calls, process.start > 1);
+    }
 }
 
 /// Waits until the processes of all deployments have made their startup calls.
@@ -399,7 +493,7 @@ async fn wait_for_startup(deployments: &[Deployment]) -> Result<(), RehearsalErr
             sets.insert(distinct);
         }
         let pause = match sets.len() {
-            1 => STARTUP_PAUSE,
+            1 if deployments.len() > 1 => STARTUP_PAUSE,
             _ => UNEVEN_STARTUP_PAUSE,
         };
         if !is_silent && quiet >= pause {

@@ -211,7 +211,7 @@ impl Explorer {
         };
         let own = context.clone();
         let job = move |slot: &Slot| slot.block_on(run_controls(&own, &sender));
-        let controls = run_jobs(vec![job], interrupt)?.remove(0);
+        let controls = run_jobs(&context, vec![job], interrupt)?.remove(0);
         let controls = controls.map_err(RehearsalError::Thread)??;
         let mut explorer = Self {
             baseline: Arc::new(Baseline::new(&context, controls)?),
@@ -268,7 +268,7 @@ impl Explorer {
             move |slot: &Slot| explorer.trial(messages, None, name).run(slot)
         });
         let mut traces = Vec::new();
-        for result in run_jobs(jobs.into(), &self.interrupt)? {
+        for result in run_jobs(&self.context, jobs.into(), &self.interrupt)? {
             let result = result?;
             if result.findings.mark() != Mark::Survived {
                 let mut reasons = vec![format!("{messages} messages were submitted at once")];
@@ -321,6 +321,7 @@ impl Explorer {
             })
         });
         let scheduler = Scheduler::new(self.context.request.jobs, 0);
+        let scheduler = scheduler.serial(self.context.manifest().is_serial());
         let results = scheduler.run(jobs, || self.interrupt.is_urgent());
         results.map(|(index, result)| (index, result.map_err(RehearsalError::Thread).flatten()))
     }
@@ -411,13 +412,15 @@ impl Explorer {
     }
 }
 
-/// Runs all `jobs` at once and returns their results in order.
+/// Runs all `jobs`, at once if possible, and returns their results in order.
 fn run_jobs<T: Send + 'static>(
+    context: &Context,
     jobs: Vec<impl FnOnce(&Slot) -> T + Send + 'static>,
     interrupt: &Interrupt,
 ) -> Result<Vec<T>, ExploreError> {
     let count = jobs.len();
     let scheduler = Scheduler::new(NonZeroUsize::new(count).unwrap_or(NonZeroUsize::MIN), 0);
+    let scheduler = scheduler.serial(context.manifest().is_serial());
     let results = scheduler.run(jobs.into_iter().enumerate(), || interrupt.is_raised());
     let results: BTreeMap<_, _> = results.collect();
     if results.len() < count {

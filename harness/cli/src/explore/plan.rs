@@ -251,7 +251,9 @@ impl Planner<'_> {
             let config = &self.manifest().dependencies[dependency].config;
             config.has_visibility(queue)
         });
-        if self.fault.overlaps() && process.consumes.is_empty() && process.instances < 2 {
+        if self.fault.overlaps() && process.fixed_port.is_some() {
+            Some("it needs a second instance, but the process listens on a fixed port")
+        } else if self.fault.overlaps() && process.consumes.is_empty() && process.instances < 2 {
             Some("it has one instance and consumes no queue; set `consumes` or `instances: 2`")
         } else if self.fault == FaultKind::Redelivered && !can_expire {
             Some("its queue has no lease that the harness can end; `paused` waits for the lease")

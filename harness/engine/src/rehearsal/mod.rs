@@ -49,6 +49,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use futures::future::OptionFuture;
 use nix::sys::signal::Signal;
 use rehearsal_checker::check::{CheckResult, Evidence, Ledger, check_with_ledger};
 use rehearsal_checker::history::{Conclusion, Event, History, SCHEMA};
@@ -58,6 +59,7 @@ use rehearsal_core::ids::{DependencyName, FaultId, Incarnation, MessageName, Rol
 use rehearsal_core::state::Store;
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::CallPattern;
+use tokio::sync::{Mutex, MutexGuard};
 
 use self::backlog::BacklogProbe;
 use self::bypass::BypassAudit;
@@ -99,6 +101,10 @@ pub use preflight::unchecked_warning;
 pub use process_error::ProcessError;
 pub use snapshot::Snapshot;
 
+/// Held by each rehearsal that has a process with a fixed port. It is not part of [`Environment`],
+/// because each plain Rust test has its own environment.
+static FIXED_PORTS: Mutex<()> = Mutex::const_new(());
+
 /// The metadata of a rehearsal, which is written to the history header.
 #[derive(Clone, Debug)]
 pub struct RehearsalInfo {
@@ -138,6 +144,7 @@ pub struct Rehearsal {
     _forwarders: RunningForwarders,
     /// Keeps the servers of the run alive.
     _environment: Arc<Environment>,
+    fixed_ports: Option<MutexGuard<'static, ()>>,
 }
 
 impl Drop for Rehearsal {
@@ -151,7 +158,8 @@ impl Drop for Rehearsal {
 }
 
 impl Rehearsal {
-    /// Creates a fresh deployment and waits until every process is ready.
+    /// Creates a fresh deployment and waits until every process is ready. If a process has a fixed
+    /// port, first waits until the previous such rehearsal has ended.
     ///
     /// # Errors
     /// Fails if a dependency or process cannot be started. Nothing is left running in that case.
@@ -163,6 +171,8 @@ impl Rehearsal {
         directory: PathBuf,
     ) -> Result<Self, RehearsalError> {
         let manifest = Arc::clone(environment.manifest());
+        let fixed_ports =
+            OptionFuture::from(manifest.is_serial().then(|| FIXED_PORTS.lock())).await;
         let history = Arc::new(History::create(&directory)?);
         history.append(Event::Began {
             system: manifest.name.clone(),
@@ -209,11 +219,6 @@ impl Rehearsal {
         // Stubs get no calls until a process runs, so it is safe to set the coordinator this late.
         coordinator_slot.set(&coordinator);
         coordinator.calls().set_observed_services(observed_services);
-        for (name, provided) in &dependencies.provided {
-            if let Some(server) = provided.dedicated.clone() {
-                coordinator.outages().add_server(name.clone(), server);
-            }
-        }
         let processes = Processes::new(
             coordinator.clone(),
             Arc::clone(&dependencies),
@@ -235,6 +240,7 @@ impl Rehearsal {
             directory,
         };
         let mut rehearsal = Self::assemble(resources, plan, injector, forwarders);
+        rehearsal.fixed_ports = fixed_ports;
         if let Err(error) = rehearsal.begin(plan).await {
             rehearsal.end().await;
             return Err(error);
@@ -296,11 +302,17 @@ impl Rehearsal {
             _injector: injector,
             _forwarders: forwarders,
             _environment: resources.environment,
+            fixed_ports: None,
         }
     }
 
     /// Applies the plan and starts the processes.
     async fn begin(&mut self, plan: &Plan) -> Result<(), RehearsalError> {
+        for (name, provided) in &self.dependencies.provided {
+            if let Some(server) = provided.dedicated.clone() {
+                self.coordinator.outages().add_server(name.clone(), server);
+            }
+        }
         if let Some(offset) = plan.survey_offset() {
             self.dependencies.advance_sequences(offset).await?;
         }
@@ -436,6 +448,7 @@ impl Rehearsal {
         self.coordinator.faults().end_outages(None).await;
 
         self.processes.shut_down().await;
+        self.fixed_ports = None;
         self.coordinator.messages().report_uncorrelated_traffic();
         self.coordinator.messages().report_unresolved_faults();
         self.audit.record_bypasses().await;

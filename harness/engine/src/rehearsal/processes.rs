@@ -674,7 +674,7 @@ impl Processes {
             coordinator,
             &self.0.dependencies,
             &incarnation,
-            process.listens,
+            process,
             &*placement,
             driver.host_address(),
         )

@@ -11,12 +11,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use rehearsal_core::ids::{Caller, DependencyName, Incarnation};
-use rehearsal_manifest::{Command, Manifest};
+use rehearsal_manifest::{Command, Manifest, Process};
 use rehearsal_process::{Logs, Pid, Placement, ProcessSpec, Variables};
 use rehearsal_proxy::checkpoint;
 use rehearsal_proxy::checkpoint::Checkpoint;
 use rehearsal_proxy::intercept::{Gate, Interceptor, Proxy, ProxyContext, SharedRoute};
 use rehearsal_proxy::tls::Tls;
+use tokio::net::TcpStream;
 
 use super::coordinator::Coordinator;
 use super::dependencies::Dependencies;
@@ -40,18 +41,18 @@ pub(super) struct Wiring {
 }
 
 impl Wiring {
-    /// Opens all proxies for an incarnation. If `listens` is true, also returns the address at
+    /// Opens all proxies for an incarnation. If the process listens, also returns the address at
     /// which the process accepts connections.
     pub(super) async fn for_process(
         coordinator: &Coordinator,
         dependencies: &Dependencies,
         incarnation: &Incarnation,
-        listens: bool,
+        process: &Process,
         placement: &dyn Placement,
         listen_ip: IpAddr,
     ) -> Result<(Self, Option<SocketAddr>), ProcessError> {
         let mut wiring = Self::open(coordinator, dependencies, incarnation, listen_ip).await?;
-        if !listens {
+        if !process.listens {
             return Ok((wiring, None));
         }
         let role_dependency = DependencyName::new(incarnation.role.as_str());
@@ -60,7 +61,16 @@ impl Wiring {
             dependency: role_dependency.clone(),
             source,
         };
-        let port = placement.port().map_err(failed)?;
+        let mut port = placement.port().map_err(failed)?;
+        if let Some(fixed) = process.fixed_port {
+            port.listen.set_port(fixed);
+            port.connect.set_port(fixed);
+            // Another program would pass the readiness check, and then get the submissions.
+            if placement.is_host() && TcpStream::connect(port.connect).await.is_ok() {
+                let role = incarnation.role.clone();
+                return Err(ProcessError::PortInUse { role, port: fixed });
+            }
+        }
         let context = ProxyContext {
             caller: Caller::Client,
             dependency: role_dependency.clone(),

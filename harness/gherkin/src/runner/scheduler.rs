@@ -28,6 +28,8 @@ pub(super) const TICK: Duration = Duration::from_millis(100);
 pub struct Scheduler<T> {
     slots: NonZeroUsize,
     spare: usize,
+    /// Whether a released job still keeps the next one from starting.
+    is_serial: bool,
     idle_sampler: IdleSampler,
     running: BTreeMap<usize, Job<T>>,
     sender: Sender<Message>,
@@ -48,12 +50,20 @@ impl<T: Send + 'static> Scheduler<T> {
         Self {
             slots,
             spare,
+            is_serial: false,
             idle_sampler: IdleSampler::new(),
             running: BTreeMap::new(),
             sender,
             messages,
             cancelled: watch::Sender::new(false),
         }
+    }
+
+    /// If `is_serial` is set, a job starts only after the previous one has exited.
+    #[must_use]
+    pub fn serial(mut self, is_serial: bool) -> Self {
+        self.is_serial = is_serial;
+        self
     }
 
     /// Runs `jobs` and returns an iterator over their results, in the order in which they finish.
@@ -97,6 +107,9 @@ impl<T: Send + 'static> Scheduler<T> {
 
     /// Returns whether another job may start now.
     pub(super) fn has_free_slot(&mut self) -> bool {
+        if self.is_serial {
+            return self.running.is_empty();
+        }
         let max = self.slots.get().saturating_add(self.spare);
         let is_idle = self.idle_sampler.has_spare_cpu();
         let slots = if is_idle { max } else { self.slots.get() };

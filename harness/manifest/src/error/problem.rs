@@ -323,6 +323,11 @@ pub enum ManifestErrorKind {
     #[error("port {port} is used twice")]
     #[diagnostic(help("give each process and each dependency its own port"))]
     DuplicatePort { port: u16 },
+    #[error("several instances of `{process}` cannot listen on port {port}")]
+    #[diagnostic(help(
+        "remove `instances`, or set `listens: true` and pass `${{port}}` to the process"
+    ))]
+    InstancesOnFixedPort { process: String, port: u16 },
     #[error("invalid queue reference `{written}`")]
     #[diagnostic(help("use the form `DEPENDENCY/QUEUE`, such as `queue/jobs`"))]
     Consumes { written: String },

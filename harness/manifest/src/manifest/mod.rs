@@ -192,6 +192,11 @@ impl Manifest {
                 && placeholders.any(|it| it.split('.').next() == Some(name.as_str()))
     }
 
+    /// Returns whether only one rehearsal can run at a time, because a process has a fixed port.
+    pub fn is_serial(&self) -> bool {
+        self.processes.values().any(|it| it.fixed_port.is_some())
+    }
+
     /// Returns whether reaching `stage` puts a job in a terminal state.
     pub fn is_terminal(&self, stage: &StageName) -> bool {
         self.terminal

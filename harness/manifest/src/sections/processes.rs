@@ -13,7 +13,7 @@ use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
-use crate::reader::value::{child_path, choice, named_entries, text, wrong_type};
+use crate::reader::value::{child_path, choice, fixed_port, named_entries, text, wrong_type};
 use crate::values::noun::Noun;
 use crate::values::route::RouteError;
 use crate::yaml::node::{Node, Value};
@@ -28,6 +28,8 @@ pub struct Process {
     pub instances: u32,
     /// Whether the process listens on `${port}`. Clients connect to it through a proxy.
     pub listens: bool,
+    /// The port that the process always listens on, if the harness cannot choose it.
+    pub fixed_port: Option<u16>,
     pub ready: Ready,
     pub restart: Restart,
     /// The queues that the process consumes, as pairs of dependency name and queue name.
@@ -124,8 +126,9 @@ keys! {
     }
     /// The number of instances to start, from 0 to 100. A scenario can override it.
     INSTANCES("instances") { shape: Integer, default: Literal("1"), example: "2" }
-    /// Set this if the process serves HTTP on `${port}`.
-    LISTENS("listens") { shape: Flag, default: Literal("false"), example: "true" }
+    /// Set this to `true` if the process serves HTTP on `${port}`. If its port is hard-coded, give
+    /// the port instead. The process then has one instance, and rehearsals run one at a time.
+    LISTENS("listens") { shape: AnyOf(&[Flag, Integer]), default: Literal("false"), example: "true" }
     /// The condition under which the process is ready: `started` (immediately), `listening` (its
     /// port accepts connections) or a mapping. See `ready`.
     READY("ready") {
@@ -173,7 +176,7 @@ fn read_process<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<
     let placeholders = Placeholders::for_process(&cx.names, name);
     let command = read_command(cx, &table, &placeholders);
     let instances = table.number(cx, ProcessKeys::INSTANCES, (0, MAX_INSTANCES.into()));
-    let listens = table.flag(cx, ProcessKeys::LISTENS);
+    let (listens, port) = read_listens(cx, &table, name, instances).unzip();
     let restart = match table.get(ProcessKeys::RESTART) {
         None => Some(Restart::After(Duration::ZERO)),
         Some(node) => read_restart(cx, node, table.key_path(ProcessKeys::RESTART)),
@@ -205,6 +208,7 @@ fn read_process<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<
         command: command?,
         instances: u32::try_from(instances?).ok()?,
         listens: listens?,
+        fixed_port: port?,
         ready: ready?,
         restart: restart?,
         consumes: consumes?,
@@ -213,6 +217,29 @@ fn read_process<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<
         memory: memory?,
         container: container?,
     })
+}
+
+/// Reads `true`, `false` or a port. Returns whether the process listens, and its fixed port.
+fn read_listens<'n>(
+    cx: &mut Context<'n>,
+    table: &Table<'n>,
+    process: &str,
+    instances: Option<u64>,
+) -> Option<(bool, Option<u16>)> {
+    let node = table.get(ProcessKeys::LISTENS);
+    let Some(node) = node.filter(|node| matches!(node.value, Value::Number(_))) else {
+        return Some((table.flag(cx, ProcessKeys::LISTENS)?, None));
+    };
+    let port = fixed_port(cx, node, table.key_path(ProcessKeys::LISTENS))?;
+    if instances > Some(1) {
+        let process = process.to_owned();
+        cx.report(
+            node.span,
+            ManifestErrorKind::InstancesOnFixedPort { process, port },
+        );
+        return None;
+    }
+    Some((true, Some(port)))
 }
 
 keys! {
