@@ -28,6 +28,8 @@ pub(crate) struct Encryption {
     authority: OnceLock<Arc<Authority>>,
     /// The dependencies whose proxies offer TLS to the system under test.
     offered: BTreeSet<DependencyName>,
+    /// Whether the HTTP proxies answer `CONNECT`.
+    has_tunnels: bool,
     tls_dependencies: BTreeMap<DependencyName, TlsDependency>,
 }
 
@@ -45,7 +47,10 @@ impl Encryption {
         manifest: &Manifest,
         registry: &Registry,
     ) -> Result<Self, ProvideError> {
-        let mut encryption = Self::default();
+        let mut encryption = Self {
+            has_tunnels: manifest.sets_proxy_variables(),
+            ..Self::default()
+        };
         for (name, dependency) in &manifest.dependencies {
             if dependency.tls.offered {
                 encryption.offered.insert(name.clone());
@@ -63,7 +68,7 @@ impl Encryption {
         listen_ip: IpAddr,
         registry: &Registry,
     ) -> io::Result<()> {
-        if !self.offered.is_empty() {
+        if !self.offered.is_empty() || self.has_tunnels {
             let authority = Authority::new(listen_ip, &registry.create_certificates()?)?;
             self.authority.get_or_init(|| Arc::new(authority));
         }
@@ -78,6 +83,7 @@ impl Encryption {
                 .get()
                 .cloned()
                 .filter(|_| self.offered.contains(name)),
+            tunnels: self.authority.get().cloned().filter(|_| self.has_tunnels),
             remote: self
                 .tls_dependencies
                 .get(name)
@@ -220,8 +226,8 @@ async fn verify_remote(
     let remote = Arc::new(Remote::new(url, address, verification).map_err(failed)?);
     remote.probe().await.map_err(failed)?;
     let tls = Tls {
-        authority: None,
         remote: Some(Arc::clone(&remote)),
+        ..Tls::default()
     };
     Ok((remote, relay_context(name, address, tls)))
 }

@@ -335,7 +335,7 @@ fn makes_calls_unasked(manifest: &Manifest, role: &RoleName) -> bool {
     let mut placeholders = templates.flat_map(Template::placeholders);
     let is_given = placeholders.any(|placeholder| {
         let name = placeholder.split('.').next().unwrap_or_default();
-        manifest.dependencies.keys().any(|it| it.as_str() == name)
+        name == "http_proxy" || manifest.dependencies.keys().any(|it| it.as_str() == name)
     });
     let is_hard_coded = manifest
         .dependencies

@@ -15,6 +15,7 @@ use rehearsal_manifest::{Command, Manifest, Process};
 use rehearsal_process::{Logs, Pid, Placement, ProcessSpec, Variables};
 use rehearsal_proxy::checkpoint;
 use rehearsal_proxy::checkpoint::Checkpoint;
+use rehearsal_proxy::http::HostRouter;
 use rehearsal_proxy::intercept::{Gate, Interceptor, Proxy, ProxyContext, SharedRoute};
 use rehearsal_proxy::tls::Tls;
 use tokio::net::TcpStream;
@@ -30,6 +31,8 @@ pub(super) struct Wiring {
     proxies: Vec<Proxy>,
     /// The routes from the stable addresses to `proxies`.
     routes: Vec<SharedRoute>,
+    /// The listener at `${http_proxy.url}`.
+    _host_router: Option<HostRouter>,
     checkpoint: Checkpoint,
     /// The proxy between the client and the process.
     pub(super) client_proxy: Option<Proxy>,
@@ -141,6 +144,12 @@ impl Wiring {
                 .await;
             proxies.push(proxy);
         }
+        let host_router = open_host_router(coordinator, incarnation, &proxies, listen_ip).await?;
+        values.extend(
+            host_router
+                .iter()
+                .map(|it| ("http_proxy.url".to_owned(), it.url())),
+        );
         let checkpoint =
             Checkpoint::open_at(listen_ip, caller, interceptor, Arc::clone(&gate)).await;
         let checkpoint = checkpoint.map_err(|source| ProcessError::Proxy {
@@ -153,6 +162,7 @@ impl Wiring {
             gate,
             proxies,
             routes,
+            _host_router: host_router,
             checkpoint,
             client_proxy: None,
             values,
@@ -234,6 +244,35 @@ impl Wiring {
             client_proxy.close().await;
         }
     }
+}
+
+/// Opens the listener at `${http_proxy.url}`, if the manifest uses it. `proxies` has one proxy for
+/// each dependency, in the manifest's order.
+async fn open_host_router(
+    coordinator: &Coordinator,
+    incarnation: &Incarnation,
+    proxies: &[Proxy],
+    listen_ip: IpAddr,
+) -> Result<Option<HostRouter>, ProcessError> {
+    let manifest = coordinator.manifest();
+    if !manifest.uses_host_router {
+        return Ok(None);
+    }
+    let mut hosts = BTreeMap::new();
+    for (dependency, proxy) in manifest.dependencies.values().zip(proxies) {
+        hosts.extend(
+            dependency
+                .hosts
+                .iter()
+                .map(|host| (host.clone(), proxy.control())),
+        );
+    }
+    let opened = HostRouter::open(listen_ip, hosts, Arc::new(coordinator.clone())).await;
+    opened.map(Some).map_err(|source| ProcessError::Proxy {
+        incarnation: incarnation.clone(),
+        dependency: DependencyName::new("http_proxy"),
+        source,
+    })
 }
 
 /// Returns the environment variables that every process gets: the checkpoint URL and dummy AWS

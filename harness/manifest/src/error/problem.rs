@@ -328,6 +328,12 @@ pub enum ManifestErrorKind {
         "remove `instances`, or set `listens: true` and pass `${{port}}` to the process"
     ))]
     InstancesOnFixedPort { process: String, port: u16 },
+    #[error("invalid host name `{host}`")]
+    #[diagnostic(help("write only the name, such as `api.example.com`, without a scheme or port"))]
+    HostName { host: String },
+    #[error("host `{host}` is listed twice")]
+    #[diagnostic(help("list each host under one dependency"))]
+    DuplicateHost { host: String },
     #[error("invalid queue reference `{written}`")]
     #[diagnostic(help("use the form `DEPENDENCY/QUEUE`, such as `queue/jobs`"))]
     Consumes { written: String },

@@ -260,6 +260,7 @@ pub(super) fn read_manifest<'n>(
         profiles: profiles?,
         unused_settings,
         uses_scratch: cx.used_placeholders.contains("scratch"),
+        uses_host_router: cx.used_placeholders.contains("http_proxy.url"),
         warnings,
         rename_warnings: Vec::new(),
         lint_errors: Vec::new(),

@@ -96,6 +96,8 @@ pub struct Manifest {
     pub unused_settings: Vec<String>,
     /// Whether any command refers to `${scratch}`.
     pub uses_scratch: bool,
+    /// Whether any command refers to `${http_proxy.url}`.
+    pub uses_host_router: bool,
     /// Warnings about the manifest, each prefixed with its location.
     pub warnings: Vec<String>,
     /// One warning for each use of an old key name, prefixed with its location.
@@ -195,6 +197,18 @@ impl Manifest {
     /// Returns whether only one rehearsal can run at a time, because a process has a fixed port.
     pub fn is_serial(&self) -> bool {
         self.processes.values().any(|it| it.fixed_port.is_some())
+    }
+
+    /// Returns whether a process or an operator command is told to use an HTTP proxy.
+    pub fn sets_proxy_variables(&self) -> bool {
+        let processes = self.processes.values().map(|it| &it.command);
+        let commands = processes.chain(self.operator.values().map(|it| &it.command));
+        let mut names = commands.flat_map(|command| command.environment.keys());
+        self.uses_host_router
+            || names.any(|name| {
+                let known = ["http_proxy", "https_proxy", "all_proxy"];
+                known.iter().any(|it| name.eq_ignore_ascii_case(it))
+            })
     }
 
     /// Returns whether reaching `stage` puts a job in a terminal state.

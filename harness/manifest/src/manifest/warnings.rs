@@ -52,7 +52,10 @@ pub(crate) fn warnings<'n>(
             .iter()
             .any(|used| used.starts_with(&prefix));
         let declared = dependencies.get(&DependencyName::new(name));
-        if !used && declared.is_none_or(|it| it.address.is_none()) {
+        let is_routed = cx.used_placeholders.contains("http_proxy.url");
+        let is_hard_coded =
+            |it: &Dependency| it.address.is_some() || is_routed && !it.hosts.is_empty();
+        if !used && !declared.is_some_and(is_hard_coded) {
             warn(
                 span,
                 format!(

@@ -34,6 +34,8 @@ pub(crate) struct Context<'n> {
     pub(crate) used_placeholders: BTreeSet<String>,
     /// The names of the PostgreSQL queues that have no `insert` key.
     pub(crate) queues_without_insert: BTreeSet<String>,
+    /// The entries of `hosts` read so far.
+    pub(crate) hosts: BTreeMap<String, Span>,
     /// The fixed ports read so far.
     pub(crate) fixed_ports: BTreeMap<u16, Span>,
     /// Whether the manifest has build commands. If so, a missing program is not an error, because
@@ -100,6 +102,7 @@ impl<'n> Context<'n> {
             queries: Vec::new(),
             used_placeholders: BTreeSet::new(),
             queues_without_insert: BTreeSet::new(),
+            hosts: BTreeMap::new(),
             fixed_ports: BTreeMap::new(),
             has_build,
         }

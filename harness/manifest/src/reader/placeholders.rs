@@ -16,6 +16,7 @@ pub(crate) const RESERVED: &[&str] = &[
     "checkpoint",
     "process",
     "scratch",
+    "http_proxy",
 ];
 
 /// The placeholders that are available in one part of the manifest.
@@ -52,7 +53,7 @@ impl Placeholders {
             .is_some_and(|process| process.listens);
         let entries: &[&str] = &["port", "listen"];
         let mut placeholders = Self::default()
-            .with(&["root", "scratch", "checkpoint.url"])
+            .with(&["root", "scratch", "checkpoint.url", "http_proxy.url"])
             .with(if listens { entries } else { &[] })
             .settings(names)
             .dependencies(names, |_| true)
@@ -96,6 +97,7 @@ impl Placeholders {
                 "root",
                 "scratch",
                 "argument",
+                "http_proxy.url",
                 "message.job",
                 "message.name",
                 "message.key",

@@ -156,6 +156,10 @@ impl<D: Dialect> Connection<D> {
                 }),
                 _ => parsed,
             };
+            // A client may reuse its connection to a `HostRouter` for another host.
+            if self.context.is_handed_over && request.target.starts_with("http://") {
+                request.headers.push("connection", "close");
+            }
             let call = Arc::new(Call {
                 id: self.interceptor().next_call_id(),
                 caller: self.context.proxy.caller.clone(),

@@ -36,6 +36,7 @@ mod chunked;
 pub(crate) mod client;
 pub mod connection;
 pub mod dialect;
+mod forward_proxy;
 mod headers;
 pub mod message;
 pub(crate) mod reader;
@@ -49,6 +50,7 @@ use std::io;
 
 pub use self::call::{HttpReply, HttpRequest};
 pub use self::client::reject;
+pub use self::forward_proxy::HostRouter;
 pub use self::headers::HeaderList;
 pub use self::selector::{job_in_reply, lookup, lookup_header};
 use crate::intercept::{Proxy, ProxyContext};
@@ -61,8 +63,12 @@ pub use rehearsal_manifest::protocol::http::{
 /// # Errors
 /// Fails if no port is available.
 pub async fn open(context: ProxyContext) -> io::Result<Proxy> {
-    Proxy::open(context, |stream, connection| {
-        connection::serve(stream, connection, dialect::Plain)
+    Proxy::open(context, |mut stream, connection| async move {
+        let tunnel = forward_proxy::accept_tunnel(&mut stream, &connection.proxy);
+        if let Some(Err(error)) = connection.closing.run_until_cancelled(tunnel).await {
+            return format!("the client did not complete its tunnel: {error}");
+        }
+        connection::serve(stream, connection, dialect::Plain).await
     })
     .await
 }

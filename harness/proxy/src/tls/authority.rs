@@ -1,5 +1,5 @@
-//! The certificate authority of one run. It signs a single certificate for the proxies, and then
-//! the authority's key is discarded. No private key is ever written to a file.
+//! The certificate authority of one run. It signs one certificate for the proxies, and one for each
+//! host that a client asks for with `CONNECT`. No private key is ever written to a file.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -39,6 +39,7 @@ const TRUST_VARIABLES: [(&str, &str); 6] = [
 
 /// A certificate authority and the server configuration for the proxies.
 pub struct Authority {
+    issuer: Issuer<'static, KeyPair>,
     config: Arc<ServerConfig>,
     directory: PathBuf,
 }
@@ -47,18 +48,13 @@ impl Authority {
     /// Creates an authority and writes its certificate to `directory`. The proxies' certificate is
     /// valid for localhost and for `listen_ip`.
     pub fn new(listen_ip: IpAddr, directory: &Path) -> io::Result<Self> {
-        let (root, leaf, key) = issue(listen_ip).map_err(io::Error::other)?;
-        let key = PrivatePkcs8KeyDer::from(key.serialize_der());
-        let mut config = ServerConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()
-            .map_err(io::Error::other)?
-            .with_no_client_auth()
-            .with_single_cert(vec![leaf], key.into())
-            .map_err(io::Error::other)?;
-        config.alpn_protocols = vec![b"http/1.1".to_vec(), b"postgresql".to_vec()];
-        // Send no session tickets. If a client closed its socket before it had read a ticket, the
-        // kernel would reset the connection.
-        config.send_tls13_tickets = 0;
+        let (root, issuer) = create_root().map_err(io::Error::other)?;
+        let listen_ip = listen_ip.to_string();
+        let mut names = ["localhost", "127.0.0.1", &listen_ip]
+            .map(str::to_owned)
+            .to_vec();
+        names.dedup();
+        let config = server_config(&issuer, &listen_ip, names).map_err(io::Error::other)?;
 
         let roots = rustls_native_certs::load_native_certs().certs;
         let bundle: String = std::iter::once(&root).chain(&roots).map(pem).collect();
@@ -71,7 +67,8 @@ impl Authority {
             fs::set_permissions(directory.join(name), Permissions::from_mode(0o644))?;
         }
         Ok(Self {
-            config: Arc::new(config),
+            issuer,
+            config,
             directory: directory.to_owned(),
         })
     }
@@ -92,32 +89,51 @@ impl Authority {
         let server = ServerConnection::new(Arc::clone(&self.config)).map_err(io::Error::other)?;
         client.encrypt(server.into()).await
     }
+
+    /// Accepts a client's TLS handshake with a new certificate for `host`.
+    pub(crate) async fn accept_as(&self, host: &str, client: &mut Stream) -> io::Result<()> {
+        let config = server_config(&self.issuer, host, vec![host.to_owned()]);
+        let server = ServerConnection::new(config.map_err(io::Error::other)?);
+        client
+            .encrypt(server.map_err(io::Error::other)?.into())
+            .await
+    }
 }
 
-/// Returns the authority's certificate, the proxies' certificate and the proxies' key.
-fn issue(
-    listen_ip: IpAddr,
-) -> Result<(CertificateDer<'static>, CertificateDer<'static>, KeyPair), rcgen::Error> {
+/// Returns the authority's certificate and its signing key.
+fn create_root() -> Result<(CertificateDer<'static>, Issuer<'static, KeyPair>), rcgen::Error> {
     let mut root = certificate_params("rehearsal temporary CA", Vec::new())?;
     root.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     root.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    let root_key = KeyPair::generate()?;
-    let root_certificate = root.self_signed(&root_key)?;
+    let key = KeyPair::generate()?;
+    let certificate = root.self_signed(&key)?;
+    Ok((certificate.into(), Issuer::new(root, key)))
+}
 
-    let listen_ip = listen_ip.to_string();
-    let mut names = ["localhost", "127.0.0.1", &listen_ip]
-        .map(str::to_owned)
-        .to_vec();
-    names.dedup();
-    let mut leaf = certificate_params(&listen_ip, names)?;
+/// Returns the configuration of a server with a new certificate for `names`.
+fn server_config(
+    issuer: &Issuer<'_, KeyPair>,
+    subject: &str,
+    names: Vec<String>,
+) -> Result<Arc<ServerConfig>, Box<dyn std::error::Error + Send + Sync>> {
+    let mut leaf = certificate_params(subject, names)?;
     leaf.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     leaf.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     // Python 3.13 and later verify certificates strictly by default, and then require this
     // extension.
     leaf.use_authority_key_identifier_extension = true;
     let key = KeyPair::generate()?;
-    let certificate = leaf.signed_by(&key, &Issuer::new(root, root_key))?;
-    Ok((root_certificate.into(), certificate.into(), key))
+    let certificate = leaf.signed_by(&key, issuer)?;
+    let key = PrivatePkcs8KeyDer::from(key.serialize_der());
+    let mut config = ServerConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()?
+        .with_no_client_auth()
+        .with_single_cert(vec![certificate.into()], key.into())?;
+    config.alpn_protocols = vec![b"http/1.1".to_vec(), b"postgresql".to_vec()];
+    // Send no session tickets. If a client closed its socket before it had read a ticket, the
+    // kernel would reset the connection.
+    config.send_tls13_tickets = 0;
+    Ok(Arc::new(config))
 }
 
 fn certificate_params(

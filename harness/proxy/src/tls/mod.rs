@@ -30,6 +30,9 @@ pub struct Tls {
     /// The certificate authority that signed the proxy's certificate. If it is set, clients can
     /// connect to the proxy with TLS.
     pub authority: Option<Arc<Authority>>,
+    /// The certificate authority for the hosts that clients of an HTTP proxy ask for with
+    /// `CONNECT`. If it is not set, `CONNECT` is an ordinary request.
+    pub tunnels: Option<Arc<Authority>>,
     /// The TLS settings for connecting to the dependency, if the dependency requires TLS.
     pub remote: Option<Arc<Remote>>,
 }

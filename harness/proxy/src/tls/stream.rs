@@ -51,6 +51,11 @@ impl Stream {
         self.socket.peek(&mut first).await.is_ok() && first == [HANDSHAKE_RECORD]
     }
 
+    /// Waits for unencrypted data, and copies it to `into` without consuming it.
+    pub(crate) async fn peek(&self, into: &mut [u8]) -> io::Result<usize> {
+        self.socket.peek(into).await
+    }
+
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.socket.local_addr()
     }

@@ -31,7 +31,7 @@ use crate::protocol::{self, Config, Protocol};
 use crate::reader::context::Context;
 use crate::reader::placeholders::RESERVED;
 use crate::reader::table::Table;
-use crate::reader::value::{child_path, choice, fixed_port, named_entries, number, text};
+use crate::reader::value::{child_path, choice, fixed_port, list, named_entries, number, text};
 use crate::values::noun::Noun;
 use crate::yaml::node::Node;
 use crate::yaml::source::Span;
@@ -49,6 +49,8 @@ pub struct Dependency {
     pub tls: TlsOptions,
     /// The fixed loopback port at which processes reach the dependency.
     pub address: Option<u16>,
+    /// The lowercase host names for which `${http_proxy.url}` leads to this dependency.
+    pub hosts: Vec<String>,
 }
 
 impl Dependency {
@@ -175,6 +177,9 @@ keys! {
         default: Described("a free port for each process"),
         example: "5432",
     }
+    /// For HTTP: the host names that your application has hard-coded for this service. A process
+    /// reaches the service under these names if its HTTP proxy is `${http_proxy.url}`.
+    HOSTS("hosts") { shape: List(&Text), default: Described("none"), example: "[api.example.com]" }
     /// The management API port of an external RabbitMQ server. The API must be on the same host as
     /// `url`. It is accessed over HTTPS if `url` starts with `amqps://`.
     MANAGEMENT_PORT("management_port") {
@@ -282,6 +287,9 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
     let address = table.optional(cx, DependencyKeys::ADDRESS, |cx, node| {
         fixed_port(cx, node, table.key_path(DependencyKeys::ADDRESS)).map(Some)
     });
+    let hosts = table.optional(cx, DependencyKeys::HOSTS, |cx, node| {
+        read_hosts(cx, node, &table.key_path(DependencyKeys::HOSTS))
+    });
     Some(Dependency {
         protocol,
         config: config?,
@@ -289,7 +297,30 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
         allow_external: allow_external?,
         tls: tls?,
         address: address?,
+        hosts: hosts?,
     })
+}
+
+fn read_hosts<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Option<Vec<String>> {
+    let items = list(cx, node, key_path)?.iter();
+    let hosts = items.map(|item| {
+        let host = text(cx, item, key_path)?.to_ascii_lowercase();
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
+        if host.is_empty() || !host.chars().all(is_allowed) {
+            cx.report(item.span, ManifestErrorKind::HostName { host });
+            return None;
+        }
+        if let Some(earlier) = cx.hosts.insert(host.clone(), item.span) {
+            cx.report_conflict(
+                item.span,
+                earlier,
+                ManifestErrorKind::DuplicateHost { host },
+            );
+            return None;
+        }
+        Some(host)
+    });
+    hosts.collect::<Vec<_>>().into_iter().collect()
 }
 
 fn reject_other_protocol_keys<'n>(
@@ -307,7 +338,7 @@ fn reject_other_protocol_keys<'n>(
     if protocol != HTTP {
         table.reject(
             cx,
-            &[DependencyKeys::ROUTES],
+            &[DependencyKeys::ROUTES, DependencyKeys::HOSTS],
             "a dependency with `protocol: http`",
         );
     }
