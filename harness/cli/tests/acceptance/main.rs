@@ -20,6 +20,7 @@ mod postgres_server;
 mod wording;
 
 mod amqp_systems;
+mod applications;
 mod browser;
 mod compose;
 mod container_dependencies;

@@ -65,20 +65,17 @@ impl StableAddresses {
                     manifest: path,
                 });
             }
-            let listener = match declared.address {
-                Some(port) => {
-                    let bound = listen(manifest, name, port).await;
-                    bound.map_err(|source| AddressError::Fixed {
-                        dependency,
-                        manifest: path,
-                        port,
-                        source,
-                    })?
-                }
-                None => {
-                    let bound = listen_on_derived_port(manifest, name).await;
-                    bound.map_err(|source| AddressError::Derived { dependency, source })?
-                }
+            let listener = if let Some(port) = declared.address {
+                let bound = listen(manifest, name, port).await;
+                bound.map_err(|source| AddressError::Fixed {
+                    dependency,
+                    manifest: path,
+                    port,
+                    source,
+                })?
+            } else {
+                let bound = listen_on_derived_port(manifest, name).await;
+                bound.map_err(|source| AddressError::Derived { dependency, source })?
             };
             listeners.insert(name.clone(), listener);
         }

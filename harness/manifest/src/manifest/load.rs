@@ -80,7 +80,8 @@ keys! {
         example: "[cargo build --quiet]",
     }
     /// Commands that set up a new database, such as migrations. They run once, before the first
-    /// rehearsal. Each rehearsal then gets its own copy of the database. See `command`.
+    /// rehearsal. Each rehearsal then gets its own copy of the database. The commands can store the
+    /// address of a service there (docs/guides/applications.md). See `command`.
     PREPARE("prepare") {
         shape: COMMAND_LIST,
         default: Described("none"),

@@ -314,7 +314,7 @@ pub(crate) fn read_consumed<'n>(
 keys! {
     ReadyKeys: "ready", "Readiness checks";
 
-    /// The process is ready when a GET request for this path returns 2xx. Requires `listens: true`.
+    /// The process is ready when a GET request for this path returns 2xx. Requires `listens`.
     HTTP("http") { shape: Text, default: Unset, example: "/healthz" }
     /// The process is ready when it makes a matching call. See `call`.
     CALL("call") {

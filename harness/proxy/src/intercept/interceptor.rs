@@ -89,8 +89,8 @@ pub trait Interceptor: Send + Sync + 'static {
         let _ = (call, side, len, sha256, is_complete);
     }
 
-    /// Reports a failed TLS handshake with the client or the dependency. Calls that fail because of
-    /// the handshake do not indicate bugs in the system under test.
+    /// Reports a connection that the harness could not serve, such as a failed TLS handshake. Calls
+    /// that fail for this reason do not indicate bugs in the system under test.
     fn on_connection_error(&self, reason: &str) {
         let _ = reason;
     }
