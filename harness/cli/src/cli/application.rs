@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::{env, io};
 
 use miette::Report;
-use rehearsal::internal::deprecation::load_manifest;
+use rehearsal::internal::deprecation::{load_manifest, warn_once};
 use rehearsal::internal::suite::{Machine, Suite};
 use rehearsal_engine::rehearsal::EnvironmentError;
 use rehearsal_gherkin::{Exit, Interrupt, StepError, new_run_id};
@@ -62,8 +62,7 @@ impl Application for DefaultApplication {
     type Project = Suite;
 
     fn load(&self, manifest: &Path) -> Result<Suite, Report> {
-        let manifest = load_manifest(manifest)?;
-        Ok(Suite::new(manifest, self.machine.clone()))
+        self.suite_from_manifest(load_manifest(manifest)?)
     }
 
     fn placeholder_project(&self) -> Result<Suite, Report> {
@@ -76,6 +75,7 @@ impl Application for DefaultApplication {
     }
 
     fn suite_from_manifest(&self, manifest: Manifest) -> Result<Suite, Report> {
+        warn_once(manifest.serial_warning().as_slice());
         Ok(Suite::new(manifest, self.machine.clone()))
     }
 

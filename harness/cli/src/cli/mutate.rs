@@ -346,7 +346,7 @@ pub(super) fn mutate<A: Application>(
         "mutation testing {}: {}, {} in parallel, seed {}\n",
         suite.manifest().name,
         plural(scenarios.len(), "scenario"),
-        request.jobs,
+        parallel_jobs(&suite, request.jobs),
         info.seed,
     ));
     let interrupt = console.interrupt.clone();
@@ -394,6 +394,14 @@ pub(super) fn mutate<A: Application>(
         generated: is_full_suite.then_some((request.kinds, mutation_run.all_keys)),
     };
     updater.apply(&results, &coverage, console)
+}
+
+fn parallel_jobs(suite: &Suite, requested: NonZeroUsize) -> NonZeroUsize {
+    if suite.manifest().is_serial() {
+        NonZeroUsize::MIN
+    } else {
+        requested
+    }
 }
 
 /// Combines the results of all shards and prints the report.

@@ -199,6 +199,16 @@ impl Manifest {
         self.processes.values().any(|it| it.fixed_port.is_some())
     }
 
+    /// Returns a warning that explains why [`Self::is_serial`] is true.
+    pub fn serial_warning(&self) -> Option<String> {
+        let mut processes = self.processes.iter();
+        let (name, port) = processes.find_map(|(name, it)| Some((name, it.fixed_port?)))?;
+        Some(format!(
+            "rehearsals run one at a time, because `{name}` listens on the fixed port {port}; to \
+             run them in parallel, set `listens: true` and pass `${{port}}` to the process"
+        ))
+    }
+
     /// Returns whether a process or an operator command is told to use an HTTP proxy.
     pub fn sets_proxy_variables(&self) -> bool {
         let processes = self.processes.values().map(|it| &it.command);

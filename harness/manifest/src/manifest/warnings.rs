@@ -76,19 +76,6 @@ pub(crate) fn warnings<'n>(
             );
         }
     }
-    let declared = table.keys_of(RootKeys::PROCESSES).into_iter();
-    let mut fixed = declared.filter_map(|(name, span)| {
-        Some((name, span, processes.get(&RoleName::new(name))?.fixed_port?))
-    });
-    if let Some((name, span, port)) = fixed.next() {
-        warn(
-            span,
-            format!(
-                "rehearsals run one at a time, because `{name}` listens on the fixed port {port}; \
-                 to run them in parallel, set `listens: true` and pass `${{port}}` to the process"
-            ),
-        );
-    }
     (warnings, unused_settings)
 }
 

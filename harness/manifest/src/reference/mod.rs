@@ -68,7 +68,9 @@ mod tests {
                 continue;
             };
             let matches = match key.shape {
-                ValueType::Flag => value.parse::<bool>().is_ok(),
+                ValueType::Flag | ValueType::AnyOf([ValueType::Flag, ..]) => {
+                    value.parse::<bool>().is_ok()
+                }
                 ValueType::Integer => value.parse::<u64>().is_ok(),
                 ValueType::Duration => !key.default_duration().is_zero(),
                 ValueType::Text | ValueType::Scalar => true,
