@@ -13,7 +13,6 @@ use std::sync::{Arc, OnceLock};
 
 use rehearsal_core::ids::{Caller, DependencyName};
 use rehearsal_manifest::Verification;
-use rehearsal_manifest::protocol::Protocol;
 use rehearsal_manifest::{Dependency, Manifest, Provide};
 use rehearsal_process::{Registry, Variables};
 use rehearsal_proxy::dependency::ProvideError;
@@ -29,6 +28,8 @@ pub(crate) struct Encryption {
     authority: OnceLock<Arc<Authority>>,
     /// The dependencies whose proxies offer TLS to the system under test.
     offered: BTreeSet<DependencyName>,
+    /// Whether the HTTP proxies answer `CONNECT`.
+    has_tunnels: bool,
     tls_dependencies: BTreeMap<DependencyName, TlsDependency>,
 }
 
@@ -46,7 +47,10 @@ impl Encryption {
         manifest: &Manifest,
         registry: &Registry,
     ) -> Result<Self, ProvideError> {
-        let mut encryption = Self::default();
+        let mut encryption = Self {
+            has_tunnels: manifest.sets_proxy_variables(),
+            ..Self::default()
+        };
         for (name, dependency) in &manifest.dependencies {
             if dependency.tls.offered {
                 encryption.offered.insert(name.clone());
@@ -64,7 +68,7 @@ impl Encryption {
         listen_ip: IpAddr,
         registry: &Registry,
     ) -> io::Result<()> {
-        if !self.offered.is_empty() {
+        if !self.offered.is_empty() || self.has_tunnels {
             let authority = Authority::new(listen_ip, &registry.create_certificates()?)?;
             self.authority.get_or_init(|| Arc::new(authority));
         }
@@ -79,6 +83,7 @@ impl Encryption {
                 .get()
                 .cloned()
                 .filter(|_| self.offered.contains(name)),
+            tunnels: self.authority.get().cloned().filter(|_| self.has_tunnels),
             remote: self
                 .tls_dependencies
                 .get(name)
@@ -112,23 +117,14 @@ impl Encryption {
         relays
     }
 
-    /// Opens a TLS relay to a database, for the manifest's `prepare` commands. Returns `None`
-    /// unless the database's proxies offer TLS.
-    pub(crate) async fn open_prepare_relay(
+    /// Returns the configuration of a relay between the `prepare` commands and a database.
+    pub(crate) fn prepare_relay(
         &self,
         name: &DependencyName,
-        protocol: &'static dyn Protocol,
         database: SocketAddr,
-    ) -> io::Result<Option<Proxy>> {
-        if !self.offered.contains(name) {
-            return Ok(None);
-        }
-        let context = relay_context(
-            name,
-            self.relays().server_address(database),
-            self.config_for(name),
-        );
-        runtime(protocol).open(context).await.map(Some)
+    ) -> ProxyContext {
+        let upstream = self.relays().server_address(database);
+        relay_context(name, upstream, self.config_for(name))
     }
 
     /// Adjusts the values of a dependency's placeholders if its proxies offer TLS. Changes URL
@@ -230,8 +226,8 @@ async fn verify_remote(
     let remote = Arc::new(Remote::new(url, address, verification).map_err(failed)?);
     remote.probe().await.map_err(failed)?;
     let tls = Tls {
-        authority: None,
         remote: Some(Arc::clone(&remote)),
+        ..Tls::default()
     };
     Ok((remote, relay_context(name, address, tls)))
 }

@@ -674,7 +674,7 @@ impl Processes {
             coordinator,
             &self.0.dependencies,
             &incarnation,
-            process.listens,
+            process,
             &*placement,
             driver.host_address(),
         )
@@ -700,6 +700,7 @@ impl Processes {
         coordinator
             .processes()
             .record_started(&incarnation, child.pid().as_raw());
+        wiring.set_process(child.pid());
         let (ended, watch_ended) = watch::channel(false);
         let current = ProcessHandle {
             incarnation,

@@ -11,12 +11,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use rehearsal_core::ids::{Caller, DependencyName, Incarnation};
-use rehearsal_manifest::{Command, Manifest};
-use rehearsal_process::{Logs, Placement, ProcessSpec, Variables};
+use rehearsal_manifest::{Command, Manifest, Process};
+use rehearsal_process::{Logs, Pid, Placement, ProcessSpec, Variables};
 use rehearsal_proxy::checkpoint;
 use rehearsal_proxy::checkpoint::Checkpoint;
-use rehearsal_proxy::intercept::{Gate, Interceptor, Proxy, ProxyContext};
+use rehearsal_proxy::http::HostRouter;
+use rehearsal_proxy::intercept::{Gate, Interceptor, Proxy, ProxyContext, SharedRoute};
 use rehearsal_proxy::tls::Tls;
+use tokio::net::TcpStream;
 
 use super::coordinator::Coordinator;
 use super::dependencies::Dependencies;
@@ -27,6 +29,10 @@ use super::process_error::ProcessError;
 pub(super) struct Wiring {
     pub(super) gate: Arc<Gate>,
     proxies: Vec<Proxy>,
+    /// The routes from the stable addresses to `proxies`.
+    routes: Vec<SharedRoute>,
+    /// The listener at `${http_proxy.url}`.
+    _host_router: Option<HostRouter>,
     checkpoint: Checkpoint,
     /// The proxy between the client and the process.
     pub(super) client_proxy: Option<Proxy>,
@@ -38,18 +44,18 @@ pub(super) struct Wiring {
 }
 
 impl Wiring {
-    /// Opens all proxies for an incarnation. If `listens` is true, also returns the address at
+    /// Opens all proxies for an incarnation. If the process listens, also returns the address at
     /// which the process accepts connections.
     pub(super) async fn for_process(
         coordinator: &Coordinator,
         dependencies: &Dependencies,
         incarnation: &Incarnation,
-        listens: bool,
+        process: &Process,
         placement: &dyn Placement,
         listen_ip: IpAddr,
     ) -> Result<(Self, Option<SocketAddr>), ProcessError> {
         let mut wiring = Self::open(coordinator, dependencies, incarnation, listen_ip).await?;
-        if !listens {
+        if !process.listens {
             return Ok((wiring, None));
         }
         let role_dependency = DependencyName::new(incarnation.role.as_str());
@@ -58,7 +64,16 @@ impl Wiring {
             dependency: role_dependency.clone(),
             source,
         };
-        let port = placement.port().map_err(failed)?;
+        let mut port = placement.port().map_err(failed)?;
+        if let Some(fixed) = process.fixed_port {
+            port.listen.set_port(fixed);
+            port.connect.set_port(fixed);
+            // Another program would pass the readiness check, and then get the submissions.
+            if placement.is_host() && TcpStream::connect(port.connect).await.is_ok() {
+                let role = incarnation.role.clone();
+                return Err(ProcessError::PortInUse { role, port: fixed });
+            }
+        }
         let context = ProxyContext {
             caller: Caller::Client,
             dependency: role_dependency.clone(),
@@ -89,7 +104,7 @@ impl Wiring {
         let caller = Caller::Process(incarnation.clone());
         let interceptor: Arc<dyn Interceptor> = Arc::new(coordinator.clone());
         let manifest = coordinator.manifest();
-        let mut proxies = Vec::new();
+        let (mut proxies, mut routes) = (Vec::new(), Vec::new());
         let mut values = dependencies.settings().clone();
         values.insert("root".to_owned(), manifest.root_for_commands());
         let encryption = &dependencies.encryption;
@@ -107,20 +122,34 @@ impl Wiring {
             };
             let lease = &dependencies.provided[name].lease;
             let opened = lease
-                .open_proxy(crate::protocols::runtime(dependency.protocol), context)
+                .open_proxy(
+                    crate::protocols::runtime(dependency.protocol),
+                    context.clone(),
+                )
                 .await;
             let proxy = opened.map_err(|source| ProcessError::Proxy {
                 incarnation: incarnation.clone(),
                 dependency: name.clone(),
                 source,
             })?;
-            values.extend(dependencies.values(name, proxy.address()));
+            let mut address = proxy.address();
+            if let Some(listener) = dependencies.addresses.get(name) {
+                routes.push(listener.add_route(&proxy, context));
+                address = listener.address();
+            }
+            values.extend(dependencies.values(name, address));
             coordinator
                 .outages()
                 .attach(incarnation, name, proxy.address(), proxy.control())
                 .await;
             proxies.push(proxy);
         }
+        let host_router = open_host_router(coordinator, incarnation, &proxies, listen_ip).await?;
+        values.extend(
+            host_router
+                .iter()
+                .map(|it| ("http_proxy.url".to_owned(), it.url())),
+        );
         let checkpoint =
             Checkpoint::open_at(listen_ip, caller, interceptor, Arc::clone(&gate)).await;
         let checkpoint = checkpoint.map_err(|source| ProcessError::Proxy {
@@ -132,6 +161,8 @@ impl Wiring {
         Ok(Self {
             gate,
             proxies,
+            routes,
+            _host_router: host_router,
             checkpoint,
             client_proxy: None,
             values,
@@ -148,6 +179,14 @@ impl Wiring {
             .extend(overrides.settings_of(incarnation).map(owned));
         self.variables
             .extend(overrides.variables_of(incarnation).map(owned));
+    }
+
+    /// Sets the process that was started with this wiring. Until then, its connections to stable
+    /// addresses wait.
+    pub(super) fn set_process(&self, pid: Pid) {
+        for route in &self.routes {
+            route.set_process(pid);
+        }
     }
 
     /// Adds a value for a placeholder.
@@ -205,6 +244,35 @@ impl Wiring {
             client_proxy.close().await;
         }
     }
+}
+
+/// Opens the listener at `${http_proxy.url}`, if the manifest uses it. `proxies` has one proxy for
+/// each dependency, in the manifest's order.
+async fn open_host_router(
+    coordinator: &Coordinator,
+    incarnation: &Incarnation,
+    proxies: &[Proxy],
+    listen_ip: IpAddr,
+) -> Result<Option<HostRouter>, ProcessError> {
+    let manifest = coordinator.manifest();
+    if !manifest.uses_host_router {
+        return Ok(None);
+    }
+    let mut hosts = BTreeMap::new();
+    for (dependency, proxy) in manifest.dependencies.values().zip(proxies) {
+        hosts.extend(
+            dependency
+                .hosts
+                .iter()
+                .map(|host| (host.clone(), proxy.control())),
+        );
+    }
+    let opened = HostRouter::open(listen_ip, hosts, Arc::new(coordinator.clone())).await;
+    opened.map(Some).map_err(|source| ProcessError::Proxy {
+        incarnation: incarnation.clone(),
+        dependency: DependencyName::new("http_proxy"),
+        source,
+    })
 }
 
 /// Returns the environment variables that every process gets: the checkpoint URL and dummy AWS

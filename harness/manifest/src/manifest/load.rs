@@ -81,7 +81,8 @@ keys! {
         example: "[cargo build --quiet]",
     }
     /// Commands that set up a new database, such as migrations. They run once, before the first
-    /// rehearsal. Each rehearsal then gets its own copy of the database. See `command`.
+    /// rehearsal. Each rehearsal then gets its own copy of the database. The commands can store the
+    /// address of a service there (docs/guides/applications.md). See `command`.
     PREPARE("prepare") {
         shape: COMMAND_LIST,
         default: Described("none"),
@@ -261,6 +262,7 @@ pub(super) fn read_manifest<'n>(
         profiles: profiles?,
         unused_settings,
         uses_scratch: cx.used_placeholders.contains("scratch"),
+        uses_host_router: cx.used_placeholders.contains("http_proxy.url"),
         warnings,
         rename_warnings: Vec::new(),
         lint_errors: Vec::new(),

@@ -98,6 +98,8 @@ pub struct Manifest {
     pub unused_settings: Vec<String>,
     /// Whether any command refers to `${scratch}`.
     pub uses_scratch: bool,
+    /// Whether any command refers to `${http_proxy.url}`.
+    pub uses_host_router: bool,
     /// Warnings about the manifest, each prefixed with its location.
     pub warnings: Vec<String>,
     /// One warning for each use of an old key name, prefixed with its location.
@@ -182,6 +184,43 @@ impl Manifest {
         } else {
             ".".to_owned()
         }
+    }
+
+    /// Returns whether all processes of a run reach a dependency at the same address. That is the
+    /// case if it has an `address`, or if it is a service whose address `prepare` uses.
+    pub fn has_stable_address(&self, name: &DependencyName) -> bool {
+        let dependency = &self.dependencies[name];
+        let mut placeholders = self.prepare.iter().flat_map(Command::placeholders);
+        dependency.address.is_some()
+            || dependency.protocol.is_service()
+                && placeholders.any(|it| it.split('.').next() == Some(name.as_str()))
+    }
+
+    /// Returns whether only one rehearsal can run at a time, because a process has a fixed port.
+    pub fn is_serial(&self) -> bool {
+        self.processes.values().any(|it| it.fixed_port.is_some())
+    }
+
+    /// Returns a warning that explains why [`Self::is_serial`] is true.
+    pub fn serial_warning(&self) -> Option<String> {
+        let mut processes = self.processes.iter();
+        let (name, port) = processes.find_map(|(name, it)| Some((name, it.fixed_port?)))?;
+        Some(format!(
+            "rehearsals run one at a time, because `{name}` listens on the fixed port {port}; to \
+             run them in parallel, set `listens: true` and pass `${{port}}` to the process"
+        ))
+    }
+
+    /// Returns whether a process or an operator command is told to use an HTTP proxy.
+    pub fn sets_proxy_variables(&self) -> bool {
+        let processes = self.processes.values().map(|it| &it.command);
+        let commands = processes.chain(self.operator.values().map(|it| &it.command));
+        let mut names = commands.flat_map(|command| command.environment.keys());
+        self.uses_host_router
+            || names.any(|name| {
+                let known = ["http_proxy", "https_proxy", "all_proxy"];
+                known.iter().any(|it| name.eq_ignore_ascii_case(it))
+            })
     }
 
     /// Returns whether reaching `stage` puts a job in a terminal state.

@@ -51,7 +51,11 @@ pub(crate) fn warnings<'n>(
             .used_placeholders
             .iter()
             .any(|used| used.starts_with(&prefix));
-        if !used {
+        let declared = dependencies.get(&DependencyName::new(name));
+        let is_routed = cx.used_placeholders.contains("http_proxy.url");
+        let is_hard_coded =
+            |it: &Dependency| it.address.is_some() || is_routed && !it.hosts.is_empty();
+        if !used && !declared.is_some_and(is_hard_coded) {
             warn(
                 span,
                 format!(

@@ -16,6 +16,7 @@ pub(crate) const RESERVED: &[&str] = &[
     "checkpoint",
     "process",
     "scratch",
+    "http_proxy",
 ];
 
 /// The placeholders that are available in one part of the manifest.
@@ -36,11 +37,13 @@ impl Placeholders {
     }
 
     /// Returns the placeholders for `prepare` commands. These commands run before any rehearsal and
-    /// can only connect to databases.
+    /// can only connect to databases. They can store the address of a service.
     pub(crate) fn for_prepare(names: &DeclaredNames<'_>) -> Self {
         Self::default()
             .with(&["root"])
-            .dependencies(names, |protocol| protocol.is_none_or(Protocol::is_database))
+            .dependencies(names, |protocol| {
+                protocol.is_none_or(|it| it.is_database() || it.is_service())
+            })
     }
 
     pub(crate) fn for_process(names: &DeclaredNames<'_>, process: &str) -> Self {
@@ -50,7 +53,7 @@ impl Placeholders {
             .is_some_and(|process| process.listens);
         let entries: &[&str] = &["port", "listen"];
         let mut placeholders = Self::default()
-            .with(&["root", "scratch", "checkpoint.url"])
+            .with(&["root", "scratch", "checkpoint.url", "http_proxy.url"])
             .with(if listens { entries } else { &[] })
             .settings(names)
             .dependencies(names, |_| true)
@@ -94,6 +97,7 @@ impl Placeholders {
                 "root",
                 "scratch",
                 "argument",
+                "http_proxy.url",
                 "message.job",
                 "message.name",
                 "message.key",
