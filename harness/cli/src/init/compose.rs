@@ -1,293 +1,380 @@
-//! Reads the parts of a Docker Compose file that a manifest needs.
+//! Reads the parts of Docker Compose files that a manifest needs.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use indexmap::IndexMap;
+use indexmap::{IndexMap, IndexSet};
 use serde_json::Value;
 
+use super::draft::Environment;
 use super::substitute::{Variables, parse_env_file, substitute};
+use super::{InitError, directory_name};
 
-/// A Compose file with its variables substituted.
-#[derive(Clone, Debug)]
-pub struct Compose {
+/// Deeper chains of `include` or `extends` are treated as cycles.
+const MAX_DEPTH: usize = 16;
+const FIX_HELP: &str = "correct the Compose file; `docker compose config` checks it";
+/// Service keys that change how a process behaves, but that a manifest cannot express.
+const UNSUPPORTED_KEYS: &[&str] = &["working_dir", "user", "secrets", "configs", "extra_hosts"];
+
+/// A Compose project, with its variables, `include` and `extends` resolved.
+#[derive(Debug, Default)]
+pub(super) struct Compose {
     pub(super) name: String,
-    /// The base directory for relative paths.
-    pub(super) directory: PathBuf,
     pub(super) services: IndexMap<String, Service>,
-    /// Notes for the user about settings that were ignored.
-    pub(super) notes: Vec<String>,
+    pub(super) profiles: Vec<String>,
+    pub(super) notes: IndexSet<String>,
+    variables: Variables,
 }
 
-/// A Compose service.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Service {
     pub(super) image: Option<String>,
     pub(super) build: Option<Build>,
     pub(super) entrypoint: Option<Vec<String>>,
     pub(super) command: Option<Vec<String>>,
-    pub(super) environment: IndexMap<String, String>,
-    /// The container ports that the service listens on.
-    pub(super) ports: Vec<String>,
-    /// Bind mounts, as (container path, host path).
-    pub(super) volumes: Vec<(String, String)>,
-    pub(super) depends_on: Vec<String>,
-    /// Whether the service runs to completion, like a migration.
-    pub(super) is_one_shot: bool,
+    pub(super) environment: Environment,
+    pub(super) missing_env_files: Vec<String>,
+    /// The container ports in `ports` and `expose`.
+    pub(super) ports: Vec<u16>,
+    /// The host path of each mount, by container path. A named volume has none.
+    pub(super) volumes: IndexMap<String, Option<PathBuf>>,
+    /// The services that start first, and whether each one must run to completion.
+    pub(super) depends_on: IndexMap<String, bool>,
+    /// The other host names of the service.
+    pub(super) aliases: Vec<String>,
+    pub(super) profiles: Vec<String>,
+    pub(super) restart: Option<String>,
+    /// The command of the health check.
     pub(super) health: Option<String>,
-    pub(super) instances: Option<u32>,
+    pub(super) instances: Option<u64>,
+    pub(super) unsupported_keys: IndexSet<&'static str>,
 }
 
 /// The `build` section of a service.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Build {
     pub(super) context: PathBuf,
     pub(super) dockerfile: Option<String>,
     pub(super) target: Option<String>,
-    pub(super) arguments: IndexMap<String, String>,
+    pub(super) arguments: Environment,
 }
 
-/// An unreadable or unsupported Compose file.
-#[derive(Debug, thiserror::Error)]
-#[error("{}: {reason}", .path.display())]
-pub struct ComposeError {
-    pub path: PathBuf,
-    pub reason: String,
+/// Returns the Compose file in the current directory.
+pub(super) fn find_default() -> Option<PathBuf> {
+    let names = [
+        "compose.yaml",
+        "compose.yml",
+        "docker-compose.yaml",
+        "docker-compose.yml",
+    ];
+    names.into_iter().map(PathBuf::from).find(|it| it.is_file())
 }
-
-/// Service keys that do not affect a rehearsal and are silently ignored.
-const IGNORED_KEYS: &[&str] = &[
-    "container_name",
-    "hostname",
-    "networks",
-    "restart",
-    "stop_signal",
-    "stop_grace_period",
-    "logging",
-    "labels",
-    "expose",
-    "init",
-    "tty",
-    "stdin_open",
-    "pull_policy",
-    "platform",
-    "cap_add",
-    "cap_drop",
-    "ulimits",
-    "mem_limit",
-    "cpus",
-    "shm_size",
-    "develop",
-    "annotations",
-];
-const SUPPORTED_KEYS: &[&str] = &[
-    "image",
-    "build",
-    "entrypoint",
-    "command",
-    "environment",
-    "env_file",
-    "ports",
-    "volumes",
-    "depends_on",
-    "healthcheck",
-    "deploy",
-    "scale",
-    "profiles",
-];
 
 impl Compose {
-    /// Reads a Compose file and substitutes its variables. The values come from `env_vars` and from
-    /// the `.env` file in the same directory as the Compose file.
-    ///
-    /// # Errors
-    /// If the file cannot be read or is not a supported Compose file.
-    pub fn read(path: &Path, env_vars: &BTreeMap<String, String>) -> Result<Self, ComposeError> {
-        let to_error = |reason: String| ComposeError {
-            path: path.to_owned(),
-            reason,
-        };
-        let text = fs::read_to_string(path).map_err(|error| to_error(error.to_string()))?;
-        let directory = match path.parent() {
-            Some(parent) if !parent.as_os_str().is_empty() => parent.to_owned(),
-            _ => PathBuf::from("."),
-        };
-        let dotenv = fs::read_to_string(directory.join(".env")).unwrap_or_default();
-        let mut variables = parse_env_file(&dotenv);
-        variables.extend(env_vars.clone());
-        let file: Value =
-            serde_yaml::from_str(&text).map_err(|error| to_error(error.to_string()))?;
-        let file = resolve_merge_keys(&substitute_all(&file, &variables).map_err(to_error)?);
-        let services = file.get("services").and_then(Value::as_object);
-        let services = services.ok_or_else(|| {
-            to_error("not a Compose file: the `services` key is missing".to_owned())
-        })?;
-        let absolute = fs::canonicalize(&directory).unwrap_or_else(|_| directory.clone());
-        let dir = absolute
-            .file_name()
-            .map_or("system".into(), |name| name.to_string_lossy());
-        let name = file.get("name").and_then(Value::as_str).unwrap_or(&dir);
+    /// Reads and merges `files`. Variables come from `env`, and from `.env` next to the first file.
+    pub(super) fn read(files: &[PathBuf], env: &Variables) -> Result<Self, InitError> {
+        let directory = directory_of(&files[0]);
         let mut compose = Self {
-            name: name.to_owned(),
-            directory,
-            services: IndexMap::new(),
-            notes: Vec::new(),
+            name: directory_name(directory),
+            variables: env.clone(),
+            ..Self::default()
         };
-        if file.get("include").is_some() {
-            return Err(to_error(
-                "`include` is not supported; use the output of `docker compose config` instead"
-                    .to_owned(),
-            ));
-        }
-        for (name, service) in services {
-            compose.add(name, service).map_err(to_error)?;
+        let dotenv = compose.read_env_file(&directory.join(".env"));
+        compose.variables = dotenv.into_iter().flatten().chain(env.clone()).collect();
+        let profiles = compose.variables.get("COMPOSE_PROFILES").into_iter();
+        compose.profiles = profiles
+            .flat_map(|it| it.split(','))
+            .map(str::to_owned)
+            .collect();
+        for file in files {
+            compose.add_file(file, directory, 0)?;
         }
         Ok(compose)
     }
 
-    /// Overrides the project name.
-    #[must_use]
-    pub fn with_name(mut self, name: &str) -> Self {
-        name.clone_into(&mut self.name);
-        self
-    }
-
-    fn add(&mut self, name: &str, service: &Value) -> Result<(), String> {
-        if service.get("extends").is_some() {
-            return Err(format!(
-                "`extends` in service `{name}` is not supported; use the output of `docker \
-                 compose config` instead"
+    fn add_file(&mut self, path: &Path, directory: &Path, depth: usize) -> Result<(), InitError> {
+        let file = self.load(path, depth)?;
+        if !file["services"].is_object() && !file["include"].is_array() {
+            return Err(InitError::new(
+                format!("{}: the `services` key is missing", path.display()),
+                "pass a Compose file to `--from`, or describe the system with `--process`",
             ));
         }
-        if service.get("profiles").is_some() {
-            self.notes.push(format!(
-                "skipped `{name}` because it belongs to a Compose profile"
-            ));
-            return Ok(());
-        }
-        for key in service.as_object().into_iter().flat_map(|keys| keys.keys()) {
-            let known = |list: &[&str]| list.contains(&key.as_str()) || key.starts_with("x-");
-            if !known(SUPPORTED_KEYS) && !known(IGNORED_KEYS) {
-                self.notes
-                    .push(format!("ignored `{key}` in service `{name}`"));
-            }
-        }
-        let mut environment = IndexMap::new();
-        for file in strings(service.get("env_file")) {
-            let path = self.directory.join(&file);
-            let text = fs::read_to_string(&path).map_err(|error| {
-                format!("cannot read the `env_file` {file} of service `{name}`: {error}")
-            })?;
-            environment.extend(parse_env_file(&text));
-        }
-        environment.extend(pairs(service.get("environment")));
-        let replicas = service.pointer("/deploy/replicas").or(service.get("scale"));
-        let depends_on = match service.get("depends_on") {
-            Some(Value::Object(services)) => services.keys().cloned().collect(),
-            other => strings(other),
-        };
-        let parsed = Service {
-            image: service
-                .get("image")
-                .and_then(Value::as_str)
-                .map(str::to_owned),
-            build: service.get("build").map(|build| self.build(build)),
-            entrypoint: parse_command(service.get("entrypoint"))?,
-            command: parse_command(service.get("command"))?,
-            environment,
-            ports: ports(service.get("ports")),
-            volumes: volumes(service.get("volumes"), &self.directory),
-            depends_on,
-            is_one_shot: false,
-            health: health(service.get("healthcheck")),
-            instances: replicas
-                .and_then(Value::as_u64)
-                .and_then(|count| u32::try_from(count).ok()),
-        };
-        self.services.insert(name.to_owned(), parsed);
-        // A service is one-shot (it runs once and exits) if another service waits for it to
-        // complete. A service with `restart: no` and a name such as `migrate` is also assumed to be
-        // one-shot.
-        if let Some(Value::Object(services)) = service.get("depends_on") {
-            for (other, condition) in services {
-                let wait_condition = condition.get("condition").and_then(Value::as_str);
-                if wait_condition == Some("service_completed_successfully")
-                    && let Some(other) = self.services.get_mut(other)
+        for entry in file["include"].as_array().into_iter().flatten() {
+            for included in strings(entry.get("path").unwrap_or(entry)) {
+                let included = directory.join(included);
+                let directory = directory_of(&included);
+                for (name, value) in self
+                    .read_env_file(&directory.join(".env"))
+                    .unwrap_or_default()
                 {
-                    other.is_one_shot = true;
+                    self.variables.entry(name).or_insert(value);
                 }
+                self.add_file(&included, directory, depth + 1)?;
             }
         }
-        if service.get("restart").and_then(Value::as_str) == Some("no")
-            && ["migrat", "init", "setup", "seed", "schema"]
-                .iter()
-                .any(|word| name.contains(word))
-            && let Some(own) = self.services.get_mut(name)
-        {
-            own.is_one_shot = true;
+        if let (Some(name), 0) = (file["name"].as_str(), depth) {
+            name.clone_into(&mut self.name);
+        }
+        for (name, _) in file["services"].as_object().into_iter().flatten() {
+            let mut service = self.services.get(name).cloned().unwrap_or_default();
+            self.resolve(&mut service, (path, directory, &file), name, depth)?;
+            self.services.insert(name.clone(), service);
         }
         Ok(())
     }
 
-    fn build(&self, build: &Value) -> Build {
-        let text = |key: &str| build.get(key).and_then(Value::as_str).map(str::to_owned);
-        let context = build
-            .as_str()
-            .map(str::to_owned)
-            .or_else(|| text("context"));
-        Build {
-            context: self.directory.join(context.as_deref().unwrap_or(".")),
-            dockerfile: text("dockerfile"),
-            target: text("target"),
-            arguments: pairs(build.get("args")),
+    fn load(&self, path: &Path, depth: usize) -> Result<Value, InitError> {
+        let error =
+            |reason: String, help| InitError::new(format!("{}: {reason}", path.display()), help);
+        if depth > MAX_DEPTH {
+            return Err(error(
+                "`include` or `extends` forms a cycle".to_owned(),
+                FIX_HELP,
+            ));
         }
+        let text = rehearsal_core::text::read(path).map_err(|cause| {
+            let help = "check the path in `--from`, `include` or `extends`";
+            error(format!("cannot read the file: {cause}"), help)
+        })?;
+        let options = serde_yaml::options! {
+            with_snippet: false,
+            strict_booleans: true,
+            leading_zero_numbers_as_strings: true,
+            budget: serde_yaml::budget! { enforce_alias_anchor_ratio: false },
+        };
+        let mut file: Value = serde_yaml::from_str_with_options(&text, options)
+            .map_err(|cause| error(format!("invalid YAML: {cause}"), FIX_HELP))?;
+        substitute_all(&mut file, &self.variables, "").map_err(|it| error(it, FIX_HELP))?;
+        Ok(file)
+    }
+
+    /// Applies the definition of the service `name` in `file`, after the one that it extends.
+    fn resolve(
+        &mut self,
+        service: &mut Service,
+        (path, directory, file): (&Path, &Path, &Value),
+        name: &str,
+        depth: usize,
+    ) -> Result<(), InitError> {
+        let error = |reason: &str| {
+            let message = format!("{}: services.{name}: {reason}", path.display());
+            InitError::new(message, FIX_HELP)
+        };
+        let keys = &file["services"][name];
+        if !keys.is_object() {
+            return Err(error("expected a service with keys such as `image`"));
+        }
+        if depth > MAX_DEPTH {
+            return Err(error("`extends` forms a cycle"));
+        }
+        if let Some(extends) = keys.get("extends") {
+            let base = extends.get("service").unwrap_or(extends).as_str();
+            let base = base.ok_or_else(|| error("`extends` needs a `service`"))?;
+            if let Some(other) = extends["file"].as_str() {
+                let other = directory.join(other);
+                let file = self.load(&other, depth + 1)?;
+                self.resolve(
+                    service,
+                    (&other, directory_of(&other), &file),
+                    base,
+                    depth + 1,
+                )?;
+            } else {
+                self.resolve(service, (path, directory, file), base, depth + 1)?;
+            }
+        }
+        for (key, words) in [
+            ("entrypoint", &mut service.entrypoint),
+            ("command", &mut service.command),
+        ] {
+            match &keys[key] {
+                Value::Null => {}
+                Value::String(line) => {
+                    let split = split_words(line);
+                    *words = Some(
+                        split.ok_or_else(|| error(&format!("`{key}` has an unclosed quote")))?,
+                    );
+                }
+                other => *words = Some(strings(other)),
+            }
+        }
+        self.apply_environment(service, keys, directory);
+        self.apply_build(service, &keys["build"], directory);
+        apply_other_keys(service, keys, directory);
+        Ok(())
+    }
+
+    fn apply_environment(&mut self, service: &mut Service, keys: &Value, directory: &Path) {
+        let files = keys["env_file"].as_array();
+        for entry in files.map_or(std::slice::from_ref(&keys["env_file"]), Vec::as_slice) {
+            let Some(file) = entry.get("path").unwrap_or(entry).as_str() else {
+                continue;
+            };
+            match self.read_env_file(&directory.join(file)) {
+                Some(variables) => service.environment.extend(variables),
+                None if entry["required"] == false => {}
+                None => service.missing_env_files.push(file.to_owned()),
+            }
+        }
+        service.environment.extend(self.pairs(&keys["environment"]));
+    }
+
+    fn apply_build(&self, service: &mut Service, keys: &Value, directory: &Path) {
+        if keys.is_null() {
+            return;
+        }
+        let build = service.build.get_or_insert_with(|| Build {
+            context: directory.to_owned(),
+            ..Build::default()
+        });
+        match keys.get("context").unwrap_or(keys).as_str() {
+            Some(url) if url.contains("://") => build.context = url.into(),
+            Some(context) => build.context = directory.join(context),
+            None => {}
+        }
+        set(&mut build.dockerfile, &keys["dockerfile"]);
+        set(&mut build.target, &keys["target"]);
+        build.arguments.extend(self.pairs(&keys["args"]));
+    }
+
+    /// Reads an environment file. A fresh clone often has only an example of it.
+    fn read_env_file(&mut self, path: &Path) -> Option<Variables> {
+        let suffixes = [
+            "",
+            ".example",
+            ".sample",
+            ".template",
+            ".dist",
+            "-example",
+            "-sample",
+        ];
+        suffixes.into_iter().find_map(|suffix| {
+            let file = format!("{}{suffix}", path.display());
+            let text = fs::read_to_string(&file).ok()?;
+            if !suffix.is_empty() {
+                let file = file.trim_start_matches("./");
+                self.notes.insert(format!(
+                    "read the example file {file}, because the real one is missing"
+                ));
+            }
+            Some(parse_env_file(&text, &self.variables))
+        })
+    }
+
+    /// Reads a mapping, or a list of `NAME=value` strings. A name without a value is inherited.
+    fn pairs(&self, value: &Value) -> Environment {
+        let inherit = |name: &str| Some((name.to_owned(), self.variables.get(name)?.clone()));
+        let Value::Object(members) = value else {
+            let pair = |item: String| match item.split_once('=') {
+                Some((name, value)) => Some((name.to_owned(), value.to_owned())),
+                None => inherit(&item),
+            };
+            return strings(value).into_iter().filter_map(pair).collect();
+        };
+        let pair = |(name, value): (&String, &Value)| match value {
+            Value::Null => inherit(name),
+            _ => Some((name.clone(), scalar(value))),
+        };
+        members.iter().filter_map(pair).collect()
     }
 }
 
-/// Substitutes variables in all strings, recursively.
-fn substitute_all(value: &Value, variables: &Variables) -> Result<Value, String> {
-    Ok(match value {
-        Value::String(text) => Value::String(substitute(text, variables)?),
-        Value::Array(items) => {
-            let items: Result<Vec<_>, _> = items
-                .iter()
-                .map(|item| substitute_all(item, variables))
-                .collect();
-            Value::Array(items?)
+fn apply_other_keys(service: &mut Service, keys: &Value, directory: &Path) {
+    set(&mut service.image, &keys["image"]);
+    set(&mut service.restart, &keys["restart"]);
+    for port in items(&keys["ports"]).chain(items(&keys["expose"])) {
+        let port = scalar(port.get("target").unwrap_or(port));
+        service.ports.extend(parse_port(&port));
+    }
+    for volume in items(&keys["volumes"]) {
+        let text = match volume.as_str() {
+            Some(text) => text.to_owned(),
+            None => format!(
+                "{}:{}",
+                scalar(&volume["source"]),
+                scalar(&volume["target"])
+            ),
+        };
+        let mut parts = text.split(':');
+        if let (Some(source), Some(target)) = (parts.next(), parts.next()) {
+            let path = source
+                .starts_with(['.', '/'])
+                .then(|| directory.join(source));
+            service.volumes.insert(target.to_owned(), path);
         }
-        Value::Object(members) => {
-            let members: Result<serde_json::Map<_, _>, String> = members
-                .iter()
-                .map(|(key, member)| Ok((key.clone(), substitute_all(member, variables)?)))
-                .collect();
-            Value::Object(members?)
-        }
-        other => other.clone(),
-    })
+    }
+    let links = strings(&keys["links"]).into_iter();
+    let links = links.filter_map(|link| Some(link.split(':').next()?.to_owned()));
+    let names = strings(&keys["depends_on"]).into_iter().chain(links);
+    service.depends_on.extend(names.map(|name| (name, false)));
+    for (name, wait) in keys["depends_on"].as_object().into_iter().flatten() {
+        let completes = wait["condition"] == "service_completed_successfully";
+        service.depends_on.insert(name.clone(), completes);
+    }
+    let networks = keys["networks"].as_object().into_iter().flatten();
+    let aliases = networks.map(|(_, network)| &network["aliases"]);
+    let aliases = aliases.chain([&keys["hostname"], &keys["container_name"]]);
+    service.aliases.extend(aliases.flat_map(strings));
+    service.profiles.extend(strings(&keys["profiles"]));
+    if let Some(check) = keys.get("healthcheck") {
+        let test = strings(&check["test"]).join(" ");
+        service.health = Some(test).filter(|_| check["disable"] != true);
+    }
+    let replicas = keys.pointer("/deploy/replicas").or(keys.get("scale"));
+    let replicas = replicas.and_then(|count| scalar(count).parse().ok());
+    service.instances = replicas.or(service.instances);
+    let unsupported = UNSUPPORTED_KEYS.iter().filter(|key| !keys[**key].is_null());
+    service.unsupported_keys.extend(unsupported);
 }
 
-/// Resolves YAML merge keys (`<<`), recursively.
-fn resolve_merge_keys(value: &Value) -> Value {
+fn directory_of(file: &Path) -> &Path {
+    let parent = file.parent().filter(|it| !it.as_os_str().is_empty());
+    parent.unwrap_or(Path::new("."))
+}
+
+/// Substitutes variables in all strings, recursively. `place` is the path of keys to `value`.
+fn substitute_all(value: &mut Value, variables: &Variables, place: &str) -> Result<(), String> {
     match value {
-        Value::Object(members) => {
-            let mut result = serde_json::Map::new();
-            let bases = match members.get("<<") {
-                Some(Value::Array(bases)) => bases.iter().rev().map(resolve_merge_keys).collect(),
-                Some(base) => vec![resolve_merge_keys(base)],
-                None => Vec::new(),
-            };
-            for base in bases {
-                if let Value::Object(base) = base {
-                    result.extend(base);
-                }
-            }
-            let own = members.iter().filter(|(key, _)| *key != "<<");
-            result.extend(own.map(|(key, member)| (key.clone(), resolve_merge_keys(member))));
-            Value::Object(result)
+        Value::String(text) => {
+            let place = place.trim_start_matches('.');
+            *text = substitute(text, variables).map_err(|reason| format!("{place}: {reason}"))?;
         }
-        Value::Array(items) => Value::Array(items.iter().map(resolve_merge_keys).collect()),
-        other => other.clone(),
+        Value::Array(items) => {
+            for item in items {
+                substitute_all(item, variables, place)?;
+            }
+        }
+        Value::Object(members) => {
+            for (key, member) in members {
+                substitute_all(member, variables, &format!("{place}.{key}"))?;
+            }
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Splits a command into words. A command with shell operators is given to a shell.
+pub(super) fn split_words(line: &str) -> Option<Vec<String>> {
+    use rehearsal_manifest::CommandLineError::{Empty, Shell, UnclosedQuote};
+    match rehearsal_manifest::split_command(line) {
+        Ok(words) => Some(words),
+        Err(Empty) => Some(Vec::new()),
+        Err(Shell(_)) => Some(["sh", "-c", line.trim()].map(str::to_owned).into()),
+        Err(UnclosedQuote) => None,
+    }
+}
+
+/// Returns the container port of a TCP mapping such as `127.0.0.1:80:8000/tcp`.
+pub(super) fn parse_port(mapping: &str) -> Option<u16> {
+    let port = mapping.rsplit(':').next()?.trim_end_matches("/tcp");
+    port.split('-').next()?.parse().ok()
+}
+
+fn set(field: &mut Option<String>, value: &Value) {
+    if !value.is_null() {
+        *field = Some(scalar(value));
     }
 }
 
@@ -299,93 +386,14 @@ fn scalar(value: &Value) -> String {
     }
 }
 
-/// Reads a string or a list. Each list item is a string, or a mapping with a `path` key.
-fn strings(value: Option<&Value>) -> Vec<String> {
+fn items(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+/// Reads a string or a list of strings.
+pub(super) fn strings(value: &Value) -> Vec<String> {
     match value {
-        Some(Value::Array(items)) => items
-            .iter()
-            .map(|item| scalar(item.get("path").unwrap_or(item)))
-            .collect(),
-        Some(value @ Value::String(_)) => vec![scalar(value)],
-        _ => Vec::new(),
+        Value::String(text) => vec![text.clone()],
+        other => items(other).map(scalar).collect(),
     }
-}
-
-/// Reads a mapping, or a list of `NAME=value` strings.
-fn pairs(value: Option<&Value>) -> IndexMap<String, String> {
-    match value {
-        Some(Value::Object(members)) => members
-            .iter()
-            .map(|(name, value)| (name.clone(), scalar(value)))
-            .collect(),
-        Some(Value::Array(items)) => items
-            .iter()
-            .map(scalar)
-            .map(|item| match item.split_once('=') {
-                Some((name, value)) => (name.to_owned(), value.to_owned()),
-                None => (item.clone(), std::env::var(&item).unwrap_or_default()),
-            })
-            .collect(),
-        _ => IndexMap::new(),
-    }
-}
-
-/// Reads a command given as a list or as a single string.
-fn parse_command(value: Option<&Value>) -> Result<Option<Vec<String>>, String> {
-    match value {
-        Some(Value::Array(items)) => Ok(Some(items.iter().map(scalar).collect())),
-        Some(Value::String(line)) => rehearsal_manifest::split_command(line)
-            .map(Some)
-            .map_err(|error| format!("invalid command `{line}`: {error}")),
-        _ => Ok(None),
-    }
-}
-
-/// Reads the container ports.
-fn ports(value: Option<&Value>) -> Vec<String> {
-    let items = value.and_then(Value::as_array);
-    let items = items.into_iter().flatten();
-    items
-        .map(|item| {
-            let mapping = scalar(item.get("target").unwrap_or(item));
-            let inner = mapping.rsplit(':').next().unwrap_or_default();
-            inner.split('/').next().unwrap_or_default().to_owned()
-        })
-        .collect()
-}
-
-/// Reads the bind mounts as (container path, host path).
-fn volumes(value: Option<&Value>, directory: &Path) -> Vec<(String, String)> {
-    let items = value.and_then(Value::as_array);
-    let mut volumes = Vec::new();
-    for item in items.into_iter().flatten() {
-        let (source, target) = if item.is_object() {
-            let text = |key: &str| item.get(key).map(scalar).unwrap_or_default();
-            (text("source"), text("target"))
-        } else {
-            let mapping = scalar(item);
-            let mut parts = mapping.split(':').map(str::to_owned);
-            (
-                parts.next().unwrap_or_default(),
-                parts.next().unwrap_or_default(),
-            )
-        };
-        // A source that is a path is a bind mount. Anything else is a named volume, which starts
-        // empty and can be ignored.
-        if source.starts_with('.') || source.starts_with('/') {
-            let path = directory.join(&source);
-            let path = fs::canonicalize(&path).unwrap_or(path);
-            volumes.push((target, path.display().to_string()));
-        }
-    }
-    volumes
-}
-
-/// Extracts the URL path from an HTTP health check.
-fn health(check: Option<&Value>) -> Option<String> {
-    let test = strings(check?.get("test")).join(" ");
-    let at = test.find("http://")?;
-    let address = test[at..].split([' ', '"', '\'']).next()?;
-    let path = address.trim_start_matches("http://").find('/')?;
-    Some(address.trim_start_matches("http://")[path..].to_owned())
 }

@@ -2,131 +2,83 @@
 
 use std::fmt::Write as _;
 
-use rehearsal_manifest::protocol::Protocol;
+use indexmap::{IndexMap, IndexSet};
+
+use super::substitute::required_variables;
+
+pub(super) type Environment = IndexMap<String, String>;
 
 /// A manifest that `init` is generating.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct Draft {
     pub(super) name: String,
     pub(super) in_containers: bool,
     pub(super) build: Vec<Vec<String>>,
-    pub(super) prepare: Vec<Program>,
+    pub(super) prepare: Vec<Process>,
     pub(super) dependencies: Vec<Dependency>,
     pub(super) processes: Vec<Process>,
-    /// The YAML value of `messages.submit`.
+    /// The YAML value of `messages.submit`. It is only a suggestion if `submit_gap` is set.
     pub(super) submit: String,
-    /// Notes that tell the user which settings were ignored and which values were guessed.
-    pub(super) notes: Vec<String>,
+    pub(super) submit_gap: Option<String>,
+    pub(super) todos: Vec<Todo>,
+    /// Decisions that the user should know about, but that need no edit.
+    pub(super) notes: IndexSet<String>,
 }
 
-/// A command and its environment.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Program {
-    pub(super) args: Vec<String>,
-    pub(super) environment: Vec<(String, String)>,
-}
-
-/// A server that the processes connect to.
+/// A comment that asks the user to edit the manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Todo {
+    /// The system cannot run without this edit.
+    Gap(String),
+    /// A guess that may be wrong.
+    Check(String),
+}
+
+/// A server that the processes reach through a proxy.
+#[derive(Clone, Debug, Default)]
 pub(super) struct Dependency {
     pub(super) name: String,
-    pub(super) kind: DependencyKind,
-    /// The container image, or `None` for the embedded server.
+    pub(super) protocol: &'static str,
+    /// The container image, or `None` for an embedded server or a stub.
     pub(super) image: Option<String>,
-    /// A comment that explains how the dependency is provided.
+    pub(super) tls: bool,
+    pub(super) uses: Option<String>,
+    /// The queues, as in `--queue`: `KEY`, `KEY+PROCESSING` or `KEY@GROUP`.
+    pub(super) queues: IndexSet<String>,
     pub(super) comment: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum DependencyKind {
-    Postgres,
-    /// SQS, with its queue names.
-    Sqs(Vec<String>),
-    /// Redis, with its queues.
-    Redis(Vec<RedisQueue>),
-    /// An AMQP broker, with its queue names.
-    Amqp(Vec<String>),
-    /// An external HTTP service, replaced by a stub.
-    External,
-    /// A dependency with any other protocol. The user must add any queues to the manifest by hand.
-    Other(&'static dyn Protocol),
-}
-
-impl DependencyKind {
-    /// Returns the kind for a protocol, with no queues yet.
-    pub(super) fn from_protocol(protocol: &'static dyn Protocol) -> Self {
-        match protocol.key() {
-            "postgres" => Self::Postgres,
-            "sqs" => Self::Sqs(Vec::new()),
-            "redis" => Self::Redis(Vec::new()),
-            "amqp" => Self::Amqp(Vec::new()),
-            "http" => Self::External,
-            _ => Self::Other(protocol),
-        }
-    }
-}
-
-/// A Redis queue. It is a stream if `group` is set, and a list otherwise.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct RedisQueue {
-    pub(super) key: String,
-    /// The Redis list to which a consumer moves an element while processing it.
-    pub(super) processing: Option<String>,
-    pub(super) group: Option<String>,
-}
-
-impl RedisQueue {
-    /// Parses a list (`KEY`), a list with a processing list (`KEY+PROCESSING`), or a stream with a
-    /// consumer group (`KEY@GROUP`).
-    pub(super) fn parse(spec: &str) -> Self {
-        let mut queue = Self {
-            key: spec.to_owned(),
-            processing: None,
-            group: None,
-        };
-        if let Some((key, group)) = spec.split_once('@') {
-            (queue.key, queue.group) = (key.to_owned(), Some(group.to_owned()));
-        } else if let Some((key, processing)) = spec.split_once('+') {
-            (queue.key, queue.processing) = (key.to_owned(), Some(processing.to_owned()));
-        }
-        queue
-    }
-
-    /// Returns the queue's name in the manifest.
-    pub(super) fn name(&self) -> String {
-        let plain = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
-        self.key.chars().map(plain).collect()
-    }
-
-    fn to_yaml(&self) -> String {
-        let key = quoted(&self.key);
-        match (&self.group, &self.processing) {
-            (Some(group), _) => format!("{{ stream: {key}, group: {} }}", quoted(group)),
-            (None, Some(other)) => format!("{{ list: {key}, processing: {} }}", quoted(other)),
-            (None, None) => format!("{{ list: {key} }}"),
-        }
-    }
-}
-
-/// A process of the system under test.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// A process of the system under test, or a `prepare` command.
+#[derive(Clone, Debug, Default)]
 pub(super) struct Process {
     pub(super) name: String,
-    pub(super) program: Program,
+    pub(super) args: Vec<String>,
+    pub(super) environment: Environment,
     pub(super) image: Option<String>,
-    pub(super) instances: Option<u32>,
-    pub(super) listens: bool,
+    pub(super) instances: Option<u64>,
+    pub(super) listens: Option<Listens>,
     /// The URL path of the health check.
     pub(super) health: Option<String>,
-    pub(super) doc: Option<String>,
-    /// The queues that the process consumes. Empty if they could not be determined.
     pub(super) consumes: Vec<String>,
+    /// The dependencies that the process is known to need. `None` means all of them.
+    pub(super) needs: Option<Vec<String>>,
+    /// Whether this is a server whose protocol has no proxy.
+    pub(super) is_unproxied: bool,
+    pub(super) todos: Vec<Todo>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Listens {
+    Assigned,
+    Fixed(u16),
 }
 
 impl Draft {
     /// Renders the manifest as YAML.
     pub fn to_yaml(&self) -> String {
-        let mut text = format!("version: 1\nname: {}\n", quoted(&self.name));
+        let mut text = String::new();
+        write_todos(&mut text, &self.todos, "");
+        let _ = writeln!(text, "version: 1\nname: {}", quoted(&self.name));
         if self.in_containers {
             text += "driver: containers\n";
         }
@@ -138,114 +90,281 @@ impl Draft {
         }
         if !self.prepare.is_empty() {
             text += "\nprepare:\n";
-            for program in &self.prepare {
-                let _ = writeln!(text, "  - command: {}", list(&program.args));
-                environment(&mut text, &program.environment, 4);
+            for command in &self.prepare {
+                write_todos(&mut text, &command.todos, "  ");
+                command.write(&mut text, "  - ");
             }
         }
         text += "\ndependencies:\n";
         for dependency in &self.dependencies {
-            if let Some(comment) = &dependency.comment {
-                let _ = writeln!(text, "  # {comment}");
-            }
-            let _ = writeln!(text, "  {}: {}", dependency.name, dependency.to_yaml());
+            dependency.write(&mut text);
         }
         text += "\nprocesses:\n";
         for process in &self.processes {
-            process.write(&mut text);
+            write_todos(&mut text, &process.todos, "  ");
+            let _ = writeln!(text, "  {}:", quoted(&process.name));
+            process.write(&mut text, "    ");
         }
-        let _ = write!(text, "\nmessages:\n  submit: {}\n", self.submit);
+        if self.processes.iter().any(|it| it.is_unproxied) {
+            text += "\n# Some traffic has no proxy, so the harness waits this long for it.\n";
+            text += "background: { settle: 3s }\n";
+        }
+        text += "\nmessages:\n";
+        if let Some(gap) = &self.submit_gap {
+            write_todos(&mut text, &[Todo::Gap(gap.clone())], "  ");
+        }
+        let indent = self.submit_gap.as_ref().map_or("  ", |_| "  # ");
+        let _ = writeln!(text, "{indent}submit: {}", self.submit);
         text
     }
 
-    /// Returns the notes for the user.
-    pub fn notes(&self) -> &[String] {
-        &self.notes
+    /// Returns the decisions and guesses that the user should check.
+    pub fn notes(&self) -> Vec<String> {
+        let checks = self.list_todos(|todo| matches!(todo, Todo::Check(_)));
+        self.notes.iter().cloned().chain(checks).collect()
+    }
+
+    /// Returns the edits without which the system cannot run.
+    pub fn gaps(&self) -> Vec<String> {
+        let mut gaps = self.list_todos(|todo| matches!(todo, Todo::Gap(_)));
+        gaps.extend(self.submit_gap.clone());
+        gaps
+    }
+
+    /// Lists each selected comment once, with the processes that it applies to.
+    fn list_todos(&self, is_selected: fn(&Todo) -> bool) -> Vec<String> {
+        let mut names: IndexMap<&str, Vec<String>> = IndexMap::new();
+        for process in self.prepare.iter().chain(&self.processes) {
+            for todo in process.todos.iter().filter(|it| is_selected(it)) {
+                let name = format!("`{}`", process.name);
+                names.entry(todo.text()).or_default().push(name);
+            }
+        }
+        let general = self.todos.iter().filter(|it| is_selected(it));
+        let specific = names.iter();
+        let specific = specific.map(|(text, names)| format!("{}: {text}", names.join(", ")));
+        let general = general.map(|todo| todo.text().to_owned());
+        general.chain(specific).collect()
+    }
+
+    /// Adds comments for the gaps that only the finished draft shows.
+    pub(super) fn mark_gaps(&mut self) {
+        let text = self.to_yaml();
+        let mut gaps = Vec::new();
+        let unset = required_variables(&text);
+        if !unset.is_empty() {
+            gaps.push(format!(
+                "the Compose file requires values for {}; set these variables and run `rehearse \
+                 init --force` again, or replace each value that starts with `TODO_`",
+                unset.join(", ")
+            ));
+        }
+        if self.processes.iter().all(|it| it.is_unproxied) {
+            gaps.push("add your application's commands under `processes`".to_owned());
+        }
+        if self.dependencies.is_empty() {
+            gaps.push(
+                "add a queue, database or HTTP service under `dependencies`, or run `rehearse \
+                 init --force` again with `--queue`, `--database` or `--external`"
+                    .to_owned(),
+            );
+        }
+        for one in &self.dependencies {
+            if one.protocol == "sqs" && one.queues.is_empty() && one.uses.is_none() {
+                gaps.push(format!("list the `queues` of `{}`", one.name));
+            }
+        }
+        self.todos.extend(gaps.into_iter().map(Todo::Gap));
+        if self.prepare.is_empty() && self.find("postgres").is_some() {
+            self.todos.push(Todo::Check(
+                "the database starts empty; if your processes do not create their tables, add \
+                 the migration under `prepare`, or pass `--prepare COMMAND`"
+                    .to_owned(),
+            ));
+        }
+    }
+
+    /// Returns the index of the first dependency with this protocol.
+    pub(super) fn find(&self, protocol: &str) -> Option<usize> {
+        let mut dependencies = self.dependencies.iter();
+        dependencies.position(|it| it.protocol == protocol)
+    }
+
+    /// Adds a dependency under a valid, unused name, and returns its index.
+    pub(super) fn add(&mut self, name: &str, protocol: &'static str) -> usize {
+        let mut name = manifest_name(name);
+        while self.dependencies.iter().any(|it| it.name == name) {
+            name = format!("{name}-{protocol}");
+        }
+        self.dependencies.push(Dependency {
+            name,
+            protocol,
+            ..Dependency::default()
+        });
+        self.dependencies.len() - 1
+    }
+
+    /// Returns the index of the first dependency with this protocol, and adds one if necessary.
+    pub(super) fn find_or_add(&mut self, protocol: &'static str) -> usize {
+        let name = match protocol {
+            "postgres" => "database",
+            "sqs" => "queue",
+            "amqp" => "broker",
+            "smtp" => "mail",
+            other => other,
+        };
+        self.find(protocol)
+            .unwrap_or_else(|| self.add(name, protocol))
+    }
+}
+
+impl Todo {
+    fn text(&self) -> &str {
+        let (Self::Gap(text) | Self::Check(text)) = self;
+        text
     }
 }
 
 impl Dependency {
-    fn to_yaml(&self) -> String {
-        let provide = match &self.image {
-            Some(image) => format!("provide: container, image: {}", quoted(image)),
-            None => "provide: embedded".to_owned(),
-        };
-        match &self.kind {
-            DependencyKind::Postgres => format!("{{ protocol: postgres, {provide} }}"),
-            DependencyKind::Redis(queues) if queues.is_empty() => {
-                format!("{{ protocol: redis, {provide} }}")
-            }
-            DependencyKind::Redis(queues) => {
-                let queues = queues.iter();
-                let queues: Vec<String> = queues
-                    .map(|queue| format!("{}: {}", queue.name(), queue.to_yaml()))
-                    .collect();
-                format!(
-                    "{{ protocol: redis, {provide}, queues: {{ {} }} }}",
-                    queues.join(", ")
-                )
-            }
-            DependencyKind::Amqp(queues) if queues.is_empty() => {
-                format!("{{ protocol: amqp, {provide} }}")
-            }
-            DependencyKind::Sqs(queues) | DependencyKind::Amqp(queues) => {
-                let protocol = if matches!(self.kind, DependencyKind::Sqs(_)) {
-                    "sqs"
-                } else {
-                    "amqp"
-                };
-                let queues: Vec<String> = queues
-                    .iter()
-                    .map(|queue| format!("{queue}: {{}}"))
-                    .collect();
-                format!(
-                    "{{ protocol: {protocol}, {provide}, queues: {{ {} }} }}",
-                    queues.join(", ")
-                )
-            }
-            DependencyKind::Other(protocol) => {
-                format!("{{ protocol: {}, {provide} }}", protocol.key())
-            }
-            DependencyKind::External => "{ protocol: http, provide: stub, routes: [] }".to_owned(),
+    /// Returns the placeholder for one part of the address, such as `${database.host}`.
+    pub(super) fn placeholder(&self, part: &str) -> String {
+        format!("${{{}.{part}}}", self.name)
+    }
+
+    /// Returns whether `text` has a placeholder of this dependency.
+    pub(super) fn occurs_in(&self, text: &str) -> bool {
+        text.contains(&format!("${{{}.", self.name))
+    }
+
+    /// Returns a queue's name in the manifest.
+    pub(super) fn queue_name(&self, queue: &str) -> String {
+        let key = queue.split(['+', '@']).next().unwrap_or(queue);
+        match self.protocol {
+            "sqs" => key.to_owned(),
+            _ => key.replace(|c| !is_name_character(c), "-"),
         }
+    }
+
+    fn queue_keys(&self, queue: &str) -> String {
+        let is_renamed = self.queue_name(queue) != queue;
+        match (self.protocol, queue.split_once('@'), queue.split_once('+')) {
+            ("redis", Some((key, group)), _) => {
+                format!("{{ stream: {}, group: {} }}", quoted(key), quoted(group))
+            }
+            ("redis", _, Some((key, other))) => {
+                format!("{{ list: {}, processing: {} }}", quoted(key), quoted(other))
+            }
+            ("redis", ..) if is_renamed || self.uses.is_none() => {
+                format!("{{ list: {} }}", quoted(queue))
+            }
+            ("amqp", ..) if is_renamed => format!("{{ name: {} }}", quoted(queue)),
+            _ => "{}".to_owned(),
+        }
+    }
+
+    fn write(&self, text: &mut String) {
+        let mut keys = vec![format!("protocol: {}", self.protocol)];
+        keys.push(match (&self.image, self.protocol) {
+            (Some(image), _) => format!("provide: container, image: {}", quoted(image)),
+            (None, "http") => "provide: stub, routes: []".to_owned(),
+            (None, "smtp") => "provide: stub".to_owned(),
+            (None, _) => "provide: embedded".to_owned(),
+        });
+        keys.extend(self.tls.then(|| "tls: true".to_owned()));
+        keys.extend(self.uses.iter().map(|it| format!("uses: {}", quoted(it))));
+        if !self.queues.is_empty() {
+            let entry = |queue: &String| {
+                let name = quoted(&self.queue_name(queue));
+                format!("{name}: {}", self.queue_keys(queue))
+            };
+            let queues: Vec<String> = self.queues.iter().map(entry).collect();
+            keys.push(format!("queues: {{ {} }}", queues.join(", ")));
+        }
+        if let Some(comment) = &self.comment {
+            write_comment(text, comment, "  ");
+        }
+        let _ = writeln!(text, "  {}: {{ {} }}", quoted(&self.name), keys.join(", "));
     }
 }
 
 impl Process {
-    fn write(&self, text: &mut String) {
-        if let Some(doc) = &self.doc {
-            let _ = writeln!(text, "  # {doc}");
+    /// Returns the arguments and the values of the variables.
+    pub(super) fn texts(&self) -> impl Iterator<Item = &String> {
+        self.args.iter().chain(self.environment.values())
+    }
+
+    fn write(&self, text: &mut String, first_indent: &str) {
+        let _ = writeln!(text, "{first_indent}command: {}", list(&self.args));
+        if !self.environment.is_empty() {
+            text.push_str("    environment:\n");
         }
-        let _ = writeln!(text, "  {}:", self.name);
-        let _ = writeln!(text, "    command: {}", list(&self.program.args));
-        environment(text, &self.program.environment, 4);
-        if let Some(image) = &self.image {
-            let _ = writeln!(text, "    container: {{ image: {} }}", quoted(image));
+        for (name, value) in &self.environment {
+            let key = quoted(name);
+            let key = if name.starts_with('_') { name } else { &key };
+            let _ = writeln!(text, "      {key}: {}", quoted(value));
         }
-        if let Some(instances) = self.instances {
-            let _ = writeln!(text, "    instances: {instances}");
-        }
-        if self.listens {
-            text.push_str("    listens: true\n");
-        }
-        if !self.consumes.is_empty() {
-            let _ = writeln!(text, "    consumes: [{}]", self.consumes.join(", "));
-        }
-        if let Some(path) = &self.health {
-            let _ = writeln!(text, "    ready: {{ http: {} }}", quoted(path));
+        let listens = self.listens.map(|listens| match listens {
+            Listens::Assigned => "true".to_owned(),
+            Listens::Fixed(port) => port.to_string(),
+        });
+        let mapping = |key: &str, value: &String| format!("{{ {key}: {} }}", quoted(value));
+        let health = self.health.as_ref().filter(|_| listens.is_some());
+        let consumes = match self.consumes.as_slice() {
+            [] => None,
+            [only] => Some(quoted(only)),
+            all => Some(list(all)),
+        };
+        for (key, value) in [
+            (
+                "container",
+                self.image.as_ref().map(|it| mapping("image", it)),
+            ),
+            ("instances", self.instances.map(|it| it.to_string())),
+            ("listens", listens),
+            ("consumes", consumes),
+            ("ready", health.map(|it| mapping("http", it))),
+        ] {
+            if let Some(value) = value {
+                let _ = writeln!(text, "    {key}: {value}");
+            }
         }
     }
 }
 
-fn environment(text: &mut String, variables: &[(String, String)], column: usize) {
-    if variables.is_empty() {
-        return;
+fn write_todos(text: &mut String, todos: &[Todo], indent: &str) {
+    for todo in todos {
+        let label = match todo {
+            Todo::Gap(_) => "TODO",
+            Todo::Check(_) => "CHECK",
+        };
+        write_comment(text, &format!("{label}: {}", todo.text()), indent);
     }
-    let _ = writeln!(text, "{:column$}environment:", "");
-    let inner = column + 2;
-    for (name, value) in variables {
-        let _ = writeln!(text, "{:inner$}{name}: {}", "", quoted(value));
+}
+
+fn write_comment(text: &mut String, comment: &str, indent: &str) {
+    let mut line = format!("{indent}#");
+    for word in comment.split_whitespace() {
+        if line.len() + word.len() >= 100 {
+            let _ = writeln!(text, "{line}");
+            line = format!("{indent}#");
+        }
+        let _ = write!(line, " {word}");
     }
+    let _ = writeln!(text, "{line}");
+}
+
+fn is_name_character(c: char) -> bool {
+    c.is_ascii_alphanumeric() || c == '-' || c == '_'
+}
+
+/// Converts the name of a service to a valid name for a process or dependency.
+pub(super) fn manifest_name(name: &str) -> String {
+    let reserved = "root port listen process setting message argument checkpoint scratch client";
+    let name = name.replace(|c| !is_name_character(c), "-");
+    if reserved.split(' ').any(|word| word == name) || !name.starts_with(char::is_alphabetic) {
+        return format!("service-{name}");
+    }
+    name
 }
 
 fn list(args: &[String]) -> String {

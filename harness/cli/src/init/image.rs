@@ -1,58 +1,69 @@
-//! Finds the default command of an image, from Docker or from its Dockerfile.
+//! Finds the default command and the ports of an image, from Docker or from its Dockerfile.
 
+use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 
 use rehearsal_manifest::split_command;
 use serde_json::Value;
 
-use super::compose::Build;
+use super::compose::{Build, parse_port, strings};
 
-/// The entry point and the command of an image.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct ImageCommand {
+#[derive(Clone, Debug, Default)]
+pub(super) struct ImageConfig {
     pub(super) entrypoint: Vec<String>,
     pub(super) command: Vec<String>,
+    pub(super) ports: Vec<u16>,
 }
 
 /// Inspects a local image with `docker image inspect`.
-pub(super) fn inspect(image: &str) -> Option<ImageCommand> {
+pub(super) fn inspect(image: &str) -> Option<ImageConfig> {
     let output = Command::new("docker")
-        .args(["image", "inspect", "--format", "{{json .Config}}", image])
+        .args([
+            "image",
+            "inspect",
+            "--format",
+            "{{json .Config}}",
+            "--",
+            image,
+        ])
         .output()
         .ok()
         .filter(|output| output.status.success())?;
     let config: Value = serde_json::from_slice(&output.stdout).ok()?;
-    let words = |key: &str| -> Vec<String> {
-        let words = config.get(key).and_then(Value::as_array);
-        let words = words.into_iter().flatten();
-        words
-            .filter_map(|word| word.as_str().map(str::to_owned))
-            .collect()
-    };
-    Some(ImageCommand {
-        entrypoint: words("Entrypoint"),
-        command: words("Cmd"),
+    let ports = config["ExposedPorts"].as_object().into_iter().flatten();
+    Some(ImageConfig {
+        entrypoint: strings(&config["Entrypoint"]),
+        command: strings(&config["Cmd"]),
+        ports: ports.filter_map(|(port, _)| parse_port(port)).collect(),
     })
 }
 
-/// Reads the entry point and command from the last stage of a Dockerfile.
-pub(super) fn from_dockerfile(build: &Build) -> Option<ImageCommand> {
+/// Reads the target stage of a Dockerfile, or its last stage.
+pub(super) fn from_dockerfile(build: &Build) -> Option<ImageConfig> {
     let file = build.dockerfile.as_deref().unwrap_or("Dockerfile");
-    let text = fs::read_to_string(Path::new(&build.context).join(file)).ok()?;
-    let mut image_command = ImageCommand::default();
+    let text = fs::read_to_string(build.context.join(file)).ok()?;
     let joined = text.replace("\\\r\n", " ").replace("\\\n", " ");
+    let mut stages: BTreeMap<&str, ImageConfig> = BTreeMap::new();
+    let mut stage = "";
     for line in joined.lines().map(str::trim) {
         let (instruction, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
+        let config = stages.entry(stage).or_default();
         match instruction.to_ascii_uppercase().as_str() {
-            "FROM" => image_command = ImageCommand::default(),
-            "ENTRYPOINT" => image_command.entrypoint = words(rest),
-            "CMD" => image_command.command = words(rest),
+            "FROM" => {
+                let mut words = rest.split_whitespace().filter(|it| !it.starts_with("--"));
+                let base = words.next().unwrap_or_default();
+                let inherited = stages.get(base).cloned().unwrap_or_default();
+                stage = words.nth(1).unwrap_or_default();
+                stages.insert(stage, inherited);
+            }
+            "ENTRYPOINT" => config.entrypoint = words(rest),
+            "CMD" => config.command = words(rest),
+            "EXPOSE" => config.ports.extend(rest.split(' ').filter_map(parse_port)),
             _ => {}
         }
     }
-    Some(image_command)
+    stages.remove(build.target.as_deref().unwrap_or(stage))
 }
 
 /// Splits the argument of `CMD` or `ENTRYPOINT` into words. The argument is either a JSON array or
@@ -70,25 +81,5 @@ fn words(rest: &str) -> Vec<String> {
             "-c".to_owned(),
             rest.trim().to_owned(),
         ],
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn reads_last_dockerfile_stage() {
-        let directory = tempfile::tempdir().unwrap();
-        let text = "FROM a\nCMD [\"no\"]\nFROM b\nRUN x \\\n  && CMD\nENTRYPOINT [\"python3\"]\nCMD worker.py --fast\n";
-        fs::write(directory.path().join("Dockerfile"), text).unwrap();
-        let build = Build {
-            context: directory.path().to_owned(),
-            ..Build::default()
-        };
-        let start = from_dockerfile(&build).unwrap();
-        assert_eq!(start.entrypoint, ["python3"]);
-        assert_eq!(start.command, ["worker.py", "--fast"]);
-        assert_eq!(words("a && b"), ["/bin/sh", "-c", "a && b"]);
     }
 }

@@ -11,11 +11,11 @@ use regex::Regex;
 const MAX_FILE_BYTES: u64 = 1 << 20;
 const MAX_FILES: usize = 200;
 
-/// Matches an environment lookup in Python, JavaScript, Rust, Ruby, Go or Java.
+/// Matches an environment lookup in Python, JavaScript, Rust, Ruby, Go, Java or PHP.
 static ENV_LOOKUP: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(concat!(
         r#"(?:environ(?:\.get)?\s*[\[(]|[gG]etenv\s*\(|env::var(?:_os)?\s*\(|ENV(?:\.fetch)?\s*[\[(]|"#,
-        r#"process\.env\s*\[|Deno\.env\.get\s*\(|System\.getenv\s*\()\s*["']([A-Za-z_][A-Za-z0-9_]*)["']"#,
+        r#"process\.env\s*\[|Deno\.env\.get\s*\(|\benv(?:\.[a-z_]+)?\s*\()\s*["']([A-Za-z_][A-Za-z0-9_]*)["']"#,
         r"|process\.env\.([A-Za-z_][A-Za-z0-9_]*)"
     ))
     .expect("the pattern is valid")
@@ -64,8 +64,13 @@ pub(super) fn variables(root: &Path, words: &[String]) -> BTreeSet<String> {
         if module {
             let dir = root.join(word.replace('.', "/"));
             named.extend([dir.join("__main__.py"), dir.with_extension("py")]);
-        } else if index < 3 && path.is_file() {
+        } else if path.is_file() {
             named.push(path);
+        } else if index > 0 && word.starts_with(char::is_alphabetic) {
+            // Servers and worker libraries take a Python module, as in `shop.tasks:app`.
+            let module = word.split(':').next().unwrap_or_default().replace('.', "/");
+            let dir = root.join(module);
+            named.extend([dir.join("__init__.py"), dir.with_extension("py")]);
         }
     }
     let mut files: BTreeSet<PathBuf> = BTreeSet::new();

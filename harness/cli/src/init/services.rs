@@ -1,443 +1,553 @@
-//! Converts the services of a Compose file to a manifest.
+//! Converts the services of a Compose file to dependencies, processes and `prepare` commands.
 
 use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
 
 use indexmap::IndexMap;
 use rehearsal_manifest::protocol;
 
+use super::addresses::{Addresses, Target};
 use super::compose::{Build, Compose, Service};
-use super::draft::{Dependency, DependencyKind, Draft, Process, Program};
-use super::image::{ImageCommand, from_dockerfile, inspect};
-use super::values::{Address, Converted, Services};
-use super::{InitError, submit};
+use super::draft::{Draft, Listens, Process, Todo, manifest_name};
+use super::image::{ImageConfig, from_dockerfile, inspect};
+use super::{OTHER_BROKERS, library, listen};
 
+/// Words in image names. `Protocol::images` lists the servers that have a proxy.
+const MAIL_CATCHERS: &str = "mailpit mailhog maildev smtp4dev mailcatcher inbucket postfix smtp";
+const POOLERS: &str = "pgbouncer pgpool pgcat";
+const REVERSE_PROXIES: &str = "traefik haproxy envoy httpd varnish openresty portal";
+const TOOLS: &str = "adminer pgadmin pgadmin4 phpmyadmin pgweb commander redisinsight flower \
+    exporter express kibana kafdrop grafana prometheus jaeger jaegertracing zipkin opentelemetry \
+    portainer watchtower autoheal certbot companion ofelia selenium backup";
+/// Servers without a proxy: their name, their port and the words in their image names.
+const UNPROXIED: &[(&str, u16, &str)] = &[
+    ("Kafka", 9092, "kafka redpanda"),
+    ("ZooKeeper", 2181, "zookeeper"),
+    ("MySQL", 3306, "mysql mariadb percona"),
+    ("MongoDB", 27017, "mongo mongodb"),
+    ("SQL Server", 1433, "mssql sqlserver"),
+    ("NATS", 4222, "nats"),
+    ("Elasticsearch", 9200, "elasticsearch opensearch"),
+    ("Meilisearch", 7700, "meilisearch"),
+    ("Solr", 8983, "solr"),
+    ("ClickHouse", 8123, "clickhouse"),
+    ("Cassandra", 9042, "cassandra scylla"),
+    ("CouchDB", 5984, "couchdb"),
+    ("Memcached", 11211, "memcached"),
+    ("MinIO", 9000, "minio"),
+    ("Pulsar", 6650, "pulsar"),
+    ("ActiveMQ", 61616, "activemq artemis"),
+    ("Mosquitto", 1883, "mosquitto mqtt"),
+    ("beanstalkd", 11300, "beanstalkd"),
+];
+/// Words in the name or command of a service that runs once.
+const ONE_SHOT_NAMES: &str = "migrate migration migrations migrator init setup seed seeder schema";
+const ONE_SHOT_COMMANDS: &str = "migrate db:migrate db:prepare db:setup upgrade";
+const POSTGRES_DATA: &str = "/var/lib/postgresql";
 /// The directory of scripts that the PostgreSQL image runs on its first start.
 const INITDB_DIR: &str = "/docker-entrypoint-initdb.d";
 
 /// How a Compose service is used in a rehearsal.
-enum ServiceUsage {
-    Dependency(DependencyKind),
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Dependency(&'static str),
+    /// A connection pooler. Its clients connect to the database instead.
+    Pooler,
     /// A service that runs once before the processes start, such as a migration.
     Preparation,
     Process,
-    /// A server with an unsupported protocol.
-    Unsupported(&'static str),
+    Unproxied(&'static str, u16),
+    /// Holds the reason.
+    Skipped(&'static str),
 }
 
-/// Generates a manifest from a Compose file.
-///
-/// # Errors
-/// If a service is unsupported, or it is unclear how messages are submitted.
-pub fn from_compose(compose: &Compose, submit_spec: Option<&str>) -> Result<Draft, InitError> {
-    let mut converter = Converter::new(compose)?;
-    for name in dependency_order(&compose.services) {
-        let service = &compose.services[&name];
-        match classify_service(service) {
-            ServiceUsage::Process => converter.add_process(&name, service)?,
-            ServiceUsage::Preparation => converter.add_preparation(&name, service)?,
-            ServiceUsage::Dependency(_) | ServiceUsage::Unsupported(_) => {}
+/// Adds the services of `compose` to `draft`. Paths are made relative to `root`.
+pub(super) fn convert(compose: &Compose, root: &Path, draft: &mut Draft) {
+    draft.name.clone_from(&compose.name);
+    draft.in_containers = true;
+    draft.notes.extend(compose.notes.iter().cloned());
+    let order = dependency_order(&compose.services);
+    let roles: IndexMap<&str, Role> = order
+        .into_iter()
+        .map(|it| (it, role(compose, it)))
+        .collect();
+    let mut converter = Converter {
+        compose,
+        root,
+        draft,
+        images: IndexMap::new(),
+    };
+    let mut hosts = IndexMap::new();
+    let mut programs = Vec::new();
+    let (poolers, others): (Vec<_>, Vec<_>) = roles.iter().partition(|it| *it.1 == Role::Pooler);
+    for (name, role) in others.into_iter().chain(poolers) {
+        let service = &compose.services[*name];
+        let target = match *role {
+            Role::Skipped(reason) => {
+                converter
+                    .draft
+                    .notes
+                    .insert(format!("skipped `{name}`: {reason}"));
+                continue;
+            }
+            Role::Dependency(protocol) => Target::Dependency(converter.dependency(name, protocol)),
+            Role::Pooler => {
+                let note =
+                    format!("skipped `{name}`: its clients connect to the database directly");
+                converter.draft.notes.insert(note);
+                Target::Dependency(converter.draft.find_or_add("postgres"))
+            }
+            Role::Preparation | Role::Process | Role::Unproxied(..) => {
+                let (process, port) = converter.program(name, *role);
+                programs.push((*name, process));
+                Target::Process(manifest_name(name), port)
+            }
+        };
+        for host in service.aliases.iter().map(String::as_str).chain([*name]) {
+            hosts.insert(host.to_owned(), target.clone());
         }
     }
-    let Converter {
-        known, mut draft, ..
-    } = converter;
-    draft.dependencies = known.hosts.into_values().collect();
-    for dependency in &draft.dependencies {
-        if matches!(&dependency.kind, DependencyKind::Amqp(queues) if queues.is_empty()) {
-            draft.notes.push(format!(
-                "found no queue names for `{}` in the environment variables; list them under \
-                 its `queues` key",
-                dependency.name
-            ));
-        }
-        if matches!(&dependency.kind, DependencyKind::Sqs(queues) if queues.is_empty()) {
-            return Err(InitError::new(
-                format!(
-                    "found no queue names for `{}` in the services' environment variables",
-                    dependency.name
-                ),
-                "add the queue URL to a service, such as QUEUE_URL=http://…/000000000000/orders",
-            ));
-        }
+    let mut addresses = Addresses { draft, hosts };
+    let originals = programs.clone();
+    for (_, process) in &mut programs {
+        addresses.convert(process);
     }
-    if draft.processes.is_empty() {
-        return Err(InitError::new(
-            "the Compose file has no application services to test",
-            "",
+    let hosts = addresses.hosts;
+    for ((name, mut process), (_, original)) in programs.into_iter().zip(originals) {
+        let needs = compose.services[name].depends_on.keys();
+        let needs = needs.filter_map(|other| match hosts.get(other)? {
+            Target::Dependency(index) => Some(draft.dependencies[*index].name.clone()),
+            Target::Process(..) => None,
+        });
+        let has_all_variables = compose.services[name].missing_env_files.is_empty();
+        let needs: Vec<String> = needs.collect();
+        process.needs = (has_all_variables || !needs.is_empty()).then_some(needs);
+        if roles[name] == Role::Preparation {
+            add_preparation(draft, process, Some(&original));
+            continue;
+        }
+        if let Some(Target::Process(_, Some(port))) = hosts.get(name) {
+            if process.is_unproxied {
+                process.listens = Some(Listens::Fixed(*port));
+            } else {
+                listen::on_port(&mut process, *port);
+            }
+        }
+        draft.processes.push(process);
+    }
+    remove_unused_stubs(draft);
+}
+
+/// Removes web servers that no process calls. They are reverse proxies or serve static files.
+fn remove_unused_stubs(draft: &mut Draft) {
+    draft.dependencies.retain(|one| {
+        let mut texts = draft.processes.iter().flat_map(Process::texts);
+        let is_needed = one.protocol != "http" || texts.any(|text| one.occurs_in(text));
+        if !is_needed {
+            let note = format!("skipped `{}`: no process sends requests to it", one.name);
+            draft.notes.insert(note);
+        }
+        is_needed
+    });
+}
+
+/// Adds a `prepare` command. Only databases are running at that time, so other addresses get
+/// their value in `original`, if any.
+pub(super) fn add_preparation(draft: &mut Draft, mut command: Process, original: Option<&Process>) {
+    super::variables::add_missing_to(&mut command, &draft.dependencies);
+    let others = || {
+        draft
+            .dependencies
+            .iter()
+            .filter(|it| it.protocol != "postgres")
+    };
+    let is_unavailable = |text: &str| {
+        let of_process = ["${process.", "${port}", "${listen}", "${scratch}"];
+        of_process.iter().any(|it| text.contains(it)) || others().any(|it| it.occurs_in(text))
+    };
+    command.environment.retain(|name, value| {
+        if !is_unavailable(value) {
+            return true;
+        }
+        let literal = original.and_then(|it| it.environment.get(name));
+        literal.map(|it| *value = it.replace('$', "$$")).is_some()
+    });
+    let uses_database = command.texts().any(|text| {
+        let mut all = draft.dependencies.iter();
+        all.any(|it| it.protocol == "postgres" && it.occurs_in(text))
+    });
+    if original.is_some() && !uses_database {
+        let note = format!(
+            "skipped `{}`: it runs once and does not use PostgreSQL",
+            command.name
+        );
+        draft.notes.insert(note);
+        return;
+    }
+    if command.args.iter().any(|it| is_unavailable(it)) {
+        command.todos.push(Todo::Gap(
+            "only databases run during `prepare`; remove the other addresses from the command"
+                .to_owned(),
         ));
     }
-    (draft.submit, _) = submit::parse(&draft, submit_spec)?;
-    Ok(draft)
+    if let Some(image) = command.image.take() {
+        let mut run = ["docker", "run", "--rm", "--network=host"]
+            .map(str::to_owned)
+            .to_vec();
+        run.extend(
+            command
+                .environment
+                .keys()
+                .map(|name| format!("--env={name}")),
+        );
+        let mut args = command.args.into_iter();
+        // With an unknown entry point, Docker supplies it.
+        if !command.todos.iter().any(is_pull_request) {
+            run.extend(args.next().map(|program| format!("--entrypoint={program}")));
+        }
+        command.todos.retain(|todo| !is_pull_request(todo));
+        command.args = run.into_iter().chain([image]).chain(args).collect();
+    }
+    draft.prepare.push(Process {
+        name: command.name,
+        args: command.args,
+        environment: command.environment,
+        todos: command.todos,
+        ..Process::default()
+    });
+}
+
+const PULL: &str = "the image is not on this machine, so its entry point and default command are \
+    unknown; run `docker compose pull` and then `rehearse init --force` again, or complete `command`";
+
+pub(super) fn is_pull_request(todo: &Todo) -> bool {
+    matches!(todo, Todo::Gap(text) if text == PULL)
 }
 
 struct Converter<'c> {
     compose: &'c Compose,
-    known: Services,
-    draft: Draft,
+    root: &'c Path,
+    draft: &'c mut Draft,
+    /// The images that were inspected so far.
+    images: IndexMap<String, Option<ImageConfig>>,
 }
 
-impl<'c> Converter<'c> {
-    fn new(compose: &'c Compose) -> Result<Self, InitError> {
-        let mut known = Services::default();
-        let mut draft = Draft {
-            name: compose.name.clone(),
-            in_containers: true,
-            notes: compose.notes.clone(),
-            ..Draft::default()
-        };
-        for (name, service) in &compose.services {
-            match classify_service(service) {
-                ServiceUsage::Process => known.processes.push(name.clone()),
-                ServiceUsage::Preparation => {}
-                ServiceUsage::Unsupported(protocol_name) => {
-                    return Err(InitError::new(
-                        format!("cannot test service `{name}`: {protocol_name} is not supported"),
-                        "the harness has no proxy for this protocol; see docs/reference/queues.md \
-                         for the supported servers",
-                    ));
-                }
-                ServiceUsage::Dependency(kind) => {
-                    draft.prepare.extend(initdb_commands(name, &kind, service));
-                    let dependency = dependency(name, kind, service);
-                    known.hosts.insert(name.clone(), dependency);
-                }
+impl Converter<'_> {
+    fn dependency(&mut self, name: &str, protocol: &'static str) -> usize {
+        let service = &self.compose.services[name];
+        let image = self.image(name, service);
+        let index = self.draft.add(name, protocol);
+        let dependency = &mut self.draft.dependencies[index];
+        (dependency.image, dependency.comment) = match protocol {
+            "http" | "smtp" => (None, Some(format!("Stub for {image}."))),
+            "sqs" => (None, Some(format!("The embedded server replaces {image}."))),
+            _ if image.contains("bitnami") => {
+                let comment = format!("Replaces {image}, which takes its settings differently.");
+                (Some(official_image(&image)), Some(comment))
             }
+            _ => (Some(image), None),
+        };
+        let url = dependency.placeholder("url");
+        let mounts = service
+            .volumes
+            .iter()
+            .filter(|(target, _)| target.starts_with(INITDB_DIR));
+        let mut files = BTreeSet::new();
+        for path in mounts.filter_map(|(_, path)| path.as_ref()) {
+            let entries = fs::read_dir(path).into_iter().flatten().flatten();
+            let paths = entries.map(|it| it.path()).chain([path.clone()]);
+            files.extend(paths.filter(|it| it.is_file()));
         }
-        Ok(Self {
-            compose,
-            known,
-            draft,
-        })
+        for file in files {
+            let path = self.relative(&file);
+            if file.extension().is_none_or(|it| it != "sql") {
+                self.draft.todos.push(Todo::Check(format!(
+                    "{path} is not run; if it creates tables, add a command for it under `prepare`"
+                )));
+                continue;
+            }
+            let file = format!("--file={path}");
+            let args = ["psql", "--quiet", "--set=ON_ERROR_STOP=1", &url, &file];
+            self.draft.prepare.push(Process {
+                args: args.map(str::to_owned).into(),
+                ..Process::default()
+            });
+        }
+        index
     }
 
-    fn add_process(&mut self, name: &str, service: &Service) -> Result<(), InitError> {
-        let (mut args, image) = self.program(name, service)?;
-        let mut process = Process {
-            name: name.to_owned(),
-            instances: service.instances.filter(|count| *count != 1),
-            ..Process::default()
-        };
-        let mut environment = Vec::new();
-        for (variable, value) in &service.environment {
-            if let Some(port) = listen_placeholder(variable, value, &service.ports) {
-                process.listens = true;
-                environment.push((variable.clone(), port.to_owned()));
-            } else {
-                environment.push((variable.clone(), self.convert_value(variable, value)));
-            }
+    /// Returns the process for a service, with its original addresses, and the port it listens on.
+    fn program(&mut self, name: &str, role: Role) -> (Process, Option<u16>) {
+        let service = &self.compose.services[name];
+        let image = self.image(name, service);
+        let config = self.image_config(service, &image);
+        let mut todos = Vec::new();
+        let has_entrypoint = service.entrypoint.is_some();
+        if config.is_none() && !has_entrypoint && service.build.is_none() {
+            todos.push(Todo::Gap(PULL.to_owned()));
         }
-        for word in &mut args {
-            *word = self.known.convert_argument(word);
-            if let Some(port) =
-                listen_placeholder("", word, &service.ports).filter(|_| !process.listens)
-            {
-                process.listens = true;
-                port.clone_into(word);
-            }
-        }
-        if !service.ports.is_empty() && !process.listens {
-            self.draft.notes.push(format!(
-                "`{name}` listens on port {}, but no variable or argument sets that port; the \
-                 harness cannot assign it a port and will not send it requests",
-                service.ports.join(", ")
+        let config = config.unwrap_or_default();
+        let default_command = (!has_entrypoint).then_some(config.command);
+        let mut args = service.entrypoint.clone().unwrap_or(config.entrypoint);
+        args.extend(
+            service
+                .command
+                .clone()
+                .or(default_command)
+                .unwrap_or_default(),
+        );
+        if args.is_empty() && todos.is_empty() {
+            todos.push(Todo::Gap(
+                "fill in the `command` that the image runs".to_owned(),
             ));
         }
-        process.health = service.health.clone().filter(|_| process.listens);
-        process.program = Program { args, environment };
-        process.image = image;
-        self.draft.processes.push(process);
-        Ok(())
+        let health = service.health.as_deref().and_then(listen::health_check);
+        let mut port = service.ports.first().copied();
+        if let Some((checked, _)) = health.as_ref().filter(|_| library::detect(&args).is_none()) {
+            port = Some(*checked);
+        } else if service.command.is_none() && !has_entrypoint {
+            port = port.or(config.ports.first().copied());
+        }
+        if let Role::Unproxied(server, default_port) = role {
+            todos.push(Todo::Check(unproxied_message(server)));
+            port = Some(default_port);
+        }
+        for file in &service.missing_env_files {
+            todos.push(Todo::Gap(format!(
+                "the `env_file` {file} is missing; create it and run `rehearse init --force` \
+                 again, or add its variables under `environment`"
+            )));
+        }
+        let mut process = Process {
+            name: manifest_name(name),
+            args,
+            environment: service.environment.clone(),
+            image: Some(image),
+            instances: service.instances.filter(|count| *count != 1),
+            health: health
+                .map(|(_, path)| path)
+                .filter(|_| role == Role::Process),
+            is_unproxied: matches!(role, Role::Unproxied(..)),
+            todos,
+            ..Process::default()
+        };
+        self.apply_mounts(service, &mut process);
+        (process, port)
     }
 
-    /// Adds a `prepare` command for a service that runs only once, such as a migration.
-    fn add_preparation(&mut self, name: &str, service: &Service) -> Result<(), InitError> {
-        let (words, image) = self.program(name, service)?;
-        let words: Vec<String> = words
-            .iter()
-            .map(|word| self.known.convert_argument(word))
-            .collect();
-        let mut environment = Vec::new();
-        for (variable, value) in &service.environment {
-            let value = self.convert_value(variable, value);
-            let needs_other_server = self.known.hosts.values().any(|one| {
-                !matches!(one.kind, DependencyKind::Postgres)
-                    && value.contains(&format!("${{{}", one.name))
-            });
-            if !needs_other_server && !value.contains("${process.") {
-                environment.push((variable.clone(), value));
-            }
-        }
-        let args = match image {
-            None => words,
-            Some(image) => {
-                let mut run: Vec<String> = ["docker", "run", "--rm", "--network", "host"]
-                    .map(str::to_owned)
-                    .to_vec();
-                for (variable, _) in &environment {
-                    run.extend(["--env".to_owned(), variable.clone()]);
+    /// Runs a mounted executable from the host, and reports the settings that have no equivalent.
+    fn apply_mounts(&self, service: &Service, process: &mut Process) {
+        let mut lost = Vec::new();
+        for (target, source) in &service.volumes {
+            match (source, process.args.first_mut()) {
+                (Some(source), Some(program)) if program == target && is_binary(source) => {
+                    *program = self.relative(source);
+                    process.image = None;
                 }
-                let (first, rest) = words.split_first().expect("the command is not empty");
-                run.extend(["--entrypoint".to_owned(), first.clone(), image]);
-                run.extend(rest.iter().cloned());
-                run
+                (Some(_), _) => lost.push(format!("the mount at {target}")),
+                (None, _) => {}
             }
-        };
-        self.draft.prepare.push(Program { args, environment });
-        Ok(())
-    }
-
-    /// Replaces addresses in a variable's value with placeholders. Adds a stub if the value points
-    /// to an unknown service.
-    fn convert_value(&mut self, variable: &str, value: &str) -> String {
-        match self.known.convert_value(variable, value) {
-            Converted::Value(value) => value,
-            Converted::External(name) => {
-                let url = Address::parse(value);
-                let host = url.as_ref().map_or(value, |url| url.host);
-                let path = url
-                    .as_ref()
-                    .map_or("", |url| url.path.trim_end_matches('/'));
-                let text = format!("${{{name}.url}}{path}");
-                self.known.hosts.insert(
-                    host.to_owned(),
-                    Dependency {
-                        name,
-                        kind: DependencyKind::External,
-                        image: None,
-                        comment: Some(format!("Stub for {host}.")),
-                    },
-                );
-                text
-            }
+        }
+        lost.extend(
+            service
+                .unsupported_keys
+                .iter()
+                .map(|key| format!("`{key}`")),
+        );
+        if !lost.is_empty() {
+            process.todos.push(Todo::Check(format!(
+                "ignored {}; build anything that the process needs into its image",
+                lost.join(", ")
+            )));
         }
     }
 
-    /// Returns the command and image of a service. The image is `None` if the service's executable
-    /// is mounted from the host. The command then uses the executable's path on the host.
-    fn program(
-        &mut self,
-        name: &str,
-        service: &Service,
-    ) -> Result<(Vec<String>, Option<String>), InitError> {
-        let image = match (&service.image, &service.build) {
-            (Some(image), _) => image.clone(),
-            (None, _) => format!("{}-{name}:rehearsal", self.compose.name),
-        };
+    fn image_config(&mut self, service: &Service, image: &str) -> Option<ImageConfig> {
+        // One service often builds the image that the others run.
+        let mut builders = self
+            .compose
+            .services
+            .values()
+            .filter(|it| it.image.as_deref() == Some(image));
+        let build = service.build.as_ref();
+        let build = build.or_else(|| builders.find_map(|it| it.build.as_ref()));
+        let known = self.images.entry(image.to_owned());
+        let config =
+            known.or_insert_with(|| build.and_then(from_dockerfile).or_else(|| inspect(image)));
+        config.clone()
+    }
+
+    /// Returns the image of a service, and adds the command that builds it.
+    fn image(&mut self, name: &str, service: &Service) -> String {
+        let mut services = self.compose.services.iter();
+        let first = services.find(|(_, it)| it.build == service.build && it.image.is_none());
+        let image = service.image.clone().unwrap_or_else(|| {
+            let name = first.map_or(name, |(name, _)| name);
+            let project = manifest_name(&self.compose.name);
+            format!("{project}-{name}:rehearsal").to_lowercase()
+        });
         if let Some(build) = &service.build {
-            let command = build_command(build, &image);
+            let command = self.build_command(build, &image);
             if !self.draft.build.contains(&command) {
                 self.draft.build.push(command);
             }
         }
-        let overrides_image = service.entrypoint.is_some() && service.command.is_some();
-        let image_command = match &service.build {
-            _ if overrides_image => Some(ImageCommand::default()),
-            Some(build) => from_dockerfile(build),
-            None => inspect(&image),
-        };
-        let defaults = match (image_command, &service.entrypoint, &service.command) {
-            (Some(defaults), ..) => defaults,
-            (None, Some(_), _) => ImageCommand::default(),
-            (None, None, Some(_) | None) => {
-                return Err(InitError::new(
-                    format!(
-                        "cannot determine the command of `{name}`: the image {image} is not \
-                     available locally"
-                    ),
-                    format!("pull the image, or set `entrypoint` and `command` for `{name}`"),
-                ));
-            }
-        };
-        let mut words = match (&service.entrypoint, &service.command) {
-            (Some(entrypoint), command) => {
-                [entrypoint.clone(), command.clone().unwrap_or_default()].concat()
-            }
-            (None, Some(command)) => [defaults.entrypoint, command.clone()].concat(),
-            (None, None) => [defaults.entrypoint, defaults.command].concat(),
-        };
-        let Some(program) = words.first().cloned() else {
-            return Err(InitError::new(
-                format!("service `{name}` has no command"),
-                "set its `command` in the Compose file",
-            ));
-        };
-        let mounted = service
-            .volumes
+        image
+    }
+
+    fn build_command(&self, build: &Build, image: &str) -> Vec<String> {
+        let mut words = ["docker", "build", "--quiet", "--tag", image]
+            .map(str::to_owned)
+            .to_vec();
+        let file = build
+            .dockerfile
             .iter()
-            .find_map(|(container_path, host_path)| {
-                let rest = program.strip_prefix(container_path.as_str())?;
-                (rest.is_empty() || rest.starts_with('/')).then(|| format!("{host_path}{rest}"))
-            });
-        if let Some(path) = mounted {
-            words[0] = path;
-            return Ok((words, None));
-        }
-        for (container_path, _) in &service.volumes {
-            self.draft.notes.push(format!(
-                "ignored the mount at {container_path} in service `{name}`; copy its contents into the image"
-            ));
-        }
-        Ok((words, Some(image)))
+            .map(|it| self.relative(&build.context.join(it)));
+        words.extend(file.map(|file| format!("--file={file}")));
+        words.extend(build.target.iter().map(|it| format!("--target={it}")));
+        let arguments = build.arguments.iter();
+        words.extend(arguments.map(|(name, value)| format!("--build-arg={name}={value}")));
+        words.push(self.relative(&build.context));
+        words.iter().map(|word| word.replace('$', "$$")).collect()
     }
-}
 
-/// Returns `${port}` or `${listen}` if `value` is the port or address on which the service itself
-/// listens.
-fn listen_placeholder(variable: &str, value: &str, ports: &[String]) -> Option<&'static str> {
-    let upper = variable.to_uppercase();
-    let has_suffix = |words: &[&str]| {
-        words
-            .iter()
-            .any(|word| upper == *word || upper.ends_with(&format!("_{word}")))
-    };
-    let is_port = |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_digit());
-    if is_port(value) {
-        let is_own = upper == "PORT" || upper == "HTTP_PORT" || upper == "LISTEN_PORT";
-        return (ports.iter().any(|port| port == value) || is_own).then_some("${port}");
-    }
-    let bare = value.strip_prefix(':').filter(|port| is_port(port));
-    let address = Address::parse(value).filter(|_| !value.contains("://"));
-    let (host, port) = match (bare, &address) {
-        (Some(port), _) => ("", port),
-        (None, Some(address)) => (address.host, address.port?),
-        (None, None) => return None,
-    };
-    let is_own = ["", "0.0.0.0", "127.0.0.1", "localhost"].contains(&host);
-    let has_listen_name = has_suffix(&["LISTEN", "BIND", "ADDR", "ADDRESS"]);
-    (is_own && (has_listen_name || ports.iter().any(|exposed| exposed == port)))
-        .then_some("${listen}")
-}
-
-fn build_command(build: &Build, image: &str) -> Vec<String> {
-    let mut words: Vec<String> = ["docker", "build", "--quiet", "--tag", image]
-        .map(str::to_owned)
-        .to_vec();
-    if let Some(file) = &build.dockerfile {
-        let file = build.context.join(file);
-        words.extend(["--file".to_owned(), file.display().to_string()]);
-    }
-    if let Some(target) = &build.target {
-        words.extend(["--target".to_owned(), target.clone()]);
-    }
-    for (name, value) in &build.arguments {
-        words.extend(["--build-arg".to_owned(), format!("{name}={value}")]);
-    }
-    words.push(build.context.display().to_string());
-    words.iter().map(|word| word.replace('$', "$$")).collect()
-}
-
-/// Returns commands that run the SQL scripts in `INITDB_DIR`, as the PostgreSQL image does on its
-/// first start.
-fn initdb_commands(name: &str, kind: &DependencyKind, service: &Service) -> Vec<Program> {
-    if !matches!(kind, DependencyKind::Postgres) {
-        return Vec::new();
-    }
-    let mut files = BTreeSet::new();
-    for (container_path, host_path) in &service.volumes {
-        if container_path.starts_with(INITDB_DIR) {
-            let entries = std::fs::read_dir(host_path).into_iter().flatten().flatten();
-            let inner = entries.map(|entry| entry.path().display().to_string());
-            files.extend(inner.chain([host_path.clone()]));
+    /// Returns a path that is valid in the manifest's directory.
+    fn relative(&self, path: &Path) -> String {
+        let (Ok(root), Ok(absolute)) = (fs::canonicalize(self.root), fs::canonicalize(path)) else {
+            return path.display().to_string();
+        };
+        let shared = root.ancestors().position(|it| absolute.starts_with(it));
+        let base = shared.and_then(|ups| Some((ups, root.ancestors().nth(ups)?)));
+        match base.and_then(|(ups, base)| Some((ups, absolute.strip_prefix(base).ok()?))) {
+            Some((0, rest)) => format!("./{}", rest.display()),
+            Some((ups @ 1..=2, rest)) => format!("{}{}", "../".repeat(ups), rest.display()),
+            _ => absolute.display().to_string(),
         }
     }
-    files.retain(|file| {
-        std::path::Path::new(file)
-            .extension()
-            .is_some_and(|suffix| suffix == "sql")
-    });
-    let programs = files.into_iter().map(|file| Program {
-        args: vec![
-            "psql".to_owned(),
-            "--quiet".to_owned(),
-            "--set=ON_ERROR_STOP=1".to_owned(),
-            format!("${{{name}.url}}"),
-            format!("--file={file}"),
-        ],
-        environment: Vec::new(),
-    });
-    programs.collect()
 }
 
-fn dependency(name: &str, kind: DependencyKind, service: &Service) -> Dependency {
-    let image = service.image.clone();
-    let (image, comment) = match &kind {
-        DependencyKind::Postgres
-        | DependencyKind::Redis(_)
-        | DependencyKind::Amqp(_)
-        | DependencyKind::Other(_) => (image, None),
-        DependencyKind::Sqs(_) => (
-            None,
-            Some(format!(
-                "The embedded SQS server replaces {}, because it starts faster and can tell \
-                 which process made each call.",
-                image.unwrap_or_default()
-            )),
-        ),
-        DependencyKind::External => (
-            None,
-            Some(format!("Stub for {}.", image.unwrap_or_default())),
-        ),
-    };
-    Dependency {
-        name: name.to_owned(),
-        kind,
-        image,
-        comment,
+/// A mounted script needs the interpreter in its image, so only a binary can run without it.
+fn is_binary(path: &Path) -> bool {
+    let mut magic = [0; 4];
+    let read =
+        fs::File::open(path).and_then(|mut it| std::io::Read::read_exact(&mut it, &mut magic));
+    read.is_ok() && magic == *b"\x7fELF"
+}
+
+/// Returns the official image with the same major version as a Bitnami image.
+fn official_image(image: &str) -> String {
+    let name = image.rsplit('/').next().unwrap_or(image);
+    let (name, tag) = name.split_once(':').unwrap_or((name, "latest"));
+    let major = tag.split(['.', '-', '@']).next().unwrap_or(tag);
+    match name.split('-').next().unwrap_or(name) {
+        "postgresql" => format!("postgres:{major}"),
+        "valkey" => format!("valkey/valkey:{major}"),
+        name => format!("{name}:{major}"),
     }
 }
 
-fn classify_service(service: &Service) -> ServiceUsage {
-    let image = service.image.clone().unwrap_or_default();
-    let stem = image.rsplit('/').next().unwrap_or_default();
-    let stem = stem
-        .split([':', '@'])
-        .next()
-        .unwrap_or_default()
-        .to_lowercase();
-    let image_starts_with = |words: &[&str]| words.iter().any(|word| stem.starts_with(word));
-    if service.build.is_some() {
-    } else if let Some(protocol) =
-        protocol::all().find(|protocol| image_starts_with(protocol.images()))
+/// Returns the name and port of a server without a proxy, given a word such as `mariadb`.
+pub(super) fn unproxied_server(word: &str) -> Option<(&'static str, u16)> {
+    let found = UNPROXIED.iter().find(|(.., words)| has_word(word, words));
+    found.map(|(name, port, _)| (*name, *port))
+}
+
+pub(super) fn unproxied_message(server: &str) -> String {
+    format!(
+        "{server} has no proxy, so it runs as a process, and the harness neither sees its calls \
+         nor compares its data; see {OTHER_BROKERS}"
+    )
+}
+
+/// Returns whether a part of `name` is one of the space-separated `words`.
+fn has_word(name: &str, words: &str) -> bool {
+    let name = name.to_lowercase();
+    let mut parts = name.split(['-', '_', '.', '/']);
+    parts.any(|part| words.split(' ').any(|word| word == part))
+}
+
+fn role(compose: &Compose, name: &str) -> Role {
+    let service = &compose.services[name];
+    let others = || compose.services.values();
+    let command = [&service.entrypoint, &service.command].map(|it| it.clone().unwrap_or_default());
+    let command = command.concat();
+    let is_enabled = |it: &Service| {
+        it.profiles.is_empty() || it.profiles.iter().any(|it| compose.profiles.contains(it))
+    };
+    let is_awaited = others().any(|it| it.depends_on.get(name) == Some(&true));
+    let is_needed = others().any(|it| is_enabled(it) && it.depends_on.contains_key(name));
+    let is_worker = library::detect(&command).is_some();
+    if !is_enabled(service) && !is_needed && !is_worker && others().any(is_enabled) {
+        return Role::Skipped("its profile is not in $COMPOSE_PROFILES");
+    }
+    let is_template =
+        has_word(name, "base common") && command.is_empty() && service.ports.is_empty();
+    if service.instances == Some(0) || (is_template && !is_needed) {
+        return Role::Skipped("it is only a template for other services");
+    }
+    let may_exit = !matches!(
+        service.restart.as_deref(),
+        Some("always" | "unless-stopped")
+    );
+    let only_migrates = command
+        .iter()
+        .any(|it| ONE_SHOT_COMMANDS.split(' ').any(|word| word == it));
+    if is_awaited
+        || (service.ports.is_empty()
+            && ((may_exit && has_word(name, ONE_SHOT_NAMES)) || only_migrates))
     {
-        return ServiceUsage::Dependency(DependencyKind::from_protocol(protocol));
-    } else if image_starts_with(&["kafka", "cp-kafka", "redpanda"]) {
-        return ServiceUsage::Unsupported("Kafka");
-    } else if image_starts_with(&["mysql", "mariadb"]) {
-        return ServiceUsage::Unsupported("MySQL");
-    } else if image_starts_with(&["mongo", "nats", "cassandra", "elasticsearch", "memcached"]) {
-        return ServiceUsage::Unsupported("its protocol");
+        return Role::Preparation;
     }
-    if service.is_one_shot {
-        ServiceUsage::Preparation
+    let image = service.image.as_deref().unwrap_or_default();
+    let path = image.split('@').next().unwrap_or_default();
+    let stem = path.rsplit('/').next().unwrap_or_default();
+    let stem = stem.split(':').next().unwrap_or_default();
+    if has_word(stem, TOOLS)
+        || has_word(name, TOOLS) && !has_word(name, "worker express exporter")
+        || command.iter().any(|it| it == "flower")
+        || stem.ends_with("-ui")
+    {
+        return Role::Skipped("it is a monitoring or administration tool");
+    }
+    let proxied = protocol::all().find(|it| has_word(stem, &it.images().join(" ")));
+    let unproxied =
+        unproxied_server(stem).or(unproxied_server("mssql").filter(|_| path.contains("mssql")));
+    if is_worker {
+        Role::Process
+    } else if has_word(stem, POOLERS) {
+        Role::Pooler
+    } else if has_word(stem, MAIL_CATCHERS) {
+        Role::Dependency("smtp")
+    } else if let Some(protocol) = proxied {
+        Role::Dependency(protocol.key())
+    } else if service
+        .volumes
+        .keys()
+        .any(|it| it.starts_with(POSTGRES_DATA))
+        && !has_word(name, "upgrade")
+    {
+        Role::Dependency("postgres")
+    } else if has_word(stem, REVERSE_PROXIES) || has_word(name, "nginx caddy traefik") {
+        Role::Dependency("http")
+    } else if let Some((server, port)) = unproxied {
+        Role::Unproxied(server, port)
     } else {
-        ServiceUsage::Process
+        Role::Process
     }
 }
 
 /// Sorts the services so that each comes after its dependencies.
-fn dependency_order(services: &IndexMap<String, Service>) -> Vec<String> {
-    fn visit(
-        name: &str,
-        services: &IndexMap<String, Service>,
-        order: &mut Vec<String>,
-        depth: usize,
-    ) {
-        let Some(service) = services.get(name) else {
-            return;
-        };
-        if order.iter().any(|visited| visited == name) || depth > services.len() {
-            return;
-        }
-        for other in &service.depends_on {
-            visit(other, services, order, depth + 1);
-        }
-        if !order.iter().any(|visited| visited == name) {
-            order.push(name.to_owned());
-        }
-    }
+fn dependency_order(services: &IndexMap<String, Service>) -> Vec<&str> {
     let mut order = Vec::new();
-    for name in services.keys() {
-        visit(name, services, &mut order, 0);
+    let mut waiting: Vec<&str> = services.keys().map(String::as_str).collect();
+    while !waiting.is_empty() {
+        let is_ready = |name: &&str| {
+            let mut needs = services[*name].depends_on.keys();
+            !needs.any(|other| waiting.contains(&other.as_str()))
+        };
+        let next = waiting.iter().position(is_ready).unwrap_or(0);
+        order.push(waiting.remove(next));
     }
     order
 }

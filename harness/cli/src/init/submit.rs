@@ -2,145 +2,173 @@
 //! {"item": "${message.name}"}`, or a queue name and a message body such as `orders {"id":
 //! "${message.key}"}`.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::InitError;
-use super::draft::{DependencyKind, Draft, RedisQueue, quoted};
+use super::draft::{Draft, Process, Todo, manifest_name, quoted};
+use super::{InitError, listen};
 
 const SUBMIT_HELP: &str = "use --submit 'POST /orders {\"item\": \"${message.name}\"}' for an HTTP request, \
     or --submit 'orders {\"id\": \"${message.key}\"}' for a queue";
+/// Words in the names of processes that serve an API, with the most likely first.
+const API_WORDS: &[&str] = &[
+    "api", "web", "http", "server", "rails", "app", "back", "gateway",
+];
 
-/// Returns the YAML value of `messages.submit`. If messages are submitted over HTTP, also returns
-/// the name of the process that receives them. `spec` is the value of `--submit`, and can be `None`
-/// if there is exactly one queue and no process listens on a port.
-pub(super) fn parse(
-    draft: &Draft,
-    spec: Option<&str>,
-) -> Result<(String, Option<String>), InitError> {
-    let queues: Vec<(String, String)> = queues(draft);
-    let listeners: Vec<&String> = draft
-        .processes
-        .iter()
-        .filter(|process| process.listens)
-        .map(|process| &process.name)
-        .collect();
+/// Sets `messages.submit` from the value of `--submit`.
+pub(super) fn add(draft: &mut Draft, spec: Option<&str>) -> Result<(), InitError> {
     let Some(spec) = spec else {
-        return match (queues.as_slice(), listeners.as_slice()) {
-            ([(dependency, queue)], []) => Ok((
-                format!("{{ queue: {dependency}/{queue}, body: {{ id: \"${{message.key}}\" }} }}"),
-                None,
-            )),
-            _ => Err(InitError::new(
-                "cannot determine how messages are submitted",
-                SUBMIT_HELP,
-            )),
-        };
+        suggest(draft);
+        return Ok(());
     };
-    let (target, body) = match spec.find('{') {
-        Some(at) => (spec[..at].trim(), Some(&spec[at..])),
-        None => (spec.trim(), None),
-    };
-    let body = match body.map(serde_json::from_str::<Value>) {
-        Some(Ok(body)) => Some(body),
-        Some(Err(error)) => {
+    // The brace of a placeholder does not start the body.
+    let mut braces = spec.match_indices(['{', '[']).map(|(at, _)| at);
+    let start = braces.find(|at| spec[..*at].ends_with(char::is_whitespace));
+    let (target, body) = spec.split_at(start.unwrap_or(spec.len()));
+    let body = start.map(|_| serde_json::from_str::<Value>(body));
+    let body = body.transpose().map_err(|error| {
+        let message = format!("the body in `--submit` is not valid JSON: {error}");
+        InitError::new(message, SUBMIT_HELP)
+    })?;
+    let words: Vec<&str> = target.split_whitespace().collect();
+    match words.as_slice() {
+        [process @ .., method, path] if process.len() < 2 && path.starts_with('/') => {
+            let index = match process.first() {
+                Some(name) => Some(named_process(draft, name)?),
+                None => guess_api(draft),
+            };
+            let name = index.map_or("api", |it| &draft.processes[it].name);
+            draft.submit = request(name, &format!("{method} {path}"), body.as_ref());
+            if let Some(index) = index {
+                listen::make_entry_point(draft, index);
+            }
+        }
+        [queue] => {
+            let queue = find_queue(draft, queue)?;
+            draft.submit = to_queue(&queue, body);
+        }
+        _ => {
             return Err(InitError::new(
-                format!("the body in `--submit` is not valid JSON: {error}"),
+                format!(
+                    "invalid value `{spec}` for `--submit`: expected a request or a queue name"
+                ),
                 SUBMIT_HELP,
             ));
         }
-        None => None,
-    };
-    let words: Vec<&str> = target.split_whitespace().collect();
-    match words.as_slice() {
-        [method, path] if path.starts_with('/') => {
-            let process = match listeners.as_slice() {
-                [only] => *only,
-                [] => {
-                    return Err(InitError::new(
-                        format!("cannot submit {method} {path}: no process listens on a port"),
-                        "make the process read its port from an environment variable such as \
-                         PORT or LISTEN",
-                    ));
-                }
-                many => guess_api(many).ok_or_else(|| ambiguous(many))?,
-            };
-            let submit = request(process, method, path, body);
-            Ok((submit, Some(process.clone())))
-        }
-        [process, method, path] if path.starts_with('/') => {
-            let submit = request(process, method, path, body);
-            Ok((submit, Some((*process).to_owned())))
-        }
-        [queue] => {
-            let found = queues.iter().find(|(_, name)| name == queue);
-            let Some((dependency, _)) = found else {
-                let known: Vec<&str> = queues.iter().map(|(_, name)| name.as_str()).collect();
-                let known = if known.is_empty() {
-                    "name a queue with `--queue sqs:NAME` or `--queue redis:NAME`".to_owned()
-                } else {
-                    format!("available queues: {}", known.join(", "))
-                };
-                return Err(InitError::new(
-                    format!("unknown queue `{queue}` in `--submit`"),
-                    format!("{known}; {SUBMIT_HELP}"),
-                ));
-            };
-            let body = body.unwrap_or_else(|| serde_json::json!({ "id": "${message.key}" }));
-            let body = to_flow_yaml(&body);
-            let submit = format!("{{ queue: {dependency}/{queue}, body: {body} }}");
-            Ok((submit, None))
-        }
-        _ => Err(InitError::new(
-            format!("invalid value `{spec}` for `--submit`: expected a request or a queue name"),
-            SUBMIT_HELP,
-        )),
     }
+    Ok(())
 }
 
-/// Returns the process whose name suggests an API, if there is exactly one.
-fn guess_api<'d>(listeners: &[&'d String]) -> Option<&'d String> {
-    let words = ["api", "web", "http", "server", "front", "gateway", "door"];
-    let mut found = listeners
-        .iter()
-        .filter(|listener| words.iter().any(|word| listener.contains(word)));
-    let first = found.next()?;
-    found.next().is_none().then_some(*first)
-}
-
-fn ambiguous(listeners: &[&String]) -> InitError {
-    let listeners: Vec<&str> = listeners.iter().map(|listener| listener.as_str()).collect();
-    InitError::new(
-        format!(
-            "`--submit` is ambiguous, because several processes listen: {}",
-            listeners.join(", ")
+/// Submits to the only queue if that is safe to assume, and otherwise leaves a gap. A guessed
+/// request would not be safe, because a redirect to a login page counts as an accepted message.
+fn suggest(draft: &mut Draft) {
+    let api = guess_api(draft).map(|index| &draft.processes[index]);
+    let api = api.filter(|it| it.listens.is_some());
+    let has_library = draft.dependencies.iter().any(|it| it.uses.is_some());
+    let queues = queues(draft);
+    let edit;
+    (draft.submit, edit) = match (api, queues.first()) {
+        (Some(api), _) => {
+            let body = json!({ "id": "${message.key}" });
+            let submit = request(&api.name, "POST /path", Some(&body));
+            (submit, "the request that starts a job")
+        }
+        (None, Some(queue)) if !has_library => {
+            draft.submit = to_queue(queue, None);
+            if queues.len() == 1 {
+                return;
+            }
+            (to_queue(queue, None), "the queue and the body of a job")
+        }
+        _ => (
+            "{ command: [./enqueue, \"${message.key}\"], environment: {} }".to_owned(),
+            "a command that enqueues one job",
         ),
-        format!(
-            "put the process name before the method, as in --submit '{} POST /…'",
-            listeners[0]
-        ),
-    )
+    };
+    draft.submit_gap = Some(format!(
+        "uncomment `messages.submit` and fill in {edit}, or pass `--submit`"
+    ));
 }
 
-fn request(process: &str, method: &str, path: &str, body: Option<Value>) -> String {
-    let body = body.map_or_else(String::new, |body| {
-        format!(", body: {}", to_flow_yaml(&body))
-    });
+fn named_process(draft: &Draft, name: &str) -> Result<usize, InitError> {
+    let names: Vec<&str> = draft.processes.iter().map(|it| it.name.as_str()).collect();
+    let found = names.iter().position(|it| *it == manifest_name(name));
+    found.ok_or_else(|| {
+        InitError::new(
+            format!("unknown process `{name}` in `--submit`"),
+            format!("use one of: {}", names.join(", ")),
+        )
+    })
+}
+
+/// Returns the process that most likely serves the API.
+fn guess_api(draft: &mut Draft) -> Option<usize> {
+    let rank = |process: &Process| {
+        let word = API_WORDS.iter().position(|it| process.name.contains(it));
+        let is_consumer = !process.consumes.is_empty() || process.name.contains("worker");
+        (
+            is_consumer,
+            process.listens.is_none(),
+            word.unwrap_or(usize::MAX),
+        )
+    };
+    let candidates = draft.processes.iter().enumerate();
+    let candidates = candidates.filter(|(_, it)| !it.is_unproxied);
+    let mut ranked: Vec<_> = candidates.map(|(index, it)| (rank(it), index)).collect();
+    ranked.sort_unstable();
+    if let [(first, index), (second, _), ..] = ranked.as_slice()
+        && first == second
+        && !first.1
+    {
+        draft.processes[*index].todos.push(Todo::Check(
+            "several processes listen, and `messages.submit` uses this one".to_owned(),
+        ));
+    }
+    ranked.first().map(|(_, index)| *index)
+}
+
+/// Returns the queue as `dependency/queue`. Declares it if only one dependency can have it.
+fn find_queue(draft: &mut Draft, name: &str) -> Result<String, InitError> {
+    let known = queues(draft);
+    let has_name = |it: &&String| *it == name || it.ends_with(&format!("/{name}"));
+    if let Some(queue) = known.iter().find(has_name) {
+        return Ok(queue.clone());
+    }
+    let brokers = draft.dependencies.iter_mut();
+    let mut brokers = brokers.filter(|it| ["sqs", "redis", "amqp"].contains(&it.protocol));
+    if let (Some(broker), None, true) = (brokers.next(), brokers.next(), known.is_empty()) {
+        broker.queues.insert(name.to_owned());
+        return Ok(format!("{}/{}", broker.name, broker.queue_name(name)));
+    }
+    let help = if known.is_empty() {
+        "name a queue with `--queue sqs:NAME` or `--queue redis:NAME`".to_owned()
+    } else {
+        format!("available queues: {}", known.join(", "))
+    };
+    Err(InitError::new(
+        format!("unknown queue `{name}` in `--submit`"),
+        format!("{help}; {SUBMIT_HELP}"),
+    ))
+}
+
+fn request(process: &str, request: &str, body: Option<&Value>) -> String {
+    let body = body.map_or_else(String::new, |it| format!(", body: {}", to_flow_yaml(it)));
     format!(
         "{{ process: {process}, request: {}, headers: {{ Idempotency-Key: \"${{message.key}}\" }}{body} }}",
-        quoted(&format!("{method} {path}")),
+        quoted(request),
     )
 }
 
-fn queues(draft: &Draft) -> Vec<(String, String)> {
+fn to_queue(queue: &str, body: Option<Value>) -> String {
+    let body = body.unwrap_or_else(|| json!({ "id": "${message.key}" }));
+    format!("{{ queue: {queue}, body: {} }}", to_flow_yaml(&body))
+}
+
+/// Returns the declared queues, each as `dependency/queue`.
+fn queues(draft: &Draft) -> Vec<String> {
     let mut queues = Vec::new();
-    for dependency in &draft.dependencies {
-        let names: Vec<String> = match &dependency.kind {
-            DependencyKind::Sqs(names) | DependencyKind::Amqp(names) => names.clone(),
-            DependencyKind::Redis(queues) => queues.iter().map(RedisQueue::name).collect(),
-            _ => Vec::new(),
-        };
-        let own = names.into_iter();
-        queues.extend(own.map(|name| (dependency.name.clone(), name)));
+    for one in &draft.dependencies {
+        let names = one.queues.iter().map(|queue| one.queue_name(queue));
+        queues.extend(names.map(|name| format!("{}/{name}", one.name)));
     }
     queues
 }

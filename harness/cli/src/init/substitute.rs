@@ -1,14 +1,27 @@
 //! Substitutes variables in a Compose file (`$NAME`, `${NAME}`, `${NAME:-default}` and so on), and
 //! parses `.env` files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) type Variables = BTreeMap<String, String>;
+
+/// Stands for the value of a required variable that is not set, followed by its name. The value
+/// often turns out to be unnecessary, as with the password of a database.
+const UNSET: &str = "TODO_";
+
+/// Returns the required variables that `text` still has no value for.
+pub(super) fn required_variables(text: &str) -> Vec<&str> {
+    let names = text.split(UNSET).skip(1);
+    let names = names.filter_map(|rest| rest.split_once("_HERE"));
+    let names: BTreeSet<&str> = names.map(|(name, _)| name).collect();
+    let names = names.into_iter();
+    names.filter(|it| name_end(it) == it.len()).collect()
+}
 
 /// Replaces the variables in `text` with their values.
 ///
 /// # Errors
-/// If a required variable is not set, or the syntax is invalid.
+/// If the syntax is invalid.
 pub(super) fn substitute(text: &str, variables: &Variables) -> Result<String, String> {
     let mut out = String::new();
     let mut rest = text;
@@ -80,14 +93,14 @@ fn expression(text: &str, variables: &Variables) -> Result<String, String> {
         (Some('-' | '?'), Some(value)) => Ok(value.clone()),
         (Some('-'), None) | (Some('+'), Some(_)) => substitute(&modifier[1..], variables),
         (Some('+'), None) => Ok(String::new()),
-        (Some('?'), None) => Err(format!("${name} must be set: {}", &modifier[1..])),
+        (Some('?'), None) => Ok(format!("{UNSET}{name}_HERE")),
         _ => Err(format!("unsupported variable syntax `${{{text}}}`")),
     }
 }
 
-/// Parses the `NAME=value` lines of a `.env` file.
-pub(super) fn parse_env_file(text: &str) -> Variables {
-    let mut variables = Variables::new();
+/// Parses the `NAME=value` lines of a `.env` file. Values can refer to earlier lines and to `outer`.
+pub(super) fn parse_env_file(text: &str, outer: &Variables) -> Variables {
+    let (mut variables, mut visible) = (Variables::new(), outer.clone());
     for line in text.lines() {
         let line = line.trim();
         let line = line.strip_prefix("export ").unwrap_or(line);
@@ -100,8 +113,14 @@ pub(super) fn parse_env_file(text: &str) -> Variables {
             inner.find(quote).map(|end| &inner[..end])
         };
         let plain = || value.split(" #").next().unwrap_or_default().trim_end();
-        let value = quoted('"').or_else(|| quoted('\'')).unwrap_or_else(plain);
-        variables.insert(name.trim().to_owned(), value.to_owned());
+        let value = if let Some(literal) = quoted('\'') {
+            literal.to_owned()
+        } else {
+            let value = quoted('"').unwrap_or_else(plain);
+            substitute(value, &visible).unwrap_or_else(|_| value.to_owned())
+        };
+        visible.insert(name.trim().to_owned(), value.clone());
+        variables.insert(name.trim().to_owned(), value);
     }
     variables
 }
@@ -112,7 +131,10 @@ mod tests {
 
     #[test]
     fn substitutes_variables() {
-        let variables = parse_env_file("A=1\n# C=2\nexport EMPTY=\nB=\"x y\" # z\nD=it # that\n");
+        let variables = parse_env_file(
+            "A=1\n# C=2\nexport EMPTY=\nB=\"x y\" # z\nD=it # that\nE=${A}/2",
+            &Variables::new(),
+        );
         for (text, value) in [
             ("$A-${B}", "1-x y"),
             ("${D}", "it"),
@@ -123,10 +145,12 @@ mod tests {
             ("$$A ${A:?no}", "$A 1"),
             ("a $ b", "a $ b"),
             ("$X!", "!"),
+            ("${X:?give one}", "TODO_X_HERE"),
+            ("$E", "1/2"),
         ] {
             assert_eq!(substitute(text, &variables).unwrap(), value, "{text}");
         }
-        for text in ["${X:?give one}", "${A", "${}", "${A%b}"] {
+        for text in ["${A", "${}", "${A%b}"] {
             assert!(substitute(text, &variables).is_err(), "{text}");
         }
     }

@@ -167,9 +167,13 @@ fn detects_protocol_from_compose_image() {
     environment: { PORT: '8080', SHELF: 'line://shelf:7000' }
 ";
     std::fs::write(&file, services).unwrap();
-    let compose =
-        rehearsal_cli::init::Compose::read(&file, &std::collections::BTreeMap::new()).unwrap();
-    let draft = rehearsal_cli::init::from_compose(&compose, Some("api POST /jobs")).unwrap();
+    let options = rehearsal_cli::init::Options {
+        from: vec![file.clone()],
+        submit: Some("api POST /jobs".to_owned()),
+        ..Default::default()
+    };
+    let env = std::collections::BTreeMap::new();
+    let draft = rehearsal_cli::init::generate(&options, file.parent().unwrap(), &env).unwrap();
     let text = draft.to_yaml();
     assert!(
         text.contains("shelf: { protocol: line, provide: container"),

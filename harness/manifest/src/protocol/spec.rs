@@ -20,7 +20,7 @@ pub trait Protocol: Sync {
 
     fn syntax(&self) -> ManifestSyntax;
 
-    /// Returns the prefixes of Docker image names for this protocol's servers. `rehearse init` uses
+    /// Returns words in the Docker image names of this protocol's servers. `rehearse init` uses
     /// them to recognize services in a Compose file.
     fn images(&self) -> &'static [&'static str] {
         &[]

@@ -20,7 +20,13 @@ impl Protocol for Postgres {
     }
 
     fn images(&self) -> &'static [&'static str] {
-        &["postgres", "postgis", "timescaledb", "pgvector"]
+        &[
+            "postgres",
+            "postgresql",
+            "postgis",
+            "timescaledb",
+            "pgvector",
+        ]
     }
 
     fn terms(&self) -> ProtocolTerms {

@@ -1,0 +1,438 @@
+//! Replaces the addresses in a service's command and variables with manifest placeholders.
+
+use std::sync::LazyLock;
+
+use indexmap::IndexMap;
+use regex::{Captures, Regex};
+
+use super::draft::{Dependency, Draft, Process, Todo};
+use super::variables::{Part, external_service_name, part_value, protocol_of, split_name};
+
+/// Matches a URL or `host:port`, anywhere in a text.
+static ADDRESS: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(concat!(
+        r#"(?<scheme>(?:jdbc:|r2dbc:)?[a-zA-Z][\w+.-]*)://(?<login>[^\s/"']*@)?(?<host>[\w.-]+)"#,
+        r#"(?::(?<port>\d*))?(?<path>/[^\s?"',;]*)?(?<query>[?;][^\s"']+)?"#,
+        r"|(?<bare>[\w.-]+):(?<bare_port>\d+)\b"
+    ))
+    .expect("the pattern is valid")
+});
+/// Matches a setting in a connection string or a query, as in `host=db` or `User Id=shop;`.
+static SETTING: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(
+        r"(?i)\b(host|server|port|user ?id|username|user|password|dbname|database)=([^\s;&,]*)",
+    )
+    .expect("the pattern is valid")
+});
+/// Matches a host that a command takes as an option, and the port after it.
+static HOST_OPTION: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"(-h |-[\w-]*host[ =]|\bnc(?: -\w+)* )([\w.-]+)(?:( -p | -[\w-]*port[ =]| )\d+\b)?")
+        .expect("the pattern is valid")
+});
+const LOCAL_HOSTS: &[&str] = &["localhost", "127.0.0.1", "0.0.0.0"];
+
+/// The server behind a host name.
+#[derive(Clone, Debug)]
+pub(super) enum Target {
+    /// Holds the index in the draft.
+    Dependency(usize),
+    /// Holds the process's name and the port that it listens on, if known.
+    Process(String, Option<u16>),
+}
+
+pub(super) struct Addresses<'d> {
+    pub(super) draft: &'d mut Draft,
+    pub(super) hosts: IndexMap<String, Target>,
+}
+
+impl Addresses<'_> {
+    /// Converts the literal arguments and variables of `process` to templates.
+    pub(super) fn convert(&mut self, process: &mut Process) {
+        let literal = process.environment.clone();
+        for (name, value) in &mut process.environment {
+            *value = value.replace('$', "$$");
+            if !process.is_unproxied {
+                *value = self.convert_text(name, value);
+            }
+        }
+        // Options and their values are separate arguments, so they are matched in one text.
+        let args = process
+            .args
+            .iter()
+            .map(|it| it.replace('$', "$$").replace(' ', " \0"));
+        let line = args.collect::<Vec<_>>().join(" ");
+        if !process.args.is_empty() {
+            let line = self.convert_options(&line).replace(" \0", "\0");
+            let words = line
+                .split(' ')
+                .map(|word| self.convert_options(&word.replace('\0', " ")));
+            let words: Vec<String> = words.collect();
+            let convert = |word: String| {
+                if process.is_unproxied {
+                    word
+                } else {
+                    self.convert_text("", &word)
+                }
+            };
+            process.args = words.into_iter().map(convert).collect();
+        }
+        if !process.is_unproxied {
+            self.convert_parts(process, &literal);
+        }
+    }
+
+    fn convert_options(&self, line: &str) -> String {
+        let convert = |found: &Captures<'_>| {
+            let Some(Target::Dependency(index)) = self.hosts.get(&found[2]) else {
+                return found[0].to_owned();
+            };
+            let one = &self.draft.dependencies[*index];
+            let port = found
+                .get(3)
+                .map(|it| it.as_str().to_owned() + &one.placeholder("port"));
+            if port.is_none() {
+                // The host alone would lead to the default port, on which nothing listens.
+                let option = if &found[1] == "-h " { "-p" } else { "--port" };
+                return format!(
+                    "{}{} {option} {}",
+                    &found[1],
+                    one.placeholder("host"),
+                    one.placeholder("port")
+                );
+            }
+            format!(
+                "{}{}{}",
+                &found[1],
+                one.placeholder("host"),
+                port.unwrap_or_default()
+            )
+        };
+        HOST_OPTION.replace_all(line, convert).into_owned()
+    }
+
+    /// Converts the URLs, `host:port` pairs and connection strings in `text`.
+    fn convert_text(&mut self, variable: &str, text: &str) -> String {
+        let mut settings = SETTING.captures_iter(text);
+        let host = settings.find(|it| ["host", "server"].contains(&it[1].to_lowercase().as_str()));
+        if let Some(Target::Dependency(index)) = host.and_then(|it| self.hosts.get(&it[2]))
+            && !text.contains("://")
+            && !text.starts_with('-')
+        {
+            let one = &self.draft.dependencies[*index];
+            let mut text = convert_settings(text, one);
+            if !text.to_lowercase().contains("port=") {
+                let separator = if text.contains(';') { ';' } else { ' ' };
+                text = format!("port={}{separator}{text}", one.placeholder("port"));
+            }
+            return text;
+        }
+        let convert = |found: &Captures<'_>| {
+            let converted = self.convert_address(variable, &Address::new(found));
+            converted.unwrap_or_else(|| found[0].to_owned())
+        };
+        ADDRESS.replace_all(text, convert).into_owned()
+    }
+
+    fn convert_address(&mut self, variable: &str, url: &Address<'_>) -> Option<String> {
+        if !self.hosts.contains_key(url.host) {
+            let index = self.replace_unknown_host(variable, url)?;
+            return Some(self.dependency_address(index, url));
+        }
+        match &mut self.hosts[url.host] {
+            Target::Dependency(index) => {
+                let index = *index;
+                Some(self.dependency_address(index, url))
+            }
+            Target::Process(name, listens) => {
+                let port = url.port.or((url.scheme == "http").then_some(80));
+                *listens = listens.or(port);
+                let address = match (port, *listens) {
+                    (_, None) => return None,
+                    (Some(port), Some(own)) if port != own => {
+                        format!("${{process.{name}.host}}:{port}")
+                    }
+                    _ => format!("${{process.{name}.address}}"),
+                };
+                Some(url.with(url.login, &address, url.path, url.query))
+            }
+        }
+    }
+
+    /// Picks a dependency for a server outside the Compose file, so that no test reaches it.
+    fn replace_unknown_host(&mut self, variable: &str, url: &Address<'_>) -> Option<usize> {
+        let is_local = LOCAL_HOSTS.contains(&url.host);
+        let protocol = match url.protocol()? {
+            "http" if url.host.starts_with("sqs.") => "sqs",
+            "http" if is_local || variable.is_empty() || url.host.ends_with("amazonaws.com") => {
+                return None;
+            }
+            "http" => {
+                let index = self
+                    .draft
+                    .add(&external_service_name(variable, url.host), "http");
+                self.draft.dependencies[index].comment =
+                    Some(format!("Stub for {}://{}.", url.scheme, url.host));
+                self.hosts
+                    .insert(url.host.to_owned(), Target::Dependency(index));
+                return Some(index);
+            }
+            protocol => protocol,
+        };
+        Some(self.replace_server(protocol, url.host))
+    }
+
+    fn replace_server(&mut self, protocol: &'static str, host: &str) -> usize {
+        let index = self.draft.find_or_add(protocol);
+        let name = &self.draft.dependencies[index].name;
+        self.draft
+            .notes
+            .insert(format!("`{name}` replaces the {protocol} server at {host}"));
+        index
+    }
+
+    /// Rebuilds `url` for a dependency. The harness chooses the host, the port, the login, and the
+    /// database or virtual host. All other parts stay as they are.
+    fn dependency_address(&mut self, index: usize, url: &Address<'_>) -> String {
+        let one = &mut self.draft.dependencies[index];
+        let address = format!("{}:{}", one.placeholder("host"), one.placeholder("port"));
+        if url.scheme.is_empty() {
+            return address;
+        }
+        let secure = ["rediss", "amqps", "sslmode=require", "sslmode=verify"];
+        one.tls |= secure
+            .iter()
+            .any(|it| url.scheme.contains(it) || url.query.contains(it));
+        let own_login = format!(
+            "{}:{}@",
+            one.placeholder("user"),
+            one.placeholder("password")
+        );
+        let (first, rest) = url
+            .path
+            .get(1..)
+            .unwrap_or_default()
+            .split_once('/')
+            .map_or(
+                (url.path.trim_start_matches('/'), String::new()),
+                |(first, rest)| (first, format!("/{rest}").trim_end_matches('/').to_owned()),
+            );
+        let plain = one.placeholder("url");
+        match one.protocol {
+            "postgres" => {
+                let mut query = convert_settings(url.query, one);
+                if url.scheme == "postgres" {
+                    return plain + &rest + &query;
+                }
+                let mut login = own_login.as_str();
+                if url.scheme.starts_with("jdbc:") {
+                    login = "";
+                    if !query.contains("user=") {
+                        query.push(if query.is_empty() { '?' } else { '&' });
+                        query += &convert_settings("user=&password=", one);
+                    }
+                }
+                url.with(
+                    login,
+                    &address,
+                    &format!("/{}{rest}", one.placeholder("name")),
+                    &query,
+                )
+            }
+            "amqp" if url.scheme == "amqp" => plain + &rest + url.query,
+            "amqp" => url.with(
+                &own_login,
+                &address,
+                &format!("/{}{rest}", one.placeholder("vhost")),
+                url.query,
+            ),
+            "redis" if url.scheme == "redis" && ["", "0"].contains(&first) && rest.is_empty() => {
+                plain + url.query
+            }
+            // The proxy logs in to Redis by itself.
+            "redis" => url.with("", &address, url.path, url.query),
+            "sqs" => match url.path.rsplit('/').next().filter(|it| !it.is_empty()) {
+                Some(queue) if !rest.is_empty() => {
+                    one.queues.insert(queue.to_owned());
+                    one.placeholder(&format!("{queue}.url")) + url.query
+                }
+                _ if url.protocol() == Some("http") => plain + url.path + url.query,
+                _ => url.with(url.login, &address, url.path, url.query),
+            },
+            "http" if url.scheme == "https" && !url.login.is_empty() => {
+                one.tls = true;
+                url.with(url.login, &address, url.path, url.query)
+            }
+            "smtp" => url.with(url.login, &address, url.path, url.query),
+            _ if url.login.is_empty() && !url.scheme.starts_with("ws") => {
+                plain + url.path + url.query
+            }
+            _ => url.with(url.login, &address, url.path, url.query),
+        }
+    }
+
+    /// Converts variables that hold one part of an address. Variables with the same prefix belong
+    /// together, such as `CACHE_HOST` and `CACHE_PORT`.
+    fn convert_parts(&mut self, process: &mut Process, literal: &IndexMap<String, String>) {
+        let mut groups: IndexMap<&str, Target> = IndexMap::new();
+        for (name, value) in literal {
+            let Some((prefix, Part::Host)) = split_name(name) else {
+                continue;
+            };
+            let is_host = !value.is_empty() && !value.contains([':', '/', ',', '@', '*']);
+            let target = self.hosts.get(value).cloned().or_else(|| {
+                let protocol = protocol_of(prefix).filter(|_| is_host)?;
+                // A name such as `DB_HOST` does not show the kind of server.
+                let is_certain = protocol != "postgres" || self.draft.find(protocol).is_some();
+                is_certain.then(|| Target::Dependency(self.replace_server(protocol, value)))
+            });
+            groups.extend(target.map(|target| (prefix, target)));
+        }
+        for (name, value) in literal {
+            if let Some(converted) = self.convert_part(name, value, &groups) {
+                process.environment.insert(name.clone(), converted);
+            }
+        }
+        for (prefix, target) in groups {
+            self.complete_group(process, prefix, &target);
+        }
+    }
+
+    fn convert_part(
+        &mut self,
+        name: &str,
+        value: &str,
+        groups: &IndexMap<&str, Target>,
+    ) -> Option<String> {
+        let is_word = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+        if (name.ends_with("QUEUE") || name.ends_with("QUEUE_NAME"))
+            && value.starts_with(char::is_alphabetic)
+            && value.chars().all(is_word)
+        {
+            let index = self.draft.find("sqs").or(self.draft.find("amqp"))?;
+            let one = &mut self.draft.dependencies[index];
+            one.queues.insert(value.to_owned());
+            return (one.protocol == "sqs").then(|| one.placeholder(&format!("{value}.name")));
+        }
+        let (prefix, part) = split_name(name).filter(|(_, part)| *part != Part::Url)?;
+        let fallback = || Some(Target::Dependency(self.draft.find(protocol_of(prefix)?)?));
+        let is_whole =
+            !value.contains("://") && (part != Part::Host || groups.contains_key(prefix));
+        match groups
+            .get(prefix)
+            .cloned()
+            .or_else(fallback)
+            .filter(|_| is_whole)?
+        {
+            Target::Dependency(index) => part_value(&self.draft.dependencies[index], part),
+            Target::Process(process, port) => match part {
+                Part::Host if port.is_some() => Some(format!("${{process.{process}.host}}")),
+                Part::Port if port == value.parse().ok() && port.is_some() => {
+                    Some(format!("${{process.{process}.port}}"))
+                }
+                _ => None,
+            },
+        }
+    }
+
+    /// Adds the parts that an application must be told, because the harness does not use the
+    /// default port or login.
+    fn complete_group(&self, process: &mut Process, prefix: &str, target: &Target) {
+        let Target::Dependency(index) = target else {
+            return;
+        };
+        let one = &self.draft.dependencies[*index];
+        let mut added = Vec::new();
+        for (part, suffix) in [
+            (Part::Port, "PORT"),
+            (Part::Name, "NAME"),
+            (Part::User, "USER"),
+            (Part::Password, "PASSWORD"),
+        ] {
+            let value = part_value(one, part).filter(|it| !it.is_empty());
+            let Some(value) = value else { continue };
+            if !process.environment.values().any(|it| *it == value) {
+                let suffix = if prefix == "PG" && part == Part::Name {
+                    "DATABASE"
+                } else {
+                    suffix
+                };
+                added.push(format!("{prefix}{suffix}"));
+                process
+                    .environment
+                    .insert(format!("{prefix}{suffix}"), value);
+            }
+        }
+        if !added.is_empty() {
+            process.todos.push(Todo::Check(format!(
+                "`{}` does not use its default port or login, so {} was added; rename any \
+                 variable that your application reads under another name",
+                one.name,
+                added.join(", ")
+            )));
+        }
+    }
+}
+
+fn convert_settings(text: &str, dependency: &Dependency) -> String {
+    let convert = |found: &Captures<'_>| {
+        let part = match found[1].to_lowercase().as_str() {
+            "host" | "server" => Part::Host,
+            "port" => Part::Port,
+            "password" => Part::Password,
+            "dbname" | "database" => Part::Name,
+            _ => Part::User,
+        };
+        let value = part_value(dependency, part);
+        format!("{}={}", &found[1], value.as_deref().unwrap_or(&found[2]))
+    };
+    SETTING.replace_all(text, convert).into_owned()
+}
+
+/// The parts of a URL or of `host:port`. Missing parts are empty.
+struct Address<'t> {
+    scheme: &'t str,
+    /// Includes the `@`.
+    login: &'t str,
+    host: &'t str,
+    port: Option<u16>,
+    path: &'t str,
+    /// Includes the `?`.
+    query: &'t str,
+}
+
+impl<'t> Address<'t> {
+    fn new(found: &Captures<'t>) -> Self {
+        let text = |names: &[&str]| {
+            let group = names.iter().find_map(|name| found.name(name));
+            group.map_or("", |it| it.as_str())
+        };
+        Self {
+            scheme: text(&["scheme"]),
+            login: text(&["login"]),
+            host: text(&["host", "bare"]),
+            port: text(&["port", "bare_port"]).parse().ok(),
+            path: text(&["path"]),
+            query: text(&["query"]),
+        }
+    }
+
+    /// Returns the protocol that a scheme such as `postgresql+psycopg` selects.
+    fn protocol(&self) -> Option<&'static str> {
+        self.scheme.split(['+', ':']).find_map(|word| match word {
+            "postgres" | "postgresql" | "postgis" | "pgsql" | "psql" => Some("postgres"),
+            "redis" | "rediss" | "valkey" => Some("redis"),
+            "amqp" | "amqps" | "pyamqp" => Some("amqp"),
+            "smtp" => Some("smtp"),
+            "http" | "https" => Some("http"),
+            _ => None,
+        })
+    }
+
+    /// Returns a URL with the same scheme and the given parts.
+    fn with(&self, login: &str, address: &str, path: &str, query: &str) -> String {
+        match self.scheme {
+            "" => address.to_owned(),
+            scheme => format!("{scheme}://{login}{address}{path}{query}"),
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! Recognizes worker libraries in command lines, and assigns queues to their consumers.
+
+use rehearsal_manifest::presets::{Preset, built_in};
+
+use super::draft::{Dependency, Draft, Process, Todo};
+use super::{InitError, OTHER_BROKERS};
+
+/// Subcommands of a library's program that do not consume jobs.
+const NOT_WORKERS: &[&str] = &["beat", "flower", "inspect", "events", "schema", "scheduler"];
+const QUEUE_OPTIONS: &[&str] = &["-Q", "-q", "--queues", "--queue"];
+
+/// Returns the library that a command starts a worker of, and the words after its name.
+pub(super) fn detect(args: &[String]) -> Option<(&'static Preset, Vec<&str>)> {
+    // A script can run several commands, as in `migrate && celery worker`.
+    let commands = args.iter().flat_map(|it| it.split_inclusive([';', '\n']));
+    let words: Vec<&str> = commands.flat_map(|it| it.split([' ', '\t'])).collect();
+    let is_last = |word: &&str| word.ends_with([';', '\n']) || ["&&", "&", "||"].contains(word);
+    words.split_inclusive(is_last).find_map(|command| {
+        let trim = |it: &&'_ str| {
+            it.trim_matches([';', '\n', '"', '\'', '&', '|', '\\'])
+                .is_empty()
+        };
+        let words: Vec<&str> = command.iter().filter(|it| !trim(it)).copied().collect();
+        let words: Vec<&str> = words
+            .into_iter()
+            .map(|it| it.trim_matches([';', '\n', '"', '\'']))
+            .collect();
+        let programs: Vec<&str> = words
+            .iter()
+            .map(|it| it.rsplit('/').next().unwrap_or(it))
+            .collect();
+        let phrases = built_in()
+            .iter()
+            .flat_map(|it| it.commands.iter().map(move |phrase| (it, phrase)));
+        let found = phrases.filter_map(|(preset, phrase)| {
+            let phrase: Vec<&str> = phrase.split(' ').collect();
+            let at = programs.windows(phrase.len()).position(|it| it == phrase)?;
+            Some((at + phrase.len(), preset))
+        });
+        let (end, preset) = found.min_by_key(|(end, _)| *end)?;
+        let is_worker =
+            words.contains(&"worker") || !words.iter().any(|it| NOT_WORKERS.contains(it));
+        is_worker.then(|| (preset, words[end..].to_vec()))
+    })
+}
+
+/// Returns the queues that a worker's arguments name.
+fn named_queues(preset: &Preset, args: &[&str]) -> Vec<String> {
+    // These workers take their queues as positional arguments.
+    let is_positional = ["rq", "symfony-messenger"].contains(&preset.name.as_str());
+    let mut lists = Vec::new();
+    let mut option: Option<&str> = None;
+    for word in args {
+        let is_queue_option = |it: &str| QUEUE_OPTIONS.contains(&it);
+        if word.starts_with('-') {
+            let pair = word.split_once('=');
+            lists.extend(
+                pair.filter(|(name, _)| is_queue_option(name))
+                    .map(|(_, value)| value),
+            );
+            let is_flag =
+                word.starts_with("--with-") || word.starts_with("-v") || *word == "--burst";
+            option = Some(*word).filter(|_| pair.is_none() && !is_flag);
+        } else if option.map_or(is_positional, is_queue_option) {
+            lists.push(word);
+            option = option.filter(|_| preset.name == "dramatiq");
+        } else {
+            option = None;
+        }
+    }
+    // Sidekiq puts a weight after the name, as in `-q mail,2`.
+    let is_name = |it: &&str| it.parse::<u32>().is_err() && !it.is_empty() && !it.contains('$');
+    let names = lists.into_iter().flat_map(|list| list.split(','));
+    names.filter(is_name).map(str::to_owned).collect()
+}
+
+/// Sets `uses` and `consumes`. `uses` is the value of `--uses`.
+pub(super) fn assign(draft: &mut Draft, uses: Option<&str>) -> Result<(), InitError> {
+    let chosen = uses.map(find_preset).transpose()?;
+    let mut workers: Vec<(usize, &Preset, Vec<String>)> = Vec::new();
+    for (index, process) in draft.processes.iter().enumerate() {
+        if let Some((preset, args)) = detect(&process.args) {
+            workers.push((index, chosen.unwrap_or(preset), named_queues(preset, &args)));
+        }
+    }
+    if let (Some(preset), true) = (chosen, workers.is_empty()) {
+        workers.extend(
+            likely_consumers(draft)
+                .into_iter()
+                .map(|it| (it, preset, Vec::new())),
+        );
+        if workers.is_empty()
+            && let Some(broker) = find_broker(draft, preset, &Process::default())
+        {
+            draft.dependencies[broker].uses = Some(preset.name.clone());
+        }
+    }
+    let declared: Vec<bool> = draft
+        .dependencies
+        .iter()
+        .map(|it| !it.queues.is_empty())
+        .collect();
+    let mut assigned = Vec::new();
+    for (index, preset, mut queues) in workers {
+        let Some(broker) = find_broker(draft, preset, &draft.processes[index].clone()) else {
+            draft.processes[index].todos.push(Todo::Check(format!(
+                "found no broker for {} that has a proxy; see {OTHER_BROKERS}",
+                preset.library
+            )));
+            continue;
+        };
+        let one = &mut draft.dependencies[broker];
+        one.uses = Some(preset.name.clone());
+        let library = preset
+            .library_for(one.protocol)
+            .expect("the broker has a supported protocol");
+        if library.has_one_queue() || (queues.is_empty() && declared.get(broker) != Some(&true)) {
+            queues = library.queues;
+        }
+        one.queues.extend(queues.iter().cloned());
+        assigned.push((index, broker, queues));
+    }
+    for (index, broker, queues) in assigned {
+        let (one, process) = (&draft.dependencies[broker], &mut draft.processes[index]);
+        process.consumes = if queues.is_empty() || one.queues.iter().all(|it| queues.contains(it)) {
+            vec![one.name.clone()]
+        } else {
+            queues
+                .iter()
+                .map(|it| format!("{}/{}", one.name, one.queue_name(it)))
+                .collect()
+        };
+        if let Some(needs) = &mut process.needs {
+            needs.push(one.name.clone());
+        }
+        check_redis_database(one, process);
+    }
+    assign_plain_queues(draft);
+    Ok(())
+}
+
+fn find_preset(name: &str) -> Result<&'static Preset, InitError> {
+    let found = built_in()
+        .iter()
+        .find(|it| it.name == name.replace('_', "-"));
+    found.ok_or_else(|| {
+        let names: Vec<&str> = built_in().iter().map(|it| it.name.as_str()).collect();
+        InitError::new(
+            format!("unknown library `{name}` in `--uses`"),
+            format!("use one of: {}", names.join(", ")),
+        )
+    })
+}
+
+/// Returns the dependency that most likely holds the jobs of `worker`. Adds one if the system has
+/// no candidate and no broker without a proxy.
+fn find_broker(draft: &mut Draft, preset: &Preset, worker: &Process) -> Option<usize> {
+    let protocols = preset.protocols();
+    let rank = |one: &Dependency| {
+        let names = worker
+            .environment
+            .iter()
+            .filter(|(_, value)| one.occurs_in(value));
+        let names: Vec<String> = names.map(|(name, _)| name.to_lowercase()).collect();
+        let is_named =
+            |word: &str| one.name.contains(word) || names.iter().any(|it| it.contains(word));
+        let is_broker = ["broker", "queue", "transport"].into_iter().any(is_named);
+        let is_other = one.name.contains("cache");
+        let order = ["amqp", "sqs", "redis"]
+            .iter()
+            .position(|it| *it == one.protocol);
+        (
+            one.queues.is_empty(),
+            !is_broker,
+            !is_named(&preset.name),
+            is_other,
+            order.unwrap_or(usize::MAX),
+        )
+    };
+    let candidates = draft.dependencies.iter().enumerate().filter(|(_, it)| {
+        protocols.contains(&it.protocol) && it.uses.as_ref().is_none_or(|name| *name == preset.name)
+    });
+    let found = candidates
+        .min_by_key(|(_, it)| rank(it))
+        .map(|(index, _)| index);
+    let protocol = *protocols.first()?;
+    let may_add =
+        !draft.processes.iter().any(|it| it.is_unproxied) && draft.find(protocol).is_none();
+    found.or_else(|| may_add.then(|| draft.find_or_add(protocol)))
+}
+
+/// Reports a broker URL with a Redis database in which the harness does not look for queues.
+fn check_redis_database(broker: &Dependency, worker: &mut Process) {
+    let urls = worker.environment.iter();
+    let urls: Vec<_> = urls
+        .filter(|(_, it)| broker.occurs_in(it) && it.contains(['/', '.']))
+        .collect();
+    let named = urls.iter().find(|(name, _)| name.contains("BROKER"));
+    let only = urls.first().filter(|_| urls.len() == 1);
+    if let Some((name, url)) = named.or(only)
+        && let Some((_, path)) = url.split_once(&format!("{}/", broker.placeholder("port")))
+        && broker.protocol == "redis"
+        && path.starts_with(|c| matches!(c, '1'..='9'))
+    {
+        let gap = format!(
+            "the harness tracks queues in Redis database 0; change the number in {name} to 0 in every process"
+        );
+        worker.todos.push(Todo::Gap(gap));
+    }
+}
+
+/// Returns the only process, or the processes whose names suggest a consumer.
+fn likely_consumers(draft: &Draft) -> Vec<usize> {
+    let own = draft
+        .processes
+        .iter()
+        .enumerate()
+        .filter(|(_, it)| !it.is_unproxied);
+    let mut own: Vec<(usize, &Process)> = own.collect();
+    if own.len() > 1 {
+        own.retain(|(_, it)| it.name.contains("worker") || it.name.contains("consumer"));
+    }
+    own.into_iter().map(|(index, _)| index).collect()
+}
+
+/// Picks the consumer of Redis and AMQP queues that no library declares, because `rehearse record`
+/// cannot detect it reliably.
+fn assign_plain_queues(draft: &mut Draft) {
+    let consumers = likely_consumers(draft);
+    for one in &mut draft.dependencies {
+        let preset = one.uses.as_deref().and_then(|name| find_preset(name).ok());
+        let library = preset.and_then(|it| it.library_for(one.protocol));
+        if library.is_some_and(|it| one.queues.iter().eq(&it.queues)) {
+            one.queues.clear();
+        }
+        if one.uses.is_some() || one.queues.is_empty() || one.protocol == "sqs" {
+            continue;
+        }
+        match consumers.as_slice() {
+            [only] => draft.processes[*only].consumes.push(one.name.clone()),
+            _ => draft.todos.push(Todo::Check(format!(
+                "add `consumes: {}` to the process that receives from its queues",
+                one.name
+            ))),
+        }
+    }
+}
