@@ -1,5 +1,6 @@
 library: Celery
 commands: [celery]
+queue_arguments: [-Q, --queues]
 default_queue: celery
 redis:
   queues:

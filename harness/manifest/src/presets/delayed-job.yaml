@@ -1,5 +1,6 @@
 library: delayed_job
 commands: ["jobs:work", delayed_job]
+queue_arguments: [--queue, --queues]
 default_queue: jobs
 postgres:
   queues:

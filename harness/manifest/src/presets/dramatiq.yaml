@@ -1,5 +1,6 @@
 library: Dramatiq
 commands: [dramatiq]
+queue_arguments: [-Q..., --queues...]
 default_queue: default
 redis:
   queues:

@@ -1,6 +1,7 @@
 # With Redis, set `REDIS_PREFIX` to an empty string, so that the keys have these names.
 library: Laravel
 commands: ["queue:work", "queue:listen", artisan horizon]
+queue_arguments: [--queue]
 default_queue: default
 redis:
   queues:

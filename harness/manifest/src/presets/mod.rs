@@ -69,6 +69,10 @@ pub struct Preset {
     /// The words that show that a command line starts one of the library's workers.
     #[serde(default)]
     pub commands: Vec<String>,
+    /// The options with which a worker's command line names its queues. `...` after an option means
+    /// that it takes several values, and `...` alone stands for positional arguments.
+    #[serde(default)]
+    pub queue_arguments: Vec<String>,
     default_queue: String,
     redis: Option<Transport>,
     postgres: Option<Transport>,

@@ -1,6 +1,7 @@
 # Procrastinate 3, with its default schema. It does not retry the job of a dead worker by itself.
 library: Procrastinate
 commands: [procrastinate]
+queue_arguments: [-q, --queues]
 default_queue: jobs
 postgres:
   queues:

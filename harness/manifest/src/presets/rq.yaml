@@ -1,6 +1,7 @@
 # RQ does not run the job of a dead worker again, unless the job has retries left.
 library: RQ
 commands: [rq worker, rqworker]
+queue_arguments: ["..."]
 default_queue: default
 redis:
   queues:

@@ -2,6 +2,7 @@
 # the traffic, and waits for the jobs in them.
 library: Sidekiq
 commands: [sidekiq]
+queue_arguments: [-q, --queue]
 default_queue: default
 redis:
   queues:

@@ -1,5 +1,6 @@
 library: Symfony Messenger
 commands: ["messenger:consume"]
+queue_arguments: ["..."]
 default_queue: messages
 postgres:
   default_queue: default
