@@ -5,7 +5,9 @@ use std::sync::LazyLock;
 use indexmap::IndexMap;
 use regex::{Captures, Regex};
 
+use super::OTHER_BROKERS;
 use super::draft::{Dependency, Draft, Process, Todo};
+use super::services::unproxied_server;
 use super::variables::{Part, external_service_name, part_value, protocol_of, split_name};
 
 /// Matches a URL or `host:port`, anywhere in a text.
@@ -24,9 +26,9 @@ static SETTING: LazyLock<Regex> = LazyLock::new(|| {
     )
     .expect("the pattern is valid")
 });
-/// Matches a host that a command takes as an option, and the port after it.
+/// Matches a host that a command takes as an option. NUL separates the arguments.
 static HOST_OPTION: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r"(-h |-[\w-]*host[ =]|\bnc(?: -\w+)* )([\w.-]+)(?:( -p | -[\w-]*port[ =]| )\d+\b)?")
+    Regex::new(r"([ \x00])(-h|--[\w-]*host|nc(?:[ \x00]-\w+)*)([ =\x00])([\w.-]+)")
         .expect("the pattern is valid")
 });
 const LOCAL_HOSTS: &[&str] = &["localhost", "127.0.0.1", "0.0.0.0"];
@@ -50,64 +52,53 @@ impl Addresses<'_> {
     pub(super) fn convert(&mut self, process: &mut Process) {
         let literal = process.environment.clone();
         for (name, value) in &mut process.environment {
-            *value = value.replace('$', "$$");
-            if !process.is_unproxied {
-                *value = self.convert_text(name, value);
-            }
+            *value = self.convert_text(name, &value.replace('$', "$$"));
         }
-        // Options and their values are separate arguments, so they are matched in one text.
-        let args = process
-            .args
-            .iter()
-            .map(|it| it.replace('$', "$$").replace(' ', " \0"));
-        let line = args.collect::<Vec<_>>().join(" ");
         if !process.args.is_empty() {
-            let line = self.convert_options(&line).replace(" \0", "\0");
-            let words = line
-                .split(' ')
-                .map(|word| self.convert_options(&word.replace('\0', " ")));
-            let words: Vec<String> = words.collect();
-            let convert = |word: String| {
-                if process.is_unproxied {
-                    word
-                } else {
-                    self.convert_text("", &word)
-                }
-            };
-            process.args = words.into_iter().map(convert).collect();
+            let line = self.convert_options(&process.args.join("\0").replace('$', "$$"));
+            let words = line.split('\0');
+            process.args = words.map(|word| self.convert_text("", word)).collect();
         }
         if !process.is_unproxied {
             self.convert_parts(process, &literal);
         }
     }
 
+    /// Converts options such as `-h db` and `--db-host=db`, and sets the option for the port.
     fn convert_options(&self, line: &str) -> String {
-        let convert = |found: &Captures<'_>| {
-            let Some(Target::Dependency(index)) = self.hosts.get(&found[2]) else {
-                return found[0].to_owned();
+        let mut line = line.to_owned();
+        let mut start = 0;
+        while let Some(found) = HOST_OPTION.captures_at(&line, start) {
+            let host = found.get(4).expect("the group is not optional");
+            start = host.end();
+            let Some(Target::Dependency(index)) = self.hosts.get(host.as_str()) else {
+                continue;
             };
             let one = &self.draft.dependencies[*index];
-            let port = found
-                .get(3)
-                .map(|it| it.as_str().to_owned() + &one.placeholder("port"));
-            if port.is_none() {
-                // The host alone would lead to the default port, on which nothing listens.
-                let option = if &found[1] == "-h " { "-p" } else { "--port" };
-                return format!(
-                    "{}{} {option} {}",
-                    &found[1],
-                    one.placeholder("host"),
-                    one.placeholder("port")
-                );
-            }
-            format!(
-                "{}{}{}",
-                &found[1],
-                one.placeholder("host"),
-                port.unwrap_or_default()
-            )
-        };
-        HOST_OPTION.replace_all(line, convert).into_owned()
+            let option = match &found[2] {
+                "-h" => "-p".to_owned(),
+                long if long.starts_with("--") => long.replace("host", "port"),
+                _ => String::new(),
+            };
+            let (before, after) = (&line[..host.start()], &line[host.end()..]);
+            // The option belongs to this command only if no shell operator comes before it.
+            let anchor = if option.is_empty() {
+                "^"
+            } else {
+                "^[^;&|\n]*?"
+            };
+            let pattern = format!(r"({anchor}{}[ =\x00])\d+", regex::escape(&option));
+            let pattern = Regex::new(&pattern).expect("the option is escaped");
+            let port = one.placeholder("port");
+            let after = match pattern.captures(after) {
+                Some(it) => format!("{}{port}{}", &it[1], &after[it[0].len()..]),
+                None if option.is_empty() => after.to_owned(),
+                None => format!("{}{option}{}{port}{after}", &found[1], &found[3]),
+            };
+            start = before.len();
+            line = format!("{before}{}{after}", one.placeholder("host"));
+        }
+        line
     }
 
     /// Converts the URLs, `host:port` pairs and connection strings in `text`.
@@ -161,6 +152,10 @@ impl Addresses<'_> {
     /// Picks a dependency for a server outside the Compose file, so that no test reaches it.
     fn replace_unknown_host(&mut self, variable: &str, url: &Address<'_>) -> Option<usize> {
         let is_local = LOCAL_HOSTS.contains(&url.host);
+        if let Some((server, _)) = unproxied_server(&url.scheme.replace(['+', ':'], "-")) {
+            self.draft.notes.insert(format!(
+                "kept the address of {server} at {}, which has no proxy; to run it as a process, see {OTHER_BROKERS}", url.host));
+        }
         let protocol = match url.protocol()? {
             "http" if url.host.starts_with("sqs.") => "sqs",
             "http" if is_local || variable.is_empty() || url.host.ends_with("amazonaws.com") => {
@@ -278,6 +273,14 @@ impl Addresses<'_> {
             let Some((prefix, Part::Host)) = split_name(name) else {
                 continue;
             };
+            if let Some(Target::Process(_, port @ None)) = self.hosts.get_mut(value) {
+                *port = literal
+                    .get(&format!("{prefix}PORT"))
+                    .and_then(|it| it.parse().ok());
+                process.todos.extend(port.is_none().then(|| Todo::Check(format!(
+                    "{name} names `{value}`, whose port is unknown; add `listens` to that process and use `${{process.{value}.host}}`"
+                ))));
+            }
             let is_host = !value.is_empty() && !value.contains([':', '/', ',', '@', '*']);
             let target = self.hosts.get(value).cloned().or_else(|| {
                 let protocol = protocol_of(prefix).filter(|_| is_host)?;
@@ -324,9 +327,9 @@ impl Addresses<'_> {
             .filter(|_| is_whole)?
         {
             Target::Dependency(index) => part_value(&self.draft.dependencies[index], part),
-            Target::Process(process, port) => match part {
-                Part::Host if port.is_some() => Some(format!("${{process.{process}.host}}")),
-                Part::Port if port == value.parse().ok() && port.is_some() => {
+            Target::Process(process, listens) => match part {
+                Part::Host if listens.is_some() => Some(format!("${{process.{process}.host}}")),
+                Part::Port if listens == value.parse().ok() && listens.is_some() => {
                     Some(format!("${{process.{process}.port}}"))
                 }
                 _ => None,
@@ -351,10 +354,10 @@ impl Addresses<'_> {
             let value = part_value(one, part).filter(|it| !it.is_empty());
             let Some(value) = value else { continue };
             if !process.environment.values().any(|it| *it == value) {
-                let suffix = if prefix == "PG" && part == Part::Name {
-                    "DATABASE"
-                } else {
-                    suffix
+                let suffix = match part {
+                    Part::Name if prefix == "PG" => "DATABASE",
+                    Part::Password if prefix.ends_with("DB") => "PASS",
+                    _ => suffix,
                 };
                 added.push(format!("{prefix}{suffix}"));
                 process
@@ -364,10 +367,10 @@ impl Addresses<'_> {
         }
         if !added.is_empty() {
             process.todos.push(Todo::Check(format!(
-                "`{}` does not use its default port or login, so {} was added; rename any \
-                 variable that your application reads under another name",
-                one.name,
-                added.join(", ")
+                "added {}, because the harness chooses the port and login of `{}`; rename any \
+                 that your application reads under another name",
+                added.join(", "),
+                one.name
             )));
         }
     }
@@ -422,7 +425,7 @@ impl<'t> Address<'t> {
             "postgres" | "postgresql" | "postgis" | "pgsql" | "psql" => Some("postgres"),
             "redis" | "rediss" | "valkey" => Some("redis"),
             "amqp" | "amqps" | "pyamqp" => Some("amqp"),
-            "smtp" => Some("smtp"),
+            "smtp" | "smtps" | "submission" => Some("smtp"),
             "http" | "https" => Some("http"),
             _ => None,
         })

@@ -175,6 +175,16 @@ impl Draft {
             }
         }
         self.todos.extend(gaps.into_iter().map(Todo::Gap));
+        let mut all = self.dependencies.iter();
+        if all.all(|it| it.uses.is_none() && it.queues.is_empty())
+            && self.find("redis").or(self.find("amqp")).is_some()
+        {
+            self.todos.push(Todo::Check(
+                "found no worker library or queue; if `rehearse record` does not find one either, \
+                 add `uses` or `queues` to the broker"
+                    .to_owned(),
+            ));
+        }
         if self.prepare.is_empty() && self.find("postgres").is_some() {
             self.todos.push(Todo::Check(
                 "the database starts empty; if your processes do not create their tables, add \

@@ -11,6 +11,8 @@ use super::compose::{Build, parse_port, strings};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct ImageConfig {
+    /// The image that a Dockerfile starts from.
+    pub(super) base: String,
     pub(super) entrypoint: Vec<String>,
     pub(super) command: Vec<String>,
     pub(super) ports: Vec<u16>,
@@ -33,6 +35,7 @@ pub(super) fn inspect(image: &str) -> Option<ImageConfig> {
     let config: Value = serde_json::from_slice(&output.stdout).ok()?;
     let ports = config["ExposedPorts"].as_object().into_iter().flatten();
     Some(ImageConfig {
+        base: String::new(),
         entrypoint: strings(&config["Entrypoint"]),
         command: strings(&config["Cmd"]),
         ports: ports.filter_map(|(port, _)| parse_port(port)).collect(),
@@ -53,7 +56,10 @@ pub(super) fn from_dockerfile(build: &Build) -> Option<ImageConfig> {
             "FROM" => {
                 let mut words = rest.split_whitespace().filter(|it| !it.starts_with("--"));
                 let base = words.next().unwrap_or_default();
-                let inherited = stages.get(base).cloned().unwrap_or_default();
+                let inherited = stages.get(base).cloned().unwrap_or_else(|| ImageConfig {
+                    base: base.to_owned(),
+                    ..ImageConfig::default()
+                });
                 stage = words.nth(1).unwrap_or_default();
                 stages.insert(stage, inherited);
             }

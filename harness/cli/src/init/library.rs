@@ -6,8 +6,7 @@ use super::draft::{Dependency, Draft, Process, Todo};
 use super::{InitError, OTHER_BROKERS};
 
 /// Subcommands of a library's program that do not consume jobs.
-const NOT_WORKERS: &[&str] = &["beat", "flower", "inspect", "events", "schema", "scheduler"];
-const QUEUE_OPTIONS: &[&str] = &["-Q", "-q", "--queues", "--queue"];
+const NOT_WORKERS: &[&str] = &["beat", "flower", "inspect", "events", "schema", "install"];
 
 /// Returns the library that a command starts a worker of, and the words after its name.
 pub(super) fn detect(args: &[String]) -> Option<(&'static Preset, Vec<&str>)> {
@@ -46,26 +45,22 @@ pub(super) fn detect(args: &[String]) -> Option<(&'static Preset, Vec<&str>)> {
 
 /// Returns the queues that a worker's arguments name.
 fn named_queues(preset: &Preset, args: &[&str]) -> Vec<String> {
-    // These workers take their queues as positional arguments.
-    let is_positional = ["rq", "symfony-messenger"].contains(&preset.name.as_str());
+    let has = |form: &str| preset.queue_arguments.iter().any(|it| it == form);
+    let takes_many = |option: &str| has(&format!("{option}..."));
+    let names_queues = |option: &str| has(option) || takes_many(option);
     let mut lists = Vec::new();
-    let mut option: Option<&str> = None;
+    // The option that the next word belongs to. It is empty for a positional argument.
+    let mut option = "";
     for word in args {
-        let is_queue_option = |it: &str| QUEUE_OPTIONS.contains(&it);
-        if word.starts_with('-') {
-            let pair = word.split_once('=');
-            lists.extend(
-                pair.filter(|(name, _)| is_queue_option(name))
-                    .map(|(_, value)| value),
-            );
-            let is_flag =
-                word.starts_with("--with-") || word.starts_with("-v") || *word == "--burst";
-            option = Some(*word).filter(|_| pair.is_none() && !is_flag);
-        } else if option.map_or(is_positional, is_queue_option) {
-            lists.push(word);
-            option = option.filter(|_| preset.name == "dramatiq");
+        if let Some((name, value)) = word.split_once('=') {
+            lists.extend(names_queues(name).then_some(value));
+            option = "";
+        } else if word.starts_with('-') {
+            let is_flag = word.starts_with("--with-") || word.starts_with("-v");
+            option = if is_flag { "" } else { word };
         } else {
-            option = None;
+            lists.extend(names_queues(option).then_some(*word));
+            option = if takes_many(option) { option } else { "" };
         }
     }
     // Sidekiq puts a weight after the name, as in `-q mail,2`.

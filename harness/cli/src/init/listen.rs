@@ -5,7 +5,6 @@ use std::sync::LazyLock;
 use regex::Regex;
 
 use super::draft::{Draft, Listens, Process, Todo};
-use super::variables::{Part, split_name};
 
 static LOCAL_URL: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r#"\b(?:curl|wget|urlopen|fetch)\b.*?(?:localhost|127\.0\.0\.1|0\.0\.0\.0)(?::(\d+)(/[^\s"';|)]*)?|(/[^\s"';|)]*))"#)
@@ -56,11 +55,14 @@ pub(super) fn on_port(process: &mut Process, port: u16) {
             replace(word)
         };
     }
-    let is_in_command = process.args.iter().any(|it| has_placeholder(it));
-    let mut is_set = is_in_command;
+    let mut is_set = process.args.iter().any(|it| has_placeholder(it));
     for (name, value) in &mut process.environment {
         let upper = name.to_uppercase();
-        if *value == port_text && matches!(split_name(name), Some((_, Part::Port))) {
+        // Other names, such as `APP_PORT`, often hold the published port and are not read.
+        let is_own = ["HTTP_PORT", "LISTEN_PORT", "SERVER_PORT"]
+            .iter()
+            .any(|it| upper.ends_with(it));
+        if *value == port_text && (upper == "PORT" || is_own) {
             "${port}".clone_into(value);
         } else if ["LISTEN", "BIND", "ADDR", "ADDRESS", "URLS"]
             .iter()

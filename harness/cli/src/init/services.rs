@@ -19,7 +19,7 @@ const POOLERS: &str = "pgbouncer pgpool pgcat";
 const REVERSE_PROXIES: &str = "traefik haproxy envoy httpd varnish openresty portal";
 const TOOLS: &str = "adminer pgadmin pgadmin4 phpmyadmin pgweb commander redisinsight flower \
     exporter express kibana kafdrop grafana prometheus jaeger jaegertracing zipkin opentelemetry \
-    portainer watchtower autoheal certbot companion ofelia selenium backup";
+    portainer watchtower autoheal certbot companion ofelia selenium backup pgbackups";
 /// Servers without a proxy: their name, their port and the words in their image names.
 const UNPROXIED: &[(&str, u16, &str)] = &[
     ("Kafka", 9092, "kafka redpanda"),
@@ -61,6 +61,8 @@ enum Role {
     /// Holds the reason.
     Skipped(&'static str),
 }
+
+const TOOL: Role = Role::Skipped("it is a monitoring or administration tool");
 
 /// Adds the services of `compose` to `draft`. Paths are made relative to `root`.
 pub(super) fn convert(compose: &Compose, root: &Path, draft: &mut Draft) {
@@ -166,6 +168,17 @@ pub(super) fn add_preparation(draft: &mut Draft, mut command: Process, original:
         let of_process = ["${process.", "${port}", "${listen}", "${scratch}"];
         of_process.iter().any(|it| text.contains(it)) || others().any(|it| it.occurs_in(text))
     };
+    let names = command
+        .environment
+        .iter()
+        .filter(|(_, it)| is_unavailable(it));
+    let names: Vec<&str> = names.map(|(name, _)| name.as_str()).collect();
+    if original.is_some() && !names.is_empty() {
+        command.todos.push(Todo::Check(format!(
+            "only databases run during `prepare`, so it cannot connect to {}",
+            names.join(", ")
+        )));
+    }
     command.environment.retain(|name, value| {
         if !is_unavailable(value) {
             return true;
@@ -478,7 +491,8 @@ fn role(compose: &Compose, name: &str) -> Role {
     let is_awaited = others().any(|it| it.depends_on.get(name) == Some(&true));
     let is_needed = others().any(|it| is_enabled(it) && it.depends_on.contains_key(name));
     let is_worker = library::detect(&command).is_some();
-    if !is_enabled(service) && !is_needed && !is_worker && others().any(is_enabled) {
+    let is_wanted = is_needed || is_worker || name.contains("migrat");
+    if !is_enabled(service) && !is_wanted && others().any(is_enabled) {
         return Role::Skipped("its profile is not in $COMPOSE_PROFILES");
     }
     let is_template =
@@ -499,22 +513,40 @@ fn role(compose: &Compose, name: &str) -> Role {
     {
         return Role::Preparation;
     }
-    let image = service.image.as_deref().unwrap_or_default();
+    if is_worker {
+        return Role::Process;
+    }
+    if command.iter().any(|it| it == "flower") {
+        return TOOL;
+    }
+    role_by_image(name, service)
+}
+
+fn role_by_image(name: &str, service: &Service) -> Role {
+    // The name of a built image says little, but its base image can be a server.
+    let base = service
+        .build
+        .as_ref()
+        .and_then(from_dockerfile)
+        .map(|it| it.base);
+    let base = base.filter(|it| !it.contains('$'));
+    let image = base
+        .as_deref()
+        .or(service.image.as_deref())
+        .unwrap_or_default();
     let path = image.split('@').next().unwrap_or_default();
     let stem = path.rsplit('/').next().unwrap_or_default();
     let stem = stem.split(':').next().unwrap_or_default();
-    if has_word(stem, TOOLS)
-        || has_word(name, TOOLS) && !has_word(name, "worker express exporter")
-        || command.iter().any(|it| it == "flower")
-        || stem.ends_with("-ui")
-    {
-        return Role::Skipped("it is a monitoring or administration tool");
-    }
     let proxied = protocol::all().find(|it| has_word(stem, &it.images().join(" ")));
-    let unproxied =
-        unproxied_server(stem).or(unproxied_server("mssql").filter(|_| path.contains("mssql")));
-    if is_worker {
+    let unproxied = unproxied_server(if path.contains("mssql") {
+        "mssql"
+    } else {
+        stem
+    });
+    if has_word(stem, "worker consumer producer app api") {
         Role::Process
+    } else if has_word(stem, TOOLS) || stem.ends_with("-ui") || has_word(name, "flower") {
+        TOOL
     } else if has_word(stem, POOLERS) {
         Role::Pooler
     } else if has_word(stem, MAIL_CATCHERS) {
@@ -525,7 +557,6 @@ fn role(compose: &Compose, name: &str) -> Role {
         .volumes
         .keys()
         .any(|it| it.starts_with(POSTGRES_DATA))
-        && !has_word(name, "upgrade")
     {
         Role::Dependency("postgres")
     } else if has_word(stem, REVERSE_PROXIES) || has_word(name, "nginx caddy traefik") {

@@ -20,7 +20,7 @@ const SUFFIXES: &[(Part, &[&str])] = &[
     (Part::Vhost, &["VIRTUAL_HOST", "VHOST"]),
     (
         Part::Host,
-        &["HOSTNAME", "HOST", "SERVER", "ADDRESS", "ADDR"],
+        &["HOSTNAME", "HOST", "SERVER", "SERVICE", "ADDRESS", "ADDR"],
     ),
     (Part::Port, &["PORT"]),
     (Part::User, &["USERNAME", "USER"]),

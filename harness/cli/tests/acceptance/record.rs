@@ -2,7 +2,6 @@
 //! changing its existing text.
 
 use std::fs;
-use std::path::Path;
 use std::process::{Command, Output};
 
 use tempfile::TempDir;
@@ -157,69 +156,4 @@ fn init_infers_routes_and_selectors() {
     let rejected = system.expect_exit(2, &arguments);
     assert_mentions(&rejected, &["rehearsal.yaml", "--force"]);
     assert_eq!(system.text(), text);
-}
-
-#[test]
-fn init_rejects_invalid_input_with_hints() {
-    let directory = TempDir::new().unwrap();
-    let run = |arguments: &[&str]| {
-        let output = Command::new(env!("CARGO_BIN_EXE_rehearse"))
-            .args(arguments)
-            .current_dir(directory.path())
-            .output()
-            .unwrap();
-        (output.status.code(), output_text(&output))
-    };
-    let write = |name: &str, text: &str| fs::write(directory.path().join(name), text).unwrap();
-    write("kafka.yaml", "services: { broker: { image: 'kafka:4' } }");
-    write(
-        "unset.yaml",
-        "services: { app: { image: '${IMAGE:?which}' } }",
-    );
-    write("none.yaml", "version: 1");
-    write(
-        "extends.yaml",
-        "services: { app: { extends: { file: x.yaml } } }",
-    );
-    write(
-        "absent.yaml",
-        "services: { app: { image: no-such-image-here } }",
-    );
-    for (arguments, data) in [
-        (&["init"][..], &["--process", "--from"][..]),
-        (
-            &["init", "--process", "worker"],
-            &["`--process worker`", "NAME=COMMAND"],
-        ),
-        (
-            &["init", "--process", "worker=python3 w.py"],
-            &["--queue", "--database", "--external"],
-        ),
-        (
-            &["init", "--process", "w=x", "--queue", "kafka"],
-            &["kafka", "sqs", "redis"],
-        ),
-        (
-            &["init", "--process", "w=x", "--queue", "sqs:a,b"],
-            &["--submit"],
-        ),
-        (&["init", "--from", "missing.yaml"], &["missing.yaml"]),
-        (&["init", "--from", "kafka.yaml"], &["broker", "Kafka"]),
-        (&["init", "--from", "unset.yaml"], &["$IMAGE", "which"]),
-        (&["init", "--from", "none.yaml"], &["`services`"]),
-        (
-            &["init", "--from", "extends.yaml"],
-            &["docker compose config"],
-        ),
-        (
-            &["init", "--from", "absent.yaml"],
-            &["`app`", "no-such-image-here", "entrypoint"],
-        ),
-        (&["record"], &["rehearse init"]),
-    ] {
-        let (code, printed) = run(arguments);
-        assert_eq!(code, Some(2), "{arguments:?}: {printed}");
-        assert_mentions(&printed, data);
-    }
-    assert!(!Path::new(&directory.path().join("rehearsal.yaml")).exists());
 }

@@ -28,6 +28,7 @@ mod generated_inputs;
 mod gherkin_libtest;
 mod gherkin_run;
 mod gherkin_toy;
+mod init;
 mod manifest_load;
 mod manifest_messages;
 mod manifest_properties;
