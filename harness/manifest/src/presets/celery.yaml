@@ -12,6 +12,7 @@ redis:
 amqp:
   queues:
     "{queue}": {}
+  signs: [" celery"]
 sqs:
   queues:
     "{queue}": {}
