@@ -216,7 +216,7 @@ pub enum ManifestErrorKind {
     #[diagnostic(help("{}", help::for_command_line(error)))]
     CommandLine { error: CommandLineError },
     #[error("invalid environment variable name `{name}`")]
-    #[diagnostic(help("use letters, digits and `_`; do not start with a digit"))]
+    #[diagnostic(help("use letters, digits, `_` and `.`; start with a letter or `_`"))]
     VariableName { name: String },
     #[error("invalid header name `{name}`")]
     #[diagnostic(help("use letters, digits and `-`"))]

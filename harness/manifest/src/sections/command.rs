@@ -106,12 +106,23 @@ pub(crate) fn read_command<'n>(
     table: &Table<'n>,
     placeholders: &Placeholders,
 ) -> Option<Command> {
+    read_command_in(cx, table, placeholders, None)
+}
+
+/// Reads a command that may run in an image. Its program then need not exist on this machine.
+pub(crate) fn read_command_in<'n>(
+    cx: &mut Context<'n>,
+    table: &Table<'n>,
+    placeholders: &Placeholders,
+    image: Option<&Node>,
+) -> Option<Command> {
     let key_path = table.key_path(CommandKeys::COMMAND);
     let words = table
         .require(cx, CommandKeys::COMMAND)
         .and_then(|node| Some((read_words(cx, node, &key_path, placeholders)?, node)));
     if let Some((words, node)) = &words
         && !cx.has_build
+        && image.is_none()
     {
         check_program(cx, node, words);
     }
@@ -203,7 +214,11 @@ fn read_environment<'n>(
             .chars()
             .next()
             .is_some_and(|c| c.is_ascii_alphabetic() || c == '_');
-        if !has_valid_start || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
+        if !has_valid_start
+            || !name
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || "_.".contains(c))
+        {
             cx.report(
                 key,
                 ManifestErrorKind::VariableName {

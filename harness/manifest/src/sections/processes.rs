@@ -5,7 +5,7 @@ use std::time::Duration;
 use indexmap::IndexMap;
 use rehearsal_core::ids::{DependencyName, RoleName};
 
-use super::command::{Command, CommandKeys, read_command};
+use super::command::{Command, CommandKeys, read_command_in};
 use super::container::{Container, ContainerKeys, read_container, read_size};
 use super::pattern::{CallKeys, Pattern, read_calls};
 use crate::error::problem::ManifestErrorKind;
@@ -172,7 +172,10 @@ keys! {
 fn read_process<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<Process> {
     let table = Table::read(cx, node, ProcessKeys::ALL, child_path("`processes`", name))?;
     let placeholders = Placeholders::for_process(&cx.names, name);
-    let command = read_command(cx, &table, &placeholders);
+    let image = table
+        .get(ProcessKeys::CONTAINER)
+        .and_then(|it| it.child("image"));
+    let command = read_command_in(cx, &table, &placeholders, image);
     let instances = table.number(cx, ProcessKeys::INSTANCES, (0, MAX_INSTANCES.into()));
     let listens = table.flag(cx, ProcessKeys::LISTENS);
     let restart = match table.get(ProcessKeys::RESTART) {
