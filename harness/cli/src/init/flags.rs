@@ -83,7 +83,7 @@ pub(super) fn add_processes(
         if let Some(known) = draft.processes.iter_mut().find(|it| it.name == name) {
             known.args = split(command)?;
             known.todos.retain(|todo| !is_pull_request(todo));
-            if let Some(Listens::Fixed(port)) = known.listens {
+            if let Some(Listens::Fixed(port)) = known.listens.take() {
                 listen::on_port(known, port);
             }
             continue;

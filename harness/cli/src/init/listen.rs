@@ -82,9 +82,13 @@ pub(super) fn on_port(process: &mut Process, port: u16) {
 /// Makes the process at `index` listen, because it receives the submit requests.
 pub(super) fn make_entry_point(draft: &mut Draft, index: usize) {
     let process = &mut draft.processes[index];
-    if process.listens.is_none() {
-        let line = process.args.join(" ");
-        let in_command = PORT_OPTION.captures(&line).map(|it| it[2].to_owned());
+    let line = process.args.join(" ");
+    let in_command = PORT_OPTION
+        .captures(&line)
+        .filter(|_| !has_placeholder(&line));
+    // A port in the command wins over a variable that the source code seems to read.
+    if process.listens.is_none() || (in_command.is_some() && process.needs.is_none()) {
+        let in_command = in_command.map(|it| it[2].to_owned());
         let port = in_command.or_else(|| process.environment.get("PORT").cloned());
         if let Some(port) = port.and_then(|it| it.parse().ok()) {
             on_port(process, port);

@@ -238,16 +238,18 @@ pub(super) fn add_missing(draft: &mut Draft) {
 pub(super) fn add_missing_to(process: &mut Process, dependencies: &[Dependency]) -> Vec<String> {
     let mut guessed = Vec::new();
     for one in dependencies {
-        let has_address = process.texts().any(|text| {
-            let is_host = text.contains(&one.placeholder("host"));
-            is_host || (one.occurs_in(text) && (text.contains(".url}") || one.protocol == "sqs"))
-        });
+        // An SQS client needs the endpoint, even if it has the URL of a queue.
+        let parts = [one.placeholder("host"), one.placeholder("url")];
+        let has_address = process
+            .texts()
+            .any(|text| parts.iter().any(|it| text.contains(it)));
+        let has_queue = one.protocol == "sqs" && process.texts().any(|it| one.occurs_in(it));
         // A stub that was added for one variable is only needed by the process that has it.
         let is_needed = process
             .needs
             .as_ref()
             .map_or(one.comment.is_none(), |it| it.contains(&one.name));
-        if has_address || !is_needed {
+        if has_address || !(is_needed || has_queue) {
             continue;
         }
         let stub = format!("{}_URL", one.name.to_uppercase().replace('-', "_"));
@@ -263,7 +265,7 @@ pub(super) fn add_missing_to(process: &mut Process, dependencies: &[Dependency])
         let mut added: Vec<(String, String)> = names.split(' ').filter_map(value).collect();
         match (one.protocol, one.queues.first(), &one.uses) {
             ("postgres", ..) => added.push(("JDBC_URL".to_owned(), jdbc_url(one))),
-            ("sqs", Some(queue), _) => added.push((
+            ("sqs", Some(queue), _) if !has_queue => added.push((
                 "QUEUE_URL".to_owned(),
                 one.placeholder(&format!("{queue}.url")),
             )),

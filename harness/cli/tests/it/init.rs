@@ -272,6 +272,31 @@ fn programs_get_addresses_with_or_without_source_code() {
 }
 
 #[test]
+fn sqs_clients_get_the_endpoint() {
+    let files = [("worker.py", "os.environ['QUEUE_URL']")];
+    let manifest = complete(
+        &files,
+        &["--process=worker=python3 worker.py", "--queue=sqs:orders"],
+    );
+    assert_contains(
+        &manifest,
+        &["${queue.orders.url}", "AWS_ENDPOINT_URL: \"${queue.url}\""],
+    );
+}
+
+#[test]
+fn programs_and_variables_of_an_image_are_accepted() {
+    let compose = "services:
+  db: { image: postgres }
+  web: { image: shop, entrypoint: /app/start, environment: { shop.mode: test } }";
+    let manifest = complete(&[("compose.yaml", compose)], &[SUBMIT]);
+    assert_contains(
+        &manifest,
+        &["[/app/start]", "shop.mode: test", "PORT: \"${port}\""],
+    );
+}
+
+#[test]
 fn redis_queues_have_three_forms() {
     let queue = "--queue=redis:jobs,work:new+work:doing,views@counters";
     let manifest = complete(&[], &["--process=worker=shop", queue, "--submit=work-new"]);
