@@ -12,6 +12,7 @@ const BUILT_IN: &[&dyn ProtocolRuntime] = &[
     &rehearsal_proxy::runtime::Runtime,
     &rehearsal_redis::runtime::Runtime,
     &rehearsal_amqp::runtime::Runtime,
+    &rehearsal_proxy::smtp::Runtime,
 ];
 
 static REGISTERED: RwLock<Vec<&dyn ProtocolRuntime>> = RwLock::new(Vec::new());

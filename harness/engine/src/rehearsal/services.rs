@@ -9,6 +9,7 @@ use rehearsal_core::ids::DependencyName;
 use rehearsal_manifest::protocol::http::Route;
 use rehearsal_manifest::{Manifest, Provide};
 use rehearsal_proxy::dependency::stub::{HandledRequest, ObservedService, Stub, StubRoute};
+use rehearsal_proxy::smtp::{describe_stub_request, stub_routes};
 
 use super::coordinator::CoordinatorSlot;
 use super::error::RehearsalError;
@@ -33,7 +34,7 @@ pub(super) async fn start_stubs(
             let Some(coordinator) = slot.get() else {
                 return;
             };
-            let request = format!("{} {}", performed.request.method, performed.request.path);
+            let request = describe_stub_request(&performed.request);
             let subject = performed.job.clone().or_else(|| performed.message.clone());
             coordinator
                 .messages()
@@ -43,7 +44,7 @@ pub(super) async fn start_stubs(
             dependency: name.clone(),
             source,
         };
-        let routes = resolve_routes(dependency.routes(), settings).map_err(stub_error)?;
+        let routes = resolve_routes(&stub_routes(manifest, name), settings).map_err(stub_error)?;
         let provider = Arc::new(ContentProvider::new(contents, coordinator));
         let stub = Stub::start(routes, provider, on_performed).await;
         let stub = stub.map_err(stub_error)?;

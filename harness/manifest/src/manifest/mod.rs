@@ -286,6 +286,11 @@ impl Manifest {
                     && (stage_method == "*" || stage_method.eq_ignore_ascii_case(method))
                     && match_path(pattern, path).is_some()
             }
+            StageTrigger::Call {
+                dependency: owner,
+                pattern: Pattern::Action { action, .. },
+                ..
+            } => owner == dependency && action == method,
             _ => false,
         };
         let counted = |name: &StageName| {

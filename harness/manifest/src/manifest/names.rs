@@ -107,6 +107,9 @@ fn dependency_names(node: &Node) -> DependencyNames<'_> {
     names.queues = entries(child(node, DependencyKeys::ALL, DependencyKeys::QUEUES))
         .map(|(name, _)| name)
         .collect();
+    if protocol == Some(crate::protocol::smtp::SMTP) {
+        names.writes.push(crate::protocol::smtp::MAIL);
+    }
     if let Some(Value::List(routes)) =
         child(node, DependencyKeys::ALL, DependencyKeys::ROUTES).map(|routes| &routes.value)
     {

@@ -13,6 +13,7 @@ pub mod http;
 pub mod postgres;
 pub mod redis;
 mod registry;
+pub mod smtp;
 mod spec;
 mod spelling;
 pub mod sqs;

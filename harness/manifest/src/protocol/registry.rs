@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use super::{Protocol, QueueOperation, amqp, http, postgres, redis, sqs};
+use super::{Protocol, QueueOperation, amqp, http, postgres, redis, smtp, sqs};
 
 /// The built-in protocols, in the order that error messages list them.
 ///
@@ -14,6 +14,7 @@ const BUILT_IN: &[&dyn Protocol] = &[
     http::HTTP,
     redis::REDIS,
     amqp::AMQP,
+    smtp::SMTP,
 ];
 
 /// A node of an append-only linked list, which can be read without a lock.

@@ -454,8 +454,8 @@ fn read_expectation<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Optio
     }))
 }
 
-/// Reads `writes`, which lists HTTP routes in the form `METHOD /path`. Each route must be one that
-/// counts as an external write.
+/// Reads `writes`, which lists HTTP routes in the form `METHOD /path`, or `MAIL`. Each route must be
+/// one that counts as an external write.
 fn read_writes<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Option<Vec<String>> {
     let dependencies = cx.names.dependencies.values();
     let known: Vec<&str> = dependencies.flat_map(|it| it.writes.clone()).collect();
@@ -464,7 +464,9 @@ fn read_writes<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Opti
         .map(|item| {
             let route = text(cx, item, key_path)?;
             cx.check_name(item.span, Noun::WriteRoute, route, &known)?;
-            let (method, path) = route.trim().split_once(char::is_whitespace)?;
+            let Some((method, path)) = route.trim().split_once(char::is_whitespace) else {
+                return Some(route.to_owned());
+            };
             Some(format!("{} {}", method.to_ascii_uppercase(), path.trim()))
         })
         .collect();

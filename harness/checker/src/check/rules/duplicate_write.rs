@@ -2,11 +2,13 @@
 //!
 //! `duplicate-write` reports an external write that was performed twice for one job. The count
 //! restarts when the job is replayed. `missing-write` reports a job that finished without a write
-//! that its terminal state requires. Each HTTP route is checked separately.
+//! that its terminal state requires. Each HTTP route is checked separately, and so is each
+//! distinct mail.
 
 use std::collections::BTreeMap;
 
 use rehearsal_core::ids::MessageName;
+use rehearsal_manifest::protocol::smtp::MAIL;
 use rustc_hash::FxHashMap;
 
 use crate::check::{Account, Evidence, Ledger, Rule, Violation};
@@ -21,13 +23,16 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             let mut by_route: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
             for seq in &account.writes {
                 if account.generation_at(*seq) == generation {
-                    let route = routes.get(seq).copied().unwrap_or_default();
-                    by_route.entry(route).or_default().push(*seq);
+                    let (route, request) = routes.get(seq).copied().unwrap_or_default();
+                    let target = if route == MAIL { request } else { route };
+                    by_route.entry(target).or_default().push(*seq);
                 }
             }
             for (route, writes) in by_route.into_iter().filter(|(_, writes)| writes.len() > 1) {
                 let at = if route.is_empty() {
                     String::new()
+                } else if route.starts_with(MAIL) {
+                    format!(" `{route}`")
                 } else {
                     format!(" to `{route}`")
                 };
@@ -64,7 +69,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
 fn missing_writes(
     evidence: Evidence<'_>,
     (message, account): (&MessageName, &Account),
-    routes: &FxHashMap<u64, &str>,
+    routes: &FxHashMap<u64, (&str, &str)>,
 ) -> Vec<Violation> {
     let mut violations = Vec::new();
     for (finished_at, state) in &account.terminals {
@@ -78,7 +83,7 @@ fn missing_writes(
                 .filter(move |write| *write < finished_at)
         };
         let is_missing =
-            |route: &&String| !before().any(|at| routes.get(at) == Some(&route.as_str()));
+            |route: &&String| !before().any(|at| routes.get(at).is_some_and(|it| it.0 == *route));
         let missing = terminal.writes.iter().filter(is_missing);
         let mut suffixes: Vec<String> = missing.map(|route| format!(" to `{route}`")).collect();
         if suffixes.is_empty() && terminal.requires_write && before().next().is_none() {
@@ -124,13 +129,15 @@ fn duplicate_group_writes(evidence: Evidence<'_>) -> Vec<Violation> {
         .collect()
 }
 
-/// Maps the sequence number of each external request to its route.
-fn routes(evidence: Evidence<'_>) -> FxHashMap<u64, &str> {
+/// Maps the sequence number of each external request to its route and its description.
+fn routes(evidence: Evidence<'_>) -> FxHashMap<u64, (&str, &str)> {
     evidence
         .entries
         .iter()
         .filter_map(|entry| match &entry.event {
-            Event::Performed { route, .. } => Some((entry.seq, route.as_deref()?)),
+            Event::Performed { route, request, .. } => {
+                Some((entry.seq, (route.as_deref()?, request.as_str())))
+            }
             _ => None,
         })
         .collect()
@@ -140,6 +147,25 @@ fn routes(evidence: Evidence<'_>) -> FxHashMap<u64, &str> {
 mod tests {
     use super::*;
     use crate::check::story::{HistoryBuilder, MANIFEST};
+
+    #[test]
+    fn only_equal_mails_are_duplicates() {
+        for (second, duplicates) in [("MAIL receipt", 1), ("MAIL ticket", 0)] {
+            let history = HistoryBuilder::new().accepted("M1").wrote("M1").wrote("M1");
+            let mut entries = history.entries();
+            let mut mails = ["MAIL receipt", second].into_iter();
+            for entry in &mut entries {
+                if let Event::Performed { route, request, .. } = &mut entry.event {
+                    (*route, *request) = (Some(MAIL.into()), mails.next().unwrap().into());
+                }
+            }
+            let evidence = Evidence {
+                manifest: &MANIFEST,
+                entries: &entries,
+            };
+            assert_eq!(check(evidence, &Ledger::new(evidence)).len(), duplicates);
+        }
+    }
 
     #[test]
     fn requires_write_on_each_route() {

@@ -1,6 +1,7 @@
 //! The configuration of an HTTP dependency.
 
 use crate::protocol::Config;
+use crate::protocol::smtp::MAIL;
 use crate::values::selector::Selector;
 use crate::values::template::Template;
 
@@ -49,8 +50,11 @@ impl Route {
         self.is_write(&self.method)
     }
 
-    /// Formats the route as in the manifest: `POST /parcels`.
+    /// Formats the route as in the manifest: `POST /parcels`, or `MAIL` for an SMTP stub.
     pub fn request_line(&self) -> String {
+        if self.method == MAIL {
+            return MAIL.to_owned();
+        }
         format!("{} {}", self.method, self.path)
     }
 }

@@ -128,11 +128,13 @@ pub(crate) fn read_dependencies<'n>(
 keys! {
     DependencyKeys: "dependency", "Dependencies";
 
-    /// The protocol: `postgres`, `sqs`, `http`, `redis` (also for Valkey) or `amqp` (RabbitMQ).
+    /// The protocol: `postgres`, `sqs`, `http`, `redis` (also for Valkey), `amqp` (RabbitMQ) or
+    /// `smtp`.
     PROTOCOL("protocol") { shape: Protocol, default: Required, example: "postgres" }
-    /// The source of the dependency. `embedded` starts a local server (all protocols except HTTP).
-    /// `container` starts one in a container. `stub` simulates an HTTP service. `process` uses one
-    /// of your processes as an HTTP service. `external` connects to an existing server at `url`.
+    /// The source of the dependency. `embedded` starts a local server (all protocols except HTTP
+    /// and SMTP). `container` starts one in a container. `stub` simulates an HTTP service or a mail
+    /// server. `process` uses one of your processes as an HTTP service. `external` connects to an
+    /// existing server at `url`.
     PROVIDE("provide") {
         shape: Words(&["embedded", "container", "stub", "process", "external"]),
         default: Required,
@@ -185,7 +187,8 @@ keys! {
     ALLOW_EXTERNAL("allow_external") { shape: Flag, default: Literal("false"), example: "true" }
     /// Makes the proxies accept TLS connections from your processes. Each run creates a certificate
     /// authority and configures the processes to trust it. HTTP and Redis URLs then start with
-    /// `https://` or `rediss://`. For PostgreSQL, add an `sslmode` to the URL yourself.
+    /// `https://` or `rediss://`. For PostgreSQL, add an `sslmode` to the URL yourself. SMTP uses
+    /// STARTTLS.
     TLS("tls") { shape: Flag, default: Described("`true` if `url` uses TLS"), example: "true" }
     /// A PEM file with the external server's certificate or its certificate authority. The path is
     /// relative to the manifest.
@@ -220,7 +223,7 @@ keys! {
     /// not writes. With `provide: process` and no routes, requests are not checked. See `route`.
     ROUTES("routes") {
         shape: List(&Table(RouteKeys::ALL)),
-        default: Described("required for `stub`"),
+        default: Described("required for an HTTP `stub`"),
     }
 }
 
