@@ -47,7 +47,7 @@ pub use sections::explore::Explore;
 pub use sections::findings::{Findings, Level};
 pub use sections::limits::Limits;
 pub use sections::messages::{
-    CorrelationRule, MessageKind, Messages, Submit, SubmitRequest, SubmitToQueue,
+    CorrelationRule, MessageKind, Messages, Submit, SubmitCommand, SubmitRequest, SubmitToQueue,
 };
 pub use sections::mutants::{CodeMutant, Mutants};
 pub use sections::operator::{OPERATOR, Observation, OperatorCommand};

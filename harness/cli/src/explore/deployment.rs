@@ -224,9 +224,15 @@ impl Deployment {
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + limit);
             // A retry does not help after a client error, except for a timeout or a rate limit.
             let is_final = status.is_some_and(|it| it < 500 && ![408, 429].contains(&it));
+            let cause = self.rehearsal.rejection_cause(&message, status);
+            if cause == RejectionCause::Command {
+                let reason =
+                    format!("the `messages.submit` command failed without a fault: {reason}");
+                return Ok(Some(Rejection { reason, cause }));
+            }
             if is_final || Instant::now() >= deadline {
                 return Ok(Some(Rejection {
-                    cause: self.rehearsal.rejection_cause(&message, status),
+                    cause,
                     reason: format!("the system did not accept {message}: {reason}"),
                 }));
             }

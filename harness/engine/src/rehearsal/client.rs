@@ -8,15 +8,18 @@ use std::time::Duration;
 use futures::{StreamExt as _, future};
 use rehearsal_checker::history::Event;
 use rehearsal_core::ids::{MessageName, RoleName};
+use rehearsal_core::url::encode;
 use rehearsal_manifest::lookup::lookup_body;
 use rehearsal_manifest::{
-    Manifest, PathStep, Selector, Submit, SubmitToQueue, UnknownPlaceholder, render_json,
+    Lookup, Manifest, PathStep, Selector, Submit, SubmitCommand, SubmitToQueue, Template,
+    UnknownPlaceholder, render_json,
 };
 use rehearsal_proxy::http::job_in_reply;
 use reqwest::Method;
 use reqwest::redirect::Policy;
 use serde_json::Value;
 
+use super::commands::Commands;
 use super::coordinator::Coordinator;
 use super::dependencies::Dependencies;
 use super::error::RehearsalError;
@@ -96,6 +99,7 @@ pub(super) struct Client {
     dependencies: Arc<Dependencies>,
     processes: Processes,
     observer: Arc<Observer>,
+    commands: Commands,
     /// The reply timeout that the scenario has set, if any. It replaces the default timeout.
     timeout: Option<Duration>,
 }
@@ -109,8 +113,13 @@ impl Client {
             dependencies: Arc::clone(&resources.dependencies),
             processes: resources.processes.clone(),
             observer,
+            commands: Commands::new(resources),
             timeout: plan.client_timeout(),
         }
+    }
+
+    pub(super) fn commands(&self) -> &Commands {
+        &self.commands
     }
 
     pub(super) async fn submit(&self, message: &MessageName) -> Result<Submission, RehearsalError> {
@@ -194,6 +203,7 @@ impl Client {
         let submit = match &self.manifest.messages.submit {
             Submit::Request(request) => request,
             Submit::Queue(put) => return self.send_to_queue(put, submission).await,
+            Submit::Command(command) => return self.run_command(command, submission).await,
         };
         let address = self.processes.client_address(&submit.role).await?;
         let lookup = |name: &str| self.placeholder_value(submission, name);
@@ -205,16 +215,20 @@ impl Client {
             Ok(body) => body,
             Err(error) => return Ok(ClientResponse::no_reply(error.to_string())),
         };
-        let body = if submission.reversed {
-            reversed(&body)
-        } else {
-            body.to_string()
+        let (content_type, body) = match &submit.form {
+            Some(fields) => {
+                let form = encode_form(fields, &lookup, submission.reversed);
+                let form = form.map_err(|source| placeholder_error(&submit.role, source))?;
+                ("application/x-www-form-urlencoded", form)
+            }
+            None if submission.reversed => ("application/json", reversed(&body)),
+            None => ("application/json", body.to_string()),
         };
         let method = Method::from_bytes(submit.method.as_bytes()).unwrap_or(Method::POST);
         let mut request = http_client()
             .request(method, format!("http://{address}{path}"))
             .timeout(self.timeout.unwrap_or_else(|| self.default_timeout()))
-            .header("content-type", "application/json");
+            .header("content-type", content_type);
         let mut sent_text = format!("{path} {body}");
         for (name, value) in &submit.headers {
             match value.render(&lookup) {
@@ -271,6 +285,53 @@ impl Client {
             "message.kind" => self.contents.kind(&submission.content),
             _ => self.dependencies.settings().get(name).cloned(),
         }
+    }
+
+    /// Submits a message by running the manifest's command.
+    async fn run_command(
+        &self,
+        submit: &SubmitCommand,
+        submission: &SubmissionRequest,
+    ) -> Result<ClientResponse, RehearsalError> {
+        let names = submit.command.placeholders();
+        let names = names.filter(|name| name.starts_with("message."));
+        let values: Vec<(&str, String)> = names
+            .filter_map(|name| Some((name, self.placeholder_value(submission, name)?)))
+            .collect();
+        let submitted: String = values.iter().map(|(_, value)| value.as_str()).collect();
+        let timeout = self.timeout.unwrap_or_else(|| self.default_timeout());
+        let started = std::time::Instant::now();
+        let result = self.commands.run(&submit.command, values, timeout).await?;
+        let stdout = String::from_utf8_lossy(&result.output).trim().to_owned();
+        let output = format!("{stdout}\n{}", result.stderr);
+        let describe = |outcome: &str| {
+            let text = format!("`{}` {outcome}\n{}", result.command, output.trim());
+            text.trim_end().to_owned()
+        };
+        if !result.outcome.is_success() {
+            let outcome = if started.elapsed() >= timeout {
+                format!("timed out after {timeout:?} (see `limits.step`)")
+            } else {
+                result.outcome.to_string()
+            };
+            return Ok(ClientResponse::no_reply(describe(&outcome)));
+        }
+        let job = match &submit.job {
+            None => Some(default_job(&submission.key, &submitted)),
+            Some(selector) => {
+                job_in_reply(selector, String::new(), Vec::new().into(), stdout.into())
+            }
+        };
+        let job = job.filter(|job| !job.is_empty());
+        Ok(ClientResponse {
+            // Steps and retries treat exit code 0 like a successful response.
+            status: Some(200),
+            description: describe(match job {
+                Some(_) => "succeeded",
+                None => "printed no job ID at the selector in `messages.submit.job`",
+            }),
+            job,
+        })
     }
 
     /// Submits a message by sending it straight to a queue.
@@ -359,6 +420,25 @@ fn default_job(message: &MessageName, submitted: &str) -> String {
     let (key, uuid) = (key_of(message), uuid_of(message));
     let is_uuid = submitted.contains(&uuid) && !submitted.contains(&key);
     if is_uuid { uuid } else { key }
+}
+
+fn encode_form(
+    fields: &[(String, Template)],
+    lookup: &Lookup<'_>,
+    is_reversed: bool,
+) -> Result<String, UnknownPlaceholder> {
+    let mut pairs = Vec::new();
+    for (name, value) in fields {
+        pairs.push(format!(
+            "{}={}",
+            encode(name),
+            encode(&value.render(lookup)?)
+        ));
+    }
+    if is_reversed {
+        pairs.reverse();
+    }
+    Ok(pairs.join("&"))
 }
 
 /// Serializes JSON with the keys of every object in reverse order.

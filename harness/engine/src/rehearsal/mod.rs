@@ -12,6 +12,7 @@
 mod backlog;
 mod bypass;
 mod client;
+mod commands;
 mod consumption;
 mod coordinator;
 mod correlation;
@@ -80,6 +81,7 @@ use self::snapshot::Snapshotter;
 use crate::fault::Fault;
 
 pub use client::{ClientResponse, Submission, SubmissionRequest};
+pub use commands::OperatorOutput;
 pub use error::{BacklogError, RehearsalError};
 
 pub use coordinator::{AnsweredCall, ExpireError, Hit, RecordedCall, SurveyedCall};
@@ -90,7 +92,7 @@ pub use environment::{Environment, EnvironmentError, EnvironmentOptions};
 
 pub use not_idle::{Blame, ExplainedReason, IdleError, NotIdle, ProgressStatus, Reason};
 pub use observer::RejectionCause;
-pub use operator::{OperatorError, OperatorOutput};
+pub use operator::OperatorError;
 pub use overrides::Overrides;
 pub use plan::{ExpectedExit, Plan, PlanError};
 pub use preflight::unchecked_warning;

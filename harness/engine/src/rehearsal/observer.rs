@@ -38,6 +38,8 @@ pub enum RejectionCause {
     /// The system replied with a status such as 404 or 405, and has not accepted any submission.
     /// The request in the manifest is probably wrong.
     Request,
+    /// The `submit` command failed, although no fault has been injected.
+    Command,
 }
 
 /// Answers questions about what has happened so far.
@@ -152,6 +154,15 @@ impl Observer {
         message: &MessageName,
         status: Option<u16>,
     ) -> RejectionCause {
+        if self.manifest.messages.submit.command().is_some() && status.is_none() {
+            // A command does not say why it failed, so any earlier fault may be the cause.
+            let history = self.coordinator.history();
+            return if history.read(|entries| entries.iter().any(is_disturbance)) {
+                RejectionCause::Scenario
+            } else {
+                RejectionCause::Command
+            };
+        }
         let role = self.manifest.messages.submit.role();
         let (call_affected, signaled, accepted) = self.coordinator.history().read(|entries| {
             let since = since_submitted(entries, message);
@@ -424,6 +435,17 @@ fn since_submitted<'e>(entries: &'e [Entry], message: &MessageName) -> &'e [Entr
         |entry| matches!(&entry.event, Event::Submitting { message: submitted, .. } if submitted == message),
     );
     &entries[start.unwrap_or(entries.len())..]
+}
+
+fn is_disturbance(entry: &Entry) -> bool {
+    matches!(
+        entry.event,
+        Event::Triggered { .. }
+            | Event::Confirmed { .. }
+            | Event::Injected { .. }
+            | Event::Partitioned { .. }
+            | Event::Signaled { fault: Some(_), .. }
+    )
 }
 
 /// Returns whether a fault sent a signal to a process of this role.

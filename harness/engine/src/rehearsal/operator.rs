@@ -1,47 +1,29 @@
 //! Runs the commands that the manifest lists under `operator`. They stand for the actions of a
-//! human operator. Each command has its own proxies, so its calls appear in the history.
+//! human operator.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use base64::Engine as _;
-use rehearsal_checker::history::{Event, ExitCause};
-use rehearsal_core::driver::ContainerSettings;
-use rehearsal_core::ids::{Incarnation, MessageName};
+use rehearsal_core::ids::MessageName;
 use rehearsal_manifest::lookup;
-use rehearsal_manifest::{Manifest, OPERATOR, Observation};
-use rehearsal_process::{ExitOutcome, Logs, ProcessSpec};
+use rehearsal_manifest::{Manifest, Observation};
+use rehearsal_process::ExitOutcome;
 use serde_json::Value;
 
 use super::client::Client;
+use super::commands::OperatorOutput;
 use super::coordinator::Coordinator;
 use super::dependencies::Dependencies;
 use super::error::RehearsalError;
 use super::messages::{Contents, message_placeholders};
 use super::observer::Observer;
 use super::process_error::ProcessError;
-use super::processes::Processes;
 use super::resources::Resources;
-use super::wiring::Wiring;
 
 /// The timeout for an operator command.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The result of an operator command.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OperatorOutput {
-    /// The full command line.
-    pub command: String,
-    pub outcome: ExitOutcome,
-    /// Standard output.
-    pub output: Vec<u8>,
-    /// Standard error.
-    pub stderr: String,
-}
 
 /// The reason why an operator command or an observation produced no usable value.
 #[derive(Debug, thiserror::Error)]
@@ -77,11 +59,8 @@ pub(super) struct Operator {
     coordinator: Coordinator,
     contents: Arc<Contents>,
     dependencies: Arc<Dependencies>,
-    processes: Processes,
-    directory: PathBuf,
     observer: Arc<Observer>,
     client: Arc<Client>,
-    commands_run: AtomicU32,
 }
 
 impl Operator {
@@ -91,11 +70,8 @@ impl Operator {
             coordinator: resources.coordinator.clone(),
             contents: Arc::clone(&resources.contents),
             dependencies: Arc::clone(&resources.dependencies),
-            processes: resources.processes.clone(),
-            directory: resources.directory.clone(),
             observer,
             client,
-            commands_run: AtomicU32::new(0),
         }
     }
 
@@ -105,113 +81,15 @@ impl Operator {
         message: Option<&MessageName>,
         argument: Option<&str>,
     ) -> Result<OperatorOutput, RehearsalError> {
-        let incarnation = Incarnation {
-            role: OPERATOR.into(),
-            instance: 1,
-            start: self.commands_run.fetch_add(1, Ordering::Relaxed) + 1,
-        };
-        let command = self.manifest.operator[name].command.clone();
-        let listen_ip = self.processes.driver().host_address();
-        let mut wiring = Wiring::open(
-            &self.coordinator,
-            &self.dependencies,
-            &incarnation,
-            listen_ip,
-        )
-        .await?;
-        wiring.apply_overrides(self.processes.overrides(), &incarnation);
+        let mut values = vec![("argument", argument.unwrap_or_default().to_owned())];
         if let Some(message) = message {
-            for (name, value) in message_placeholders(message) {
-                wiring.set(name, value);
-            }
-            wiring.set(
-                "message.job",
-                self.observer.job_of(message).unwrap_or_default(),
-            );
+            values.extend(message_placeholders(message));
+            let job = self.observer.job_of(message);
+            values.push(("message.job", job.unwrap_or_default()));
         }
-        wiring.set("argument", argument.unwrap_or_default().to_owned());
-        let base = self
-            .directory
-            .join("processes")
-            .join(incarnation.to_string());
-        let logs = Logs::capturing(&base);
-        let spec = wiring.render_command(&self.manifest, &incarnation, &command, logs.clone())?;
-        let command_line = std::iter::once(spec.program.display().to_string())
-            .chain(
-                spec.arguments
-                    .iter()
-                    .map(|word| word.to_string_lossy().into_owned()),
-            )
-            .collect::<Vec<_>>()
-            .join(" ");
-        let (outcome, code) = self.run_once(&incarnation, spec, wiring).await?;
-        let output = logs.captured();
-        let stderr = fs::read_to_string(&logs.stderr).unwrap_or_default();
-        let history = self.coordinator.history();
-        history.append(Event::Operator {
-            command: command_line.clone(),
-            code,
-            output: history.blob(&output).into(),
-        });
-        Ok(OperatorOutput {
-            command: command_line,
-            outcome,
-            output,
-            stderr,
-        })
-    }
-
-    /// Runs a command and waits for it to exit and for its connections to close. Returns the
-    /// outcome and the exit code.
-    async fn run_once(
-        &self,
-        incarnation: &Incarnation,
-        spec: ProcessSpec,
-        wiring: Wiring,
-    ) -> Result<(ExitOutcome, Option<i32>), RehearsalError> {
-        let driver = self.processes.driver();
-        self.coordinator
-            .processes()
-            .register(incarnation, &wiring.gate);
-        let settings = self
-            .dependencies
-            .container_settings(&ContainerSettings::default());
-        let started = match driver.placement().await {
-            Ok(placement) => placement
-                .start(spec, &settings)
-                .await
-                .map(|child| (child, placement)),
-            Err(error) => Err(error),
-        };
-        let (child, _placement) = match started {
-            Ok(started) => started,
-            Err(error) => {
-                self.coordinator.processes().unregister(incarnation);
-                return Err(ProcessError::from(error).into());
-            }
-        };
-        self.coordinator
-            .processes()
-            .record_started(incarnation, child.pid().as_raw());
-        let outcome = match tokio::time::timeout(COMMAND_TIMEOUT, child.exited()).await {
-            Ok(outcome) => outcome,
-            Err(_) => child.kill().await,
-        };
-        wiring.gate.close().await;
-        self.coordinator.outages().detach(incarnation);
-        let code = match outcome {
-            ExitOutcome::Code(code) => Some(code),
-            ExitOutcome::Signal(_) | ExitOutcome::Unknown => None,
-        };
-        self.coordinator.processes().record_exited(
-            incarnation,
-            code,
-            None,
-            Some(ExitCause::Requested),
-        );
-        wiring.drain().await;
-        self.coordinator.processes().record_drained(incarnation);
-        Ok((outcome, code))
+        let command = &self.manifest.operator[name].command;
+        let commands = self.client.commands();
+        commands.run(command, values, COMMAND_TIMEOUT).await
     }
 
     pub(super) async fn observe(

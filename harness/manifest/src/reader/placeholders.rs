@@ -81,6 +81,13 @@ impl Placeholders {
             .settings(names)
     }
 
+    pub(crate) fn for_submit_command(names: &DeclaredNames<'_>) -> Self {
+        Self::for_submit(names)
+            .with(&["root", "scratch"])
+            .dependencies(names, |_| true)
+            .processes(names)
+    }
+
     pub(crate) fn for_backlog(names: &DeclaredNames<'_>) -> Self {
         Self::default()
             .with(&["root", "scratch"])

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use indexmap::IndexMap;
 use rehearsal_core::ids::{DependencyName, RoleName, StageName};
 
+use super::command::{Command, CommandKeys, read_command};
 use super::processes::read_queue;
 use super::selector::{
     BindKeys, BindSelector, SelectorKeys, check_header, read_bind, read_list, read_selector,
@@ -35,14 +36,16 @@ pub enum Submit {
     Request(SubmitRequest),
     /// A message that the harness sends directly to a queue.
     Queue(SubmitToQueue),
+    /// A command that the harness runs once for each submission.
+    Command(SubmitCommand),
 }
 
 impl Submit {
-    /// Returns the process that receives the HTTP request, or `None` if messages are sent directly
-    /// to a queue.
+    /// Returns the process that receives submissions, if there is one.
     pub fn role(&self) -> Option<&RoleName> {
         match self {
             Self::Request(request) => Some(&request.role),
+            Self::Command(command) => command.role.as_ref(),
             Self::Queue(_) => None,
         }
     }
@@ -51,9 +54,28 @@ impl Submit {
     pub fn durable(&self) -> Option<&StageName> {
         match self {
             Self::Request(request) => request.durable.as_ref(),
-            Self::Queue(_) => None,
+            Self::Queue(_) | Self::Command(_) => None,
         }
     }
+
+    /// Returns the command that submits a message, if there is one.
+    pub fn command(&self) -> Option<&Command> {
+        match self {
+            Self::Command(submit) => Some(&submit.command),
+            Self::Request(_) | Self::Queue(_) => None,
+        }
+    }
+}
+
+/// A command that submits a message. Exit code 0 means that the system accepted the message.
+#[derive(Clone, Debug)]
+pub struct SubmitCommand {
+    pub command: Command,
+    /// The selector for the job ID in the command's standard output. If it is `None`,
+    /// `${message.key}` or `${message.uuid}` serves as the job ID.
+    pub job: Option<Selector>,
+    /// The first process whose address the command uses.
+    pub role: Option<RoleName>,
 }
 
 /// A submission that is sent directly to a queue. The system does not return a job ID in this case,
@@ -77,6 +99,8 @@ pub struct SubmitRequest {
     pub headers: BTreeMap<String, Template>,
     /// The JSON body. Its string values may contain placeholders.
     pub body: serde_json::Value,
+    /// The fields of a URL-encoded form, which is sent instead of `body`.
+    pub form: Option<Vec<(String, Template)>>,
     /// The selector for the job ID in a 2xx response. If it is `None`, any 2xx or 3xx response
     /// accepts the message, and `${message.key}` or `${message.uuid}` serves as the job ID.
     pub job: Option<Selector>,
@@ -185,9 +209,22 @@ keys! {
     SubmitKeys: "submit", "Message submission";
 
     /// The listening process to send the submit request to.
-    PROCESS("process") { shape: Text, default: Described("required without `queue`"), example: "api" }
+    PROCESS("process") { shape: Text, default: Unset, example: "api" }
     /// The queue to send the message to directly, as `dependency/queue`.
-    QUEUE("queue") { shape: Text, default: Described("required without `process`"), example: "queue/orders" }
+    QUEUE("queue") { shape: Text, default: Unset, example: "queue/orders" }
+    /// A command that submits one message, as a string or a list. Exit code 0 means that the system
+    /// accepted the message.
+    COMMAND(CommandKeys::COMMAND) {
+        shape: AnyOf(&[Text, List(&Scalar)]),
+        default: Unset,
+        example: r#"[python3, order.py, "${message.key}"]"#,
+    }
+    /// With `command`: environment variables to set. Values can contain placeholders.
+    ENVIRONMENT(CommandKeys::ENVIRONMENT) {
+        shape: Map(&Scalar),
+        default: Described("none"),
+        example: r#"{ SHOP: "${process.api.address}" }"#,
+    }
     /// With `process`: the HTTP method and path. The path can contain placeholders.
     REQUEST("request") {
         shape: Text,
@@ -206,8 +243,15 @@ keys! {
         default: Described("none; required with `queue`"),
         example: r#"{ item: "${message.name}" }"#,
     }
-    /// With `process`: selects the job ID in the response. Without it, any 2xx or 3xx response
-    /// accepts the message. See `selector`.
+    /// With `process`: the fields of a URL-encoded form to send instead of `body`. Values can
+    /// contain placeholders.
+    FORM("form") {
+        shape: Map(&Scalar),
+        default: Described("none"),
+        example: r#"{ item: "${message.name}" }"#,
+    }
+    /// Selects the job ID in the response, or with `body` in the standard output of `command`.
+    /// Without it, any 2xx or 3xx response accepts the message. See `selector`.
     JOB("job") {
         shape: Table(SelectorKeys::ALL),
         default: Described("the message's key is its job ID"),
@@ -220,18 +264,54 @@ keys! {
 
 fn read_submit<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Submit> {
     let table = Table::read(cx, node, SubmitKeys::ALL, "`messages.submit`")?;
-    if table.get(SubmitKeys::QUEUE).is_some() {
-        let (key, node) = table.exactly_one(cx, &[SubmitKeys::PROCESS, SubmitKeys::QUEUE])?;
-        let others = [
-            SubmitKeys::REQUEST,
-            SubmitKeys::HEADERS,
-            SubmitKeys::JOB,
-            SubmitKeys::DURABLE,
-        ];
-        table.reject(cx, &others, "a `submit` with `process`");
+    let ways = [SubmitKeys::PROCESS, SubmitKeys::QUEUE, SubmitKeys::COMMAND];
+    let (key, node) = table.exactly_one(cx, &ways)?;
+    if key != SubmitKeys::COMMAND {
+        table.reject(cx, &[SubmitKeys::ENVIRONMENT], "a `submit` with `command`");
+    }
+    if key == SubmitKeys::PROCESS {
+        return read_request(cx, &table).map(Submit::Request);
+    }
+    let request_keys = [
+        SubmitKeys::REQUEST,
+        SubmitKeys::HEADERS,
+        SubmitKeys::FORM,
+        SubmitKeys::DURABLE,
+    ];
+    table.reject(cx, &request_keys, "a `submit` with `process`");
+    if key == SubmitKeys::QUEUE {
+        table.reject(
+            cx,
+            &[SubmitKeys::JOB],
+            "a `submit` with `process` or `command`",
+        );
         return read_queue_submit(cx, &table, node, &table.key_path(key)).map(Submit::Queue);
     }
-    read_request(cx, &table).map(Submit::Request)
+    table.reject(
+        cx,
+        &[SubmitKeys::BODY],
+        "a `submit` with `process` or `queue`",
+    );
+    read_command_submit(cx, &table).map(Submit::Command)
+}
+
+fn read_command_submit<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<SubmitCommand> {
+    let placeholders = Placeholders::for_submit_command(&cx.names);
+    let command = read_command(cx, table, &placeholders);
+    let job = table.optional(cx, SubmitKeys::JOB, |cx, node| {
+        let key_path = table.key_path(SubmitKeys::JOB);
+        read_single_selector(cx, node, &key_path, SelectorTarget::Response).map(Some)
+    });
+    let command = command?;
+    let role = command
+        .placeholders()
+        .find_map(|name| name.strip_prefix("process.")?.split('.').next())
+        .map(RoleName::new);
+    Some(SubmitCommand {
+        command,
+        job: job?,
+        role,
+    })
 }
 
 /// Reads a `submit` that sends directly to a queue.
@@ -304,6 +384,10 @@ fn read_request<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<SubmitReq
         None => Some(None),
         Some(node) => read_stage_name(cx, node, &table.key_path(SubmitKeys::DURABLE)).map(Some),
     };
+    let form = table.optional(cx, SubmitKeys::FORM, |cx, node| {
+        table.exactly_one(cx, &[SubmitKeys::BODY, SubmitKeys::FORM])?;
+        read_form(cx, node, &table.key_path(SubmitKeys::FORM), &placeholders).map(Some)
+    });
     let (method, path) = request?;
     Some(SubmitRequest {
         role: role?,
@@ -311,9 +395,26 @@ fn read_request<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<SubmitReq
         path,
         headers: headers?,
         body: body?,
+        form: form?,
         job: job?,
         durable: durable?,
     })
+}
+
+fn read_form<'n>(
+    cx: &mut Context<'n>,
+    node: &'n Node,
+    title: &str,
+    placeholders: &Placeholders,
+) -> Option<Vec<(String, Template)>> {
+    let fields: Vec<_> = mapping(cx, node, title)?
+        .into_iter()
+        .map(|(name, _, value)| {
+            let value = template(cx, value, &child_path(title, name), placeholders)?;
+            Some((name.to_owned(), value))
+        })
+        .collect();
+    fields.into_iter().collect()
 }
 
 fn read_headers<'n>(

@@ -173,6 +173,14 @@ fn submission_error(
                  {role} accepts"
             ))
         }
+        RejectionCause::Command => StepError::harness_error(format!(
+            "cannot submit {message}: {reason}{}",
+            submit
+                .role()
+                .map(|role| rehearsal.output_tail(role))
+                .unwrap_or_default()
+        ))
+        .with_help("fix the command in `messages.submit`; it must succeed if no fault is injected"),
         RejectionCause::Manifest => StepError::invalid(format!(
             "{message} was accepted, but its job ID is unknown: {reason}"
         ))

@@ -1,0 +1,169 @@
+//! Runs operator commands and the `submit` command. Each command has its own proxies, so its calls
+//! appear in the history.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use rehearsal_checker::history::{Event, ExitCause};
+use rehearsal_core::driver::ContainerSettings;
+use rehearsal_core::ids::Incarnation;
+use rehearsal_manifest::{Command, OPERATOR};
+use rehearsal_process::{ExitOutcome, Logs, ProcessSpec};
+
+use super::coordinator::Coordinator;
+use super::dependencies::Dependencies;
+use super::error::RehearsalError;
+use super::process_error::ProcessError;
+use super::processes::Processes;
+use super::resources::Resources;
+use super::wiring::Wiring;
+
+/// The result of an operator command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OperatorOutput {
+    /// The full command line.
+    pub command: String,
+    pub outcome: ExitOutcome,
+    /// Standard output.
+    pub output: Vec<u8>,
+    /// Standard error.
+    pub stderr: String,
+}
+
+/// Runs commands under the role name `operator`.
+pub(super) struct Commands {
+    coordinator: Coordinator,
+    dependencies: Arc<Dependencies>,
+    processes: Processes,
+    directory: PathBuf,
+    started: AtomicU32,
+}
+
+impl Commands {
+    pub(super) fn new(resources: &Resources) -> Self {
+        Self {
+            coordinator: resources.coordinator.clone(),
+            dependencies: Arc::clone(&resources.dependencies),
+            processes: resources.processes.clone(),
+            directory: resources.directory.clone(),
+            started: AtomicU32::new(0),
+        }
+    }
+
+    /// Runs a command with additional placeholder `values`, and kills it after `timeout`.
+    pub(super) async fn run(
+        &self,
+        command: &Command,
+        values: Vec<(&str, String)>,
+        timeout: Duration,
+    ) -> Result<OperatorOutput, RehearsalError> {
+        let incarnation = Incarnation {
+            role: OPERATOR.into(),
+            instance: 1,
+            start: self.started.fetch_add(1, Ordering::Relaxed) + 1,
+        };
+        let listen_ip = self.processes.driver().host_address();
+        let mut wiring = Wiring::open(
+            &self.coordinator,
+            &self.dependencies,
+            &incarnation,
+            listen_ip,
+        )
+        .await?;
+        wiring.apply_overrides(self.processes.overrides(), &incarnation);
+        for (name, value) in values {
+            wiring.set(name, value);
+        }
+        let base = self
+            .directory
+            .join("processes")
+            .join(incarnation.to_string());
+        let logs = Logs::capturing(&base);
+        let spec = wiring.render_command(
+            self.coordinator.manifest(),
+            &incarnation,
+            command,
+            logs.clone(),
+        )?;
+        let command_line = std::iter::once(spec.program.display().to_string())
+            .chain(
+                spec.arguments
+                    .iter()
+                    .map(|word| word.to_string_lossy().into_owned()),
+            )
+            .collect::<Vec<_>>()
+            .join(" ");
+        let (outcome, code) = self.run_once(&incarnation, spec, wiring, timeout).await?;
+        let output = logs.captured();
+        let stderr = fs::read_to_string(&logs.stderr).unwrap_or_default();
+        let history = self.coordinator.history();
+        history.append(Event::Operator {
+            command: command_line.clone(),
+            code,
+            output: history.blob(&output).into(),
+        });
+        Ok(OperatorOutput {
+            command: command_line,
+            outcome,
+            output,
+            stderr,
+        })
+    }
+
+    /// Runs a command and waits for it to exit and for its connections to close. Returns the
+    /// outcome and the exit code.
+    async fn run_once(
+        &self,
+        incarnation: &Incarnation,
+        spec: ProcessSpec,
+        wiring: Wiring,
+        timeout: Duration,
+    ) -> Result<(ExitOutcome, Option<i32>), RehearsalError> {
+        let driver = self.processes.driver();
+        self.coordinator
+            .processes()
+            .register(incarnation, &wiring.gate);
+        let settings = self
+            .dependencies
+            .container_settings(&ContainerSettings::default());
+        let started = match driver.placement().await {
+            Ok(placement) => placement
+                .start(spec, &settings)
+                .await
+                .map(|child| (child, placement)),
+            Err(error) => Err(error),
+        };
+        let (child, _placement) = match started {
+            Ok(started) => started,
+            Err(error) => {
+                self.coordinator.processes().unregister(incarnation);
+                return Err(ProcessError::from(error).into());
+            }
+        };
+        self.coordinator
+            .processes()
+            .record_started(incarnation, child.pid().as_raw());
+        let outcome = match tokio::time::timeout(timeout, child.exited()).await {
+            Ok(outcome) => outcome,
+            Err(_) => child.kill().await,
+        };
+        wiring.gate.close().await;
+        self.coordinator.outages().detach(incarnation);
+        let code = match outcome {
+            ExitOutcome::Code(code) => Some(code),
+            ExitOutcome::Signal(_) | ExitOutcome::Unknown => None,
+        };
+        self.coordinator.processes().record_exited(
+            incarnation,
+            code,
+            None,
+            Some(ExitCause::Requested),
+        );
+        wiring.drain().await;
+        self.coordinator.processes().record_drained(incarnation);
+        Ok((outcome, code))
+    }
+}
