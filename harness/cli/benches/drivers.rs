@@ -89,6 +89,7 @@ async fn measure(root: &Path, driver: DriverKind) -> Result<[Vec<Duration>; 3], 
     let program = PathBuf::from(env!("CARGO_BIN_EXE_rehearse"));
     let options = EnvironmentOptions {
         built: false,
+        no_cache: false,
         driver: Some(driver),
         run: new_run_id(),
         directory: directory.path().to_owned(),

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use rehearsal_core::ids::DependencyName;
@@ -112,6 +113,60 @@ impl Servers {
             }
         }
         self.saved.get_or_init(|| saved);
+        Ok(())
+    }
+
+    /// Describes the data format of the server that holds the template databases.
+    ///
+    /// # Errors
+    /// Returns the reason why the server's data cannot be cached.
+    pub(crate) fn data_format(&self) -> Result<String, String> {
+        let mut formats = Vec::new();
+        for name in self.templates.iter().map(|it| it.dependency()) {
+            let format = self.providers[name].data_format(&*self.shared[name]);
+            let format = format.ok_or_else(|| format!("`{name}` is not embedded"))?;
+            formats.push(format!("{name}={format}"));
+        }
+        if formats.is_empty() {
+            return Err("the manifest has no database".to_owned());
+        }
+        Ok(formats.join(" "))
+    }
+
+    /// Returns the directory that [`Self::save_prepared`] wrote. All embedded databases are on the
+    /// same server, so it contains every template.
+    pub(crate) fn prepared_data(&self) -> Option<&Path> {
+        self.providers[self.templates.first()?.dependency()].prepared_data()
+    }
+
+    /// Replaces the server of the templates with one that has the [`Self::prepared_data`] of the
+    /// earlier `run`. Changes nothing on failure. Requires that [`Self::data_format`] succeeds.
+    pub(crate) async fn restore(&mut self, data: &Path, run: &str) -> Result<(), ProvideError> {
+        let names = self.templates.iter().map(|it| it.dependency().clone());
+        let names: Vec<DependencyName> = names.collect();
+        let context = self.server_context(&names[0], None);
+        let server = self.providers[&names[0]]
+            .start_with_data(&context, data)
+            .await?;
+        let templates = names
+            .iter()
+            .filter_map(|name| self.template(name, &*server));
+        let templates: Vec<_> = templates.collect();
+        for template in &templates {
+            if let Err(error) = template.adopt(run).await {
+                let _ = server.stop().await;
+                return Err(error);
+            }
+        }
+        let empty = Arc::clone(&self.shared[&names[0]]);
+        self.started.retain(|it| it.address() != empty.address());
+        self.started.push(Arc::clone(&server));
+        self.templates = templates;
+        for name in names {
+            self.shared.insert(name, Arc::clone(&server) as _);
+        }
+        // The run's final cleanup removes and reports any leftovers.
+        let _ = empty.stop().await;
         Ok(())
     }
 

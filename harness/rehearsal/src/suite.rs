@@ -21,6 +21,8 @@ const DRIVER_VARIABLE: &str = "REHEARSE_DRIVER";
 
 /// The environment variable that skips the build, for machines without a compiler.
 const NO_BUILD_VARIABLE: &str = "REHEARSE_NO_BUILD";
+/// The equivalent of `--no-cache` for Rust tests and `rehearse check`.
+const NO_CACHE_VARIABLE: &str = "REHEARSE_NO_CACHE";
 
 /// The host-specific settings that a suite needs.
 #[derive(Clone, Debug)]
@@ -133,6 +135,7 @@ impl Suite {
             seed: 0,
             directory,
             real_time: false,
+            no_cache: false,
             driver: None,
         };
         let environment = self.open(&run, DriverKind::PROCESSES, true, Arc::new(|_: &str| {}));
@@ -161,6 +164,7 @@ impl Suite {
         let options = EnvironmentOptions {
             driver: Some(driver),
             built: is_set(NO_BUILD_VARIABLE),
+            no_cache: run.no_cache || is_set(NO_CACHE_VARIABLE),
             run: run.id.clone(),
             directory: run.directory.clone(),
             state_root,

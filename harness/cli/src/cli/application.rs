@@ -7,7 +7,7 @@ use std::{env, io};
 use miette::Report;
 use rehearsal::internal::deprecation::load_manifest;
 use rehearsal::internal::suite::{Machine, Suite};
-use rehearsal_engine::rehearsal::EnvironmentError;
+use rehearsal_engine::rehearsal::{EnvironmentError, clean_cache};
 use rehearsal_gherkin::{Exit, Interrupt, StepError, new_run_id};
 use rehearsal_manifest::{Manifest, Provide};
 use rehearsal_postgres::provider as postgres;
@@ -162,6 +162,12 @@ impl Application for DefaultApplication {
                     Err(error) => problems.push(error.to_string()),
                 }
             }
+        }
+        match clean_cache(&self.machine.variables) {
+            Ok(removed) => removed.iter().for_each(|path| {
+                print(&format!("removed cached database {}", path.display()));
+            }),
+            Err(error) => problems.push(error.to_string()),
         }
         if problems.is_empty() {
             return Ok(());

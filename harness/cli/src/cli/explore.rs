@@ -162,6 +162,9 @@ fn run_tests(
 ) -> Result<Exploration, CommandError> {
     let interrupt = console.interrupt.clone();
     let exploration = with_environment(suite, info, &interrupt, |environment| {
+        if let Some(status) = environment.cache_status() {
+            console.print(&format!("{status}\n"));
+        }
         let mut on_progress = |progress: Progress<'_>| {
             console.print(&sql.format_text(&describe_progress(&progress)));
             if let Progress::Inspecting(inspection) = progress {

@@ -26,6 +26,9 @@ pub(super) struct SystemArguments {
     /// `driver`]
     #[arg(long, value_name = "DRIVER")]
     pub(super) driver: Option<DriverKind>,
+    /// Run the `prepare` commands without reading or writing their cache
+    #[arg(long)]
+    pub(super) no_cache: bool,
 }
 
 impl SystemArguments {
@@ -55,6 +58,7 @@ impl SystemArguments {
             seed,
             is_full_suite: false,
             real_time: false,
+            no_cache: self.no_cache,
             driver: self.driver.as_ref().map(ToString::to_string),
         }
     }
@@ -65,6 +69,7 @@ impl SystemArguments {
         if let Some(driver) = self.driver {
             args.extend(["--driver".to_owned(), driver.to_string()]);
         }
+        args.extend(self.no_cache.then(|| "--no-cache".to_owned()));
         args
     }
 }

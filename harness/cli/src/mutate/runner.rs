@@ -232,6 +232,8 @@ fn shell(line: &str) -> Command {
     Command {
         words: words.to_vec(),
         environment: BTreeMap::new(),
+        inputs: None,
+        line: None,
     }
 }
 

@@ -54,6 +54,7 @@ pub(crate) async fn open(
     let program = PathBuf::from(env!("CARGO_BIN_EXE_rehearse"));
     let options = EnvironmentOptions {
         built: false,
+        no_cache: false,
         driver,
         run: RunId::new(run),
         directory: directory.join("reports"),

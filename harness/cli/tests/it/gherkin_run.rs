@@ -40,6 +40,7 @@ fn run_with(
         seed: 1,
         directory: Path::new("reports/run").to_owned(),
         real_time: false,
+        no_cache: false,
         driver: None,
     });
     let options = RunOptions::new(NonZeroUsize::new(4), project.limits());

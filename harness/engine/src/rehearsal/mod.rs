@@ -88,7 +88,7 @@ pub use coordinator::{AnsweredCall, ExpireError, Hit, RecordedCall, SurveyedCall
 pub use correlation::search;
 pub use dependencies::DependencyError;
 pub use durable::{DurableState, Row, Write};
-pub use environment::{Environment, EnvironmentError, EnvironmentOptions};
+pub use environment::{Environment, EnvironmentError, EnvironmentOptions, clean_cache};
 
 pub use not_idle::{Blame, ExplainedReason, IdleError, NotIdle, ProgressStatus, Reason};
 pub use observer::RejectionCause;

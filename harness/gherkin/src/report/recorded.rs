@@ -139,6 +139,7 @@ impl RecordedResults {
             seed: summary.seed,
             directory: directory.to_owned(),
             real_time: false,
+            no_cache: false,
             driver: None,
         };
         let result = RunResult {

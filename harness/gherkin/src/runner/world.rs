@@ -73,6 +73,8 @@ pub struct RunInfo {
     /// Whether to wait for the system's timeouts to expire in real time. By default, the harness
     /// makes them expire early.
     pub real_time: bool,
+    /// Whether to prepare the system without using the results of earlier runs.
+    pub no_cache: bool,
     /// Whether all scenarios were selected.
     pub is_full_suite: bool,
     /// The name of the driver to use instead of the manifest's `driver`, if any.

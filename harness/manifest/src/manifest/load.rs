@@ -18,7 +18,7 @@ use crate::reader::table::Table;
 use crate::reader::value::{choice, text, wrong_type};
 use crate::sections::attempts::{AttemptsKeys, read_attempts};
 use crate::sections::background::{BackgroundKeys, read_background};
-use crate::sections::command::{COMMAND_LIST, Command, CommandKeys, read_commands};
+use crate::sections::command::{COMMAND_LIST, Command, CommandKeys, PREPARE, read_commands};
 use crate::sections::consumption::{ConsumptionKeys, read_consumption};
 use crate::sections::dependencies::{DependencyKeys, read_dependencies};
 use crate::sections::explore::{ExploreKeys, read_explore};
@@ -194,7 +194,7 @@ pub(super) fn read_manifest<'n>(
     let build = table.optional(cx, RootKeys::BUILD, read_build);
     let prepare = table.optional(cx, RootKeys::PREPARE, |cx, node| {
         let placeholders = Placeholders::for_prepare(&cx.names);
-        read_commands(cx, node, "`prepare`", &placeholders)
+        read_commands(cx, node, PREPARE, &placeholders)
     });
     let dependencies = table.required(cx, RootKeys::DEPENDENCIES, read_dependencies);
     let processes = table.required(cx, RootKeys::PROCESSES, read_processes);

@@ -8,7 +8,7 @@ use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
 use crate::reader::tls::check_variable;
-use crate::reader::value::{child_path, item_path, list, mapping, template, wrong_type};
+use crate::reader::value::{child_path, item_path, list, mapping, template, text, wrong_type};
 use crate::values::command_line::{CommandLineError, split_command_line};
 use crate::values::template::{Lookup, Template, TemplatePart, UnknownPlaceholder, render_table};
 use crate::yaml::node::{Node, Value};
@@ -21,6 +21,10 @@ pub struct Command {
     pub words: Vec<Template>,
     /// Variables to set, in addition to the few that are inherited from the harness.
     pub environment: BTreeMap<String, Template>,
+    /// The files, directories and globs that a `prepare` command reads, if it declares them.
+    pub inputs: Option<Vec<String>>,
+    /// The line on which the manifest defines the command.
+    pub line: Option<usize>,
 }
 
 impl Command {
@@ -69,10 +73,17 @@ keys! {
         default: Described("none"),
         example: "{ POLL_INTERVAL: 20ms }",
     }
+    /// Under `prepare`: the files, directories and globs that determine the command's result,
+    /// relative to the manifest. If every command has `inputs`, the databases are cached.
+    INPUTS("inputs") {
+        shape: List(&Text),
+        default: Described("no caching"),
+        example: "[migrations, requirements.txt]",
+    }
 }
 
 /// Reads a list of commands. Each is a string, a list of words, or a mapping with `command` and
-/// `environment`.
+/// `environment`. Only the list with the title [`PREPARE`] can have `inputs`.
 pub(crate) fn read_commands<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
@@ -80,6 +91,7 @@ pub(crate) fn read_commands<'n>(
     placeholders: &Placeholders,
 ) -> Option<Vec<Command>> {
     let items = list(cx, node, title)?;
+    let is_prepare = title == PREPARE;
     let commands: Vec<_> = items
         .iter()
         .enumerate()
@@ -87,17 +99,44 @@ pub(crate) fn read_commands<'n>(
             let title = item_path(title, index);
             if matches!(item.value, Value::Table(_)) {
                 let table = Table::read(cx, item, CommandKeys::ALL, title)?;
-                read_command(cx, &table, placeholders)
+                if !is_prepare {
+                    reject_inputs(cx, &table);
+                }
+                let inputs = table.optional(cx, CommandKeys::INPUTS, |cx, node| {
+                    read_inputs(cx, node, &table.key_path(CommandKeys::INPUTS)).map(Some)
+                });
+                let command = read_command(cx, &table, placeholders)?;
+                Some(Command {
+                    inputs: inputs?,
+                    ..command
+                })
             } else {
                 let words = read_words(cx, item, &title, placeholders)?;
                 Some(Command {
                     words,
                     environment: BTreeMap::new(),
+                    inputs: None,
+                    line: Some(cx.source.locate(item.span).line),
                 })
             }
         })
         .collect();
     commands.into_iter().collect()
+}
+
+/// The title of the `prepare` commands in error messages.
+pub(crate) const PREPARE: &str = "`prepare`";
+
+pub(crate) fn reject_inputs<'n>(cx: &mut Context<'n>, table: &Table<'n>) {
+    table.reject(cx, &[CommandKeys::INPUTS], "a `prepare` command");
+}
+
+fn read_inputs<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Option<Vec<String>> {
+    let inputs: Vec<_> = list(cx, node, key_path)?
+        .iter()
+        .map(|item| text(cx, item, key_path).map(str::to_owned))
+        .collect();
+    inputs.into_iter().collect()
 }
 
 /// Reads the `command` and `environment` keys of a mapping.
@@ -124,9 +163,12 @@ pub(crate) fn read_command<'n>(
             placeholders,
         ),
     };
+    let (words, node) = words?;
     Some(Command {
-        words: words?.0,
+        words,
         environment: environment?,
+        inputs: None,
+        line: Some(cx.source.locate(node.span).line),
     })
 }
 

@@ -4,7 +4,7 @@
 use indexmap::IndexMap;
 use rehearsal_core::ids::RoleName;
 
-use super::command::{Command, CommandKeys, read_command};
+use super::command::{Command, CommandKeys, read_command, reject_inputs};
 use super::totals::{QueryKeys, SqlQuery, read_query};
 use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
@@ -66,6 +66,7 @@ pub(crate) fn read_operator<'n>(
         .into_iter()
         .map(|(name, node)| {
             let table = Table::read(cx, node, CommandKeys::ALL, child_path("`operator`", name))?;
+            reject_inputs(cx, &table);
             let command = read_command(cx, &table, &placeholders)?;
             Some((name.to_owned(), OperatorCommand { command }))
         })

@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
@@ -23,7 +23,7 @@ use super::database::Database;
 use super::search::Search;
 use super::server::{PostgresServer, ServerOptions};
 use super::state::Baseline;
-use super::template::USER;
+use super::template::{self, USER};
 use super::template_database::TemplateDatabase;
 
 /// Settings for a disposable server in a container. They override the image's configuration, turn
@@ -66,6 +66,21 @@ impl PgProvider {
     }
 }
 
+async fn start(
+    context: &ServerContext<'_>,
+    saved: Option<&Path>,
+) -> Result<Arc<dyn ManagedServer>, ProvideError> {
+    (context.progress)("starting PostgreSQL");
+    let search = Search::from_variables(context.resources.registry.environment());
+    let options = ServerOptions {
+        saved: saved.map(Path::to_owned),
+        ..ServerOptions::new(search, context.log_path("postgres"))
+    };
+    let progress = Arc::clone(&context.progress);
+    let server = PostgresServer::start(options, &context.resources.registry, progress).await?;
+    Ok(Arc::new(server))
+}
+
 impl Provider for PgProvider {
     fn is_shared(&self, provide: &Provide) -> bool {
         matches!(provide, Provide::Embedded | Provide::Container { .. })
@@ -75,18 +90,24 @@ impl Provider for PgProvider {
         &'a self,
         context: &'a ServerContext<'a>,
     ) -> BoxFuture<'a, Result<Arc<dyn ManagedServer>, ProvideError>> {
-        Box::pin(async {
-            (context.progress)("starting PostgreSQL");
-            let search = Search::from_variables(context.resources.registry.environment());
-            let options = ServerOptions {
-                saved: self.prepared.get().cloned(),
-                ..ServerOptions::new(search, context.log_path("postgres"))
-            };
-            let progress = Arc::clone(&context.progress);
-            let server =
-                PostgresServer::start(options, &context.resources.registry, progress).await?;
-            Ok(Arc::new(server) as _)
-        })
+        Box::pin(start(context, self.prepared_data()))
+    }
+
+    fn start_with_data<'a>(
+        &'a self,
+        context: &'a ServerContext<'a>,
+        data: &'a Path,
+    ) -> BoxFuture<'a, Result<Arc<dyn ManagedServer>, ProvideError>> {
+        Box::pin(start(context, Some(data)))
+    }
+
+    fn prepared_data(&self) -> Option<&Path> {
+        self.prepared.get().map(PathBuf::as_path)
+    }
+
+    fn data_format(&self, server: &dyn Server) -> Option<String> {
+        let server = (server as &dyn Any).downcast_ref::<PostgresServer>()?;
+        Some(template::name(server.installation(), None))
     }
 
     fn container_spec(&self, _: &ServerContext<'_>, password: &str) -> ContainerSpec {

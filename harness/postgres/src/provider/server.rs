@@ -116,6 +116,8 @@ impl PostgresServer {
         };
         drop(template);
         let password = read_password(&data_dir.path)?;
+        // Saved data keeps its password, because `prepare` may have given it to other roles.
+        redactor().add_password(&password);
         let program = installation.postgres();
         registry.register(&Leftover::Server {
             name: NAME.to_owned(),

@@ -168,7 +168,7 @@ fn root_path(base: &Path) -> PathBuf {
     base.join(format!("rehearse-templates-{}", Uid::effective()))
 }
 
-fn name(installation: &Installation, account: Option<Account>) -> String {
+pub(super) fn name(installation: &Installation, account: Option<Account>) -> String {
     let mut hasher = DefaultHasher::new();
     // Include the installation's path, because two builds of the same version may have incompatible
     // data formats.

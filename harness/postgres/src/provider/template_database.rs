@@ -50,11 +50,7 @@ impl TemplateDatabase {
             user: login.user.unwrap_or_else(|| "postgres".to_owned()),
             password: login.password.unwrap_or_default(),
             admin_database: login.path.unwrap_or_else(|| "postgres".to_owned()),
-            name: format!(
-                "{}-template-{}",
-                context.resources.registry.run(),
-                context.name
-            ),
+            name: template_name(context.resources.registry.run().as_str(), context.name),
             in_container: matches!(context.provide(), Provide::Container { .. }),
         }
     }
@@ -159,6 +155,13 @@ impl DatabaseTemplate for TemplateDatabase {
         })
     }
 
+    fn adopt<'a>(&'a self, run: &'a str) -> BoxFuture<'a, Result<(), ProvideError>> {
+        let earlier = quote_identifier(&template_name(run, &self.dependency));
+        let own = quote_identifier(&self.name);
+        let statement = format!("ALTER DATABASE {earlier} RENAME TO {own}");
+        Box::pin(self.execute_admin("rename the cached database", statement))
+    }
+
     fn remove(&self) -> BoxFuture<'_, Result<(), ProvideError>> {
         Box::pin(async {
             let statement = format!("DROP DATABASE IF EXISTS {}", quote_identifier(&self.name));
@@ -173,6 +176,10 @@ impl DatabaseTemplate for TemplateDatabase {
     ) -> BoxFuture<'a, Result<Vec<(usize, QueryError)>, ProvideError>> {
         Box::pin(rejected_queries(manifest, self))
     }
+}
+
+fn template_name(run: &str, dependency: &DependencyName) -> String {
+    format!("{run}-template-{dependency}")
 }
 
 /// Connects with a timeout, because a server that is not PostgreSQL may never respond.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -54,6 +54,26 @@ pub trait Provider: Send + Sync {
         _server: &'a dyn Server,
     ) -> BoxFuture<'a, Result<bool, ProvideError>> {
         Box::pin(async { Ok(false) })
+    }
+
+    /// Returns the directory that [`Self::save_prepared`] wrote.
+    fn prepared_data(&self) -> Option<&Path> {
+        None
+    }
+
+    /// Returns a text that is equal for two servers if one can use the other's data. Returns `None`
+    /// if the data of `server` cannot be copied.
+    fn data_format(&self, _server: &dyn Server) -> Option<String> {
+        None
+    }
+
+    /// Starts an embedded server with a copy of the [`Self::prepared_data`] of an earlier run.
+    fn start_with_data<'a>(
+        &'a self,
+        context: &'a ServerContext<'a>,
+        _data: &'a Path,
+    ) -> BoxFuture<'a, Result<Arc<dyn ManagedServer>, ProvideError>> {
+        Box::pin(async { Err(context.error("this protocol cannot restore data")) })
     }
 
     /// Creates a rehearsal's resources on a server. On failure, removes any resources that it has
@@ -118,6 +138,9 @@ pub trait DatabaseTemplate: Send + Sync {
 
     /// Creates the empty database.
     fn create(&self) -> BoxFuture<'_, Result<(), ProvideError>>;
+
+    /// Takes over the template that the earlier `run` created on this server.
+    fn adopt<'a>(&'a self, run: &'a str) -> BoxFuture<'a, Result<(), ProvideError>>;
 
     fn remove(&self) -> BoxFuture<'_, Result<(), ProvideError>>;
 

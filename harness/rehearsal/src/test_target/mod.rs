@@ -228,6 +228,7 @@ pub(crate) fn new_run(target: &Target, system: String, is_complete: bool) -> Arc
         is_full_suite: is_complete,
         seed: target.seed,
         real_time: false,
+        no_cache: false,
         driver: None,
     })
 }

@@ -31,7 +31,8 @@ pub(super) async fn run_command(
     log: PathBuf,
     registry: &Registry,
 ) -> Result<(), EnvironmentError> {
-    let manifest_path = manifest.path.display().to_string();
+    let line = command.line.map(|line| format!(":{line}"));
+    let manifest_path = format!("{}{}", manifest.path.display(), line.unwrap_or_default());
     let rendered = command
         .render(&|name: &str| values.get(name).cloned())
         .map_err(|source| EnvironmentError::Placeholder {

@@ -27,7 +27,8 @@ pub enum EnvironmentError {
     /// A `build` or `prepare` command failed.
     #[error(
         "the `{section}` command `{command}` in {manifest} {outcome}\n{output}\nsee {log} for \
-         the full output"
+         the full output; fix the command, and set every variable that it needs under its \
+         `environment`"
     )]
     CommandFailed {
         section: &'static str,

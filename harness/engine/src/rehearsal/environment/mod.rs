@@ -3,6 +3,7 @@
 //! The servers keep running between rehearsals. Each rehearsal only needs a new database and new
 //! queues on those servers, which takes milliseconds.
 
+mod cache;
 mod command;
 mod error;
 
@@ -12,6 +13,8 @@ use std::sync::atomic::Ordering;
 use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use self::cache::Cache;
+pub use self::cache::clean_cache;
 use self::command::{display_command, run_command};
 pub use self::error::EnvironmentError;
 use super::dependencies::Dependencies;
@@ -61,6 +64,8 @@ pub struct EnvironmentOptions {
     pub driver: Option<DriverKind>,
     /// Whether to skip the `build` commands because the system is already built.
     pub built: bool,
+    /// Whether to run the `prepare` commands without reading or writing their cache.
+    pub no_cache: bool,
 }
 
 /// The resources that all rehearsals of a run share.
@@ -71,6 +76,8 @@ pub struct Environment {
     driver: Arc<dyn Driver>,
     versions: BTreeMap<String, String>,
     rehearsals: AtomicU32,
+    /// The progress line that says whether the `prepare` cache was used.
+    preparation: Option<String>,
     /// Whether a message was submitted in any rehearsal.
     submitted: AtomicBool,
     /// The stages that any rehearsal has reached.
@@ -138,34 +145,79 @@ impl Environment {
             }
         };
         versions.extend(servers.versions());
-        let environment = Self {
+        let mut environment = Self {
             manifest,
             guard: Mutex::new(Some(guard)),
             servers,
             driver,
             versions,
             rehearsals: AtomicU32::new(0),
+            preparation: None,
             submitted: AtomicBool::new(false),
             reached: Mutex::default(),
             inferred: Mutex::default(),
         };
-        if let Err(error) = environment.initialize(&report).await {
+        if let Err(error) = environment.initialize(options.no_cache, &report).await {
             environment.close().await;
             return Err(error);
         }
         Ok(environment)
     }
 
-    async fn initialize(&self, report: &ProgressFn) -> Result<(), EnvironmentError> {
+    async fn initialize(
+        &mut self,
+        no_cache: bool,
+        report: &ProgressFn,
+    ) -> Result<(), EnvironmentError> {
         let encryption = &self.servers.encryption;
         let created = encryption.create_authority(self.driver.host_address(), self.registry());
         created.map_err(ProvideError::TlsSetup)?;
-        if !self.manifest.prepare.is_empty() {
-            report("preparing the database");
-            self.prepare(None, "prepare.log").await?;
-            self.servers.save_prepared().await?;
+        if self.manifest.prepare.is_empty() {
+            return Ok(());
+        }
+        let (values, relays) = self.prepare_values(None).await?;
+        futures::future::join_all(relays.iter().map(Proxy::close)).await;
+        let cache = if no_cache {
+            Err("--no-cache".to_owned())
+        } else {
+            let format = self.servers.data_format();
+            format.and_then(|it| Cache::open(&self.manifest, self.registry(), &it, &values))
+        };
+        let restored = match &cache {
+            Ok(cache) => self.restore(cache).await,
+            Err(reason) => Err(format!("not cached: {reason}")),
+        };
+        report(self.preparation.insert(match &restored {
+            Ok(()) => "using the cached database (--no-cache prepares it again)".to_owned(),
+            Err(reason) => format!("preparing the database ({reason})"),
+        }));
+        if restored.is_ok() {
+            return Ok(self.servers.save_prepared().await?);
+        }
+        self.prepare(None, "prepare.log").await?;
+        self.servers.save_prepared().await?;
+        if let (Ok(cache), Some(data)) = (cache, self.servers.prepared_data())
+            && let Err(error) = cache.store(data, self.registry().run())
+        {
+            report(&format!("cannot cache the database: {error}"));
         }
         Ok(())
+    }
+
+    /// Restores the prepared databases, or returns the reason why the cache cannot supply them.
+    async fn restore(&mut self, cache: &Cache) -> Result<(), String> {
+        let restored = match cache.find() {
+            Ok(None) => return Err("no cache entry for these commands and inputs".to_owned()),
+            Ok(Some((data, run))) => {
+                let restored = self.servers.restore(&data, &run).await;
+                restored.map_err(|error| error.to_string())
+            }
+            Err(error) => Err(error.to_string()),
+        };
+        restored.map_err(|reason| {
+            cache.discard();
+            format!("the cache entry is unusable: {reason}")
+        })
     }
 
     /// Validates the manifest's queries against the databases that the `prepare` commands have set
@@ -191,13 +243,11 @@ impl Environment {
         Err(EnvironmentError::Queries(Box::new(error)))
     }
 
-    /// Runs the `prepare` commands against the template databases. `replacement` overrides the
-    /// shared template of its dependency.
-    async fn prepare(
+    /// Returns the placeholder values for the `prepare` commands, and the relays that they point to.
+    async fn prepare_values(
         &self,
         replacement: Option<&dyn DatabaseTemplate>,
-        log: &str,
-    ) -> Result<(), EnvironmentError> {
+    ) -> Result<(BTreeMap<String, String>, Vec<Proxy>), EnvironmentError> {
         let mut values = BTreeMap::from([("root".to_owned(), self.manifest.root_for_commands())]);
         let mut relays = Vec::new();
         let encryption = &self.servers.encryption;
@@ -218,6 +268,18 @@ impl Environment {
             );
             relays.extend(relay);
         }
+        Ok((values, relays))
+    }
+
+    /// Runs the `prepare` commands against the template databases. `replacement` overrides the
+    /// shared template of its dependency.
+    async fn prepare(
+        &self,
+        replacement: Option<&dyn DatabaseTemplate>,
+        log: &str,
+    ) -> Result<(), EnvironmentError> {
+        let (values, relays) = self.prepare_values(replacement).await?;
+        let encryption = &self.servers.encryption;
         for command in &self.manifest.prepare {
             let log = self.servers.context.logs.join(log);
             run_command(
@@ -247,6 +309,12 @@ impl Environment {
     /// Returns the versions of the harness and its servers, for the history header.
     pub fn versions(&self) -> &BTreeMap<String, String> {
         &self.versions
+    }
+
+    /// Says whether the `prepare` cache was used, if the manifest asks for caching.
+    pub fn cache_status(&self) -> Option<&str> {
+        let has_inputs = self.manifest.prepare.iter().any(|it| it.inputs.is_some());
+        self.preparation.as_deref().filter(|_| has_inputs)
     }
 
     /// Returns the driver that runs the processes.

@@ -19,6 +19,7 @@ fn large_run(directory: &Path) -> (RunInfo, RunResult) {
         seed: 1,
         directory: directory.to_owned(),
         real_time: false,
+        no_cache: false,
         is_full_suite: false,
         driver: None,
     };

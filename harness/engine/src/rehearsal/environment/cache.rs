@@ -1,0 +1,366 @@
+//! Keeps the result of the `prepare` commands between runs.
+//!
+//! An entry is a copy of the database server's data directory, so it includes roles and passwords.
+//! The entry's name is a digest of everything that the commands are known to depend on.
+//!
+//! An entry is written under a temporary name and then renamed. Runs hold a shared lock while they
+//! read or write entries, and eviction needs the exclusive lock.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use rehearsal_core::ids::{DependencyName, RunId};
+use rehearsal_core::private_dir::PrivateDir;
+use rehearsal_core::state::digest;
+use rehearsal_core::text::hex;
+use rehearsal_manifest::{Command, Manifest};
+use rehearsal_process::{Registry, Variables, is_allowed};
+use sha2::{Digest as _, Sha256};
+
+use super::command::display_command;
+
+const MAX_ENTRIES: usize = 8;
+/// Limits how old the timestamps in seeded rows can become.
+const MAX_AGE: Duration = Duration::from_hours(7 * 24);
+/// Directories that change although the inputs next to them do not.
+const IGNORED: [&str; 2] = [".git", "__pycache__"];
+
+const LOCK: &str = "lock";
+const DATA: &str = "data";
+/// The file in an entry that holds the ID of the run that wrote it, and the digest of its data.
+const RECORD: &str = "record";
+
+/// The cache entry for one manifest's `prepare` commands. The entry may not exist yet.
+pub(super) struct Cache {
+    entry: PathBuf,
+    inputs: Inputs,
+    inputs_digest: String,
+    lock: File,
+}
+
+impl Cache {
+    /// `format` describes the server, and `values` has the values of the commands' placeholders.
+    ///
+    /// # Errors
+    /// Returns the reason why the commands cannot be cached.
+    pub(super) fn open(
+        manifest: &Manifest,
+        registry: &Registry,
+        format: &str,
+        values: &BTreeMap<String, String>,
+    ) -> Result<Self, String> {
+        let inputs = Inputs::new(manifest)?;
+        let variables = registry.environment();
+        let directory = directory(variables).ok_or("neither XDG_CACHE_HOME nor HOME is set")?;
+        PrivateDir::create(&directory).map_err(|error| error.to_string())?;
+        let open = || {
+            let inputs_digest = inputs.digest()?;
+            let inherited = variables.iter();
+            let inherited = inherited.filter(|(name, _)| is_allowed(name) && *name != "TERM");
+            let commands = manifest.build.iter().chain(&manifest.prepare);
+            let commands = commands.map(|command| describe(manifest, command, values));
+            let key = (
+                (env!("CARGO_PKG_VERSION"), format, &inputs.root),
+                inherited.collect::<Vec<_>>(),
+                commands.collect::<Vec<_>>(),
+                &inputs_digest,
+            );
+            let name = hex(&Sha256::digest(format!("{key:?}")));
+            let lock = File::create(directory.join(LOCK))?;
+            remove_entries(&directory, MAX_ENTRIES)?;
+            lock.lock_shared()?;
+            io::Result::Ok((directory.join(name), inputs_digest, lock))
+        };
+        let (entry, inputs_digest, lock) = open().map_err(|error| error.to_string())?;
+        Ok(Self {
+            entry,
+            inputs,
+            inputs_digest,
+            lock,
+        })
+    }
+
+    /// Returns the entry's data directory and the ID of the run that wrote it.
+    pub(super) fn find(&self) -> io::Result<Option<(PathBuf, String)>> {
+        if !self.entry.exists() {
+            return Ok(None);
+        }
+        if age(&self.entry) > MAX_AGE {
+            return Err(io::Error::other("it has expired"));
+        }
+        let data = self.entry.join(DATA);
+        let record = fs::read_to_string(self.entry.join(RECORD))?;
+        match record.split_once(' ') {
+            Some((run, expected)) if expected == tree_digest(&data)? => {
+                Ok(Some((data, run.to_owned())))
+            }
+            _ => Err(io::Error::other("its files are damaged")),
+        }
+    }
+
+    /// Removes an unusable entry. If that fails, the next run also finds the entry unusable.
+    pub(super) fn discard(&self) {
+        let _ = fs::remove_dir_all(&self.entry);
+    }
+
+    /// Creates the entry from the `data` that `run` has prepared, and evicts old entries.
+    pub(super) fn store(self, data: &Path, run: &RunId) -> io::Result<()> {
+        if self.inputs.digest()? != self.inputs_digest {
+            return Err(io::Error::other("its `inputs` changed during `prepare`"));
+        }
+        let unfinished = self.entry.with_extension(run.as_str());
+        let write = || {
+            copy_tree(data, &unfinished.join(DATA))?;
+            let record = format!("{run} {}", tree_digest(data)?);
+            fs::write(unfinished.join(RECORD), record)?;
+            fs::rename(&unfinished, &self.entry)
+        };
+        if let Err(error) = write() {
+            let _ = fs::remove_dir_all(&unfinished);
+            // A concurrent run may have stored the same entry first.
+            if !self.entry.exists() {
+                return Err(error);
+            }
+        }
+        self.lock.unlock()?;
+        let directory = self.entry.parent().expect("an entry is in the cache");
+        remove_entries(directory, MAX_ENTRIES).map(drop)
+    }
+}
+
+/// Removes all cached databases, unless a run is using the cache. Returns the removed paths.
+pub fn clean_cache(variables: &Variables) -> io::Result<Vec<PathBuf>> {
+    let opened = directory(variables).map(|path| PrivateDir::open(&path));
+    match opened.transpose().map_err(io::Error::other)?.flatten() {
+        Some(directory) => remove_entries(directory.path(), 0),
+        None => Ok(Vec::new()),
+    }
+}
+
+fn directory(variables: &Variables) -> Option<PathBuf> {
+    let get = |name| {
+        let path = variables.get(OsStr::new(name)).map(PathBuf::from);
+        path.filter(|path| path.is_absolute())
+    };
+    let base = get("XDG_CACHE_HOME").or_else(|| Some(get("HOME")?.join(".cache")))?;
+    Some(base.join("rehearse").join("prepared"))
+}
+
+/// Removes unfinished and expired entries, and all but the `keep` newest. Does nothing while a run
+/// is using the cache.
+fn remove_entries(directory: &Path, keep: usize) -> io::Result<Vec<PathBuf>> {
+    let lock = File::create(directory.join(LOCK))?;
+    if lock.try_lock().is_err() {
+        return Ok(Vec::new());
+    }
+    let mut entries = children(directory)?;
+    entries.retain(|path| path.is_dir());
+    entries.sort_by_cached_key(|path| age(path));
+    let (mut kept, mut removed) = (0, Vec::new());
+    for path in entries {
+        if kept < keep && path.extension().is_none() && age(&path) <= MAX_AGE {
+            kept += 1;
+        } else {
+            fs::remove_dir_all(&path)?;
+            removed.push(path);
+        }
+    }
+    Ok(removed)
+}
+
+fn age(entry: &Path) -> Duration {
+    let written = fs::metadata(entry).and_then(|it| it.modified());
+    written.map_or(Duration::MAX, |it| it.elapsed().unwrap_or_default())
+}
+
+/// Renders a command. The placeholders of databases are left as they are, because their values
+/// differ in every run.
+fn describe(manifest: &Manifest, command: &Command, values: &BTreeMap<String, String>) -> String {
+    let rendered = command.render(&|name: &str| {
+        let owner = DependencyName::new(name.split('.').next()?);
+        let is_stable = name != "root" && !manifest.protocol_of(&owner).is_database();
+        let value = values.get(name).filter(|_| is_stable);
+        Some(format!("${{{name}={value:?}}}"))
+    });
+    format!("{rendered:?}")
+}
+
+/// The files that the `prepare` commands read.
+struct Inputs {
+    root: PathBuf,
+    patterns: Vec<String>,
+    /// The words of the commands. A word that names a file, such as a script, is an input too.
+    words: Vec<String>,
+}
+
+impl Inputs {
+    fn new(manifest: &Manifest) -> Result<Self, String> {
+        let root = Path::new(".").join(&manifest.root).canonicalize();
+        let root = root.map_err(|error| error.to_string())?;
+        let (mut patterns, mut words) = (Vec::new(), Vec::new());
+        for command in &manifest.prepare {
+            let missing = || format!("`{}` has no `inputs`", display_command(command));
+            patterns.extend(command.inputs.clone().ok_or_else(missing)?);
+            let lookup = |name: &str| (name == "root").then(|| ".".to_owned());
+            words.extend(command.words.iter().flat_map(|word| word.render(&lookup)));
+        }
+        Ok(Self {
+            root,
+            patterns,
+            words,
+        })
+    }
+
+    fn digest(&self) -> io::Result<String> {
+        let files = self.words.iter().map(|word| self.root.join(word));
+        let mut paths: BTreeSet<PathBuf> = files.filter(|path| path.is_file()).collect();
+        let root = PathBuf::from(glob::Pattern::escape(&self.root.to_string_lossy()));
+        for pattern in &self.patterns {
+            let invalid = |reason: &dyn std::fmt::Display| {
+                io::Error::other(format!("the input `{pattern}` {reason}"))
+            };
+            // A path such as `app/[id].sql` is not meant as a glob if it exists.
+            if self.root.join(pattern).exists() {
+                paths.insert(self.root.join(pattern));
+                continue;
+            }
+            // A final `**` matches only directories, which would leave out the files next to them.
+            let files = if pattern.ends_with("**") { "/*" } else { "" };
+            let full = root.join(format!("{pattern}{files}"));
+            let matches = glob::glob(&full.to_string_lossy());
+            let matches =
+                matches.map_err(|error| invalid(&format!("is invalid: {}", error.msg)))?;
+            let matches = matches.collect::<Result<Vec<_>, _>>();
+            let matches = matches.map_err(io::Error::other)?;
+            if matches.is_empty() {
+                return Err(invalid(&"matches no file"));
+            }
+            paths.extend(matches);
+        }
+        let (mut listing, mut visited) = (Vec::new(), BTreeSet::new());
+        for path in paths {
+            let below_root = path.strip_prefix(&self.root).unwrap_or(&path);
+            if !below_root.iter().any(is_ignored) {
+                list(&path, &path, &mut visited, &mut listing)?;
+            }
+        }
+        digest(format!("{listing:?}").as_bytes())
+    }
+}
+
+fn is_ignored(name: &OsStr) -> bool {
+    IGNORED.iter().any(|ignored| name == *ignored)
+}
+
+fn tree_digest(path: &Path) -> io::Result<String> {
+    let mut listing = Vec::new();
+    list(path, Path::new(""), &mut BTreeSet::new(), &mut listing)?;
+    digest(format!("{listing:?}").as_bytes())
+}
+
+/// Adds `name` and the digest of the file at `path` to `listing`. Follows symbolic links, and lists
+/// the contents of each directory once.
+fn list(
+    path: &Path,
+    name: &Path,
+    visited: &mut BTreeSet<PathBuf>,
+    listing: &mut Vec<(PathBuf, String)>,
+) -> io::Result<()> {
+    let unreadable = |error| io::Error::other(format!("cannot read {}: {error}", path.display()));
+    let content = if path.is_file() {
+        File::open(path).and_then(digest).map_err(unreadable)?
+    } else {
+        let target = fs::read_link(path).unwrap_or_default();
+        target.to_string_lossy().into_owned()
+    };
+    listing.push((name.to_owned(), content));
+    if path.is_dir() && visited.insert(path.canonicalize()?) {
+        for child in children(path).map_err(unreadable)? {
+            if let Some(last) = child.file_name().filter(|last| !is_ignored(last)) {
+                list(&child, &name.join(last), visited, listing)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn children(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let paths = fs::read_dir(directory)?.map(|entry| Ok(entry?.path()));
+    let mut paths = paths.collect::<io::Result<Vec<_>>>()?;
+    paths.sort();
+    Ok(paths)
+}
+
+fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
+    if !from.is_dir() {
+        return fs::copy(from, to).map(drop);
+    }
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let name = entry?.file_name();
+        copy_tree(&from.join(&name), &to.join(&name))?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use super::*;
+
+    #[test]
+    fn digest_changes_with_every_input() {
+        for pattern in ["sql", "sql/**", "**/*.sql"] {
+            let root = tempfile::tempdir().unwrap();
+            let inputs = Inputs {
+                root: root.path().to_owned(),
+                patterns: vec![pattern.to_owned()],
+                words: vec!["python3".to_owned(), "seed.py".to_owned()],
+            };
+            assert!(inputs.digest().is_err(), "{pattern} matches no file");
+            let write = |name: &str, text: &str| {
+                let path = root.path().join(name);
+                fs::create_dir_all(path.parent().unwrap()).unwrap();
+                fs::write(path, text).unwrap();
+                inputs.digest().unwrap()
+            };
+            let mut digests = vec![
+                write("sql/1.sql", "a"),
+                write("sql/1.sql", "b"),
+                write("sql/more/2.sql", "b"),
+                write("seed.py", "a"),
+            ];
+            assert_eq!(write("sql/__pycache__/1.pyc", "a"), digests[3]);
+            assert_eq!(write("README", "a"), digests[3]);
+            fs::remove_file(root.path().join("sql/1.sql")).unwrap();
+            digests.push(inputs.digest().unwrap());
+            assert_eq!(BTreeSet::from_iter(digests).len(), 5, "{pattern}");
+        }
+    }
+
+    #[test]
+    fn evicts_old_and_unfinished_entries_unless_in_use() {
+        let root = tempfile::tempdir().unwrap();
+        for (name, days) in [("new.run", 0), ("a", 1), ("b", 2), ("expired", 8)] {
+            let path = root.path().join(name);
+            fs::create_dir(&path).unwrap();
+            let written = SystemTime::now() - Duration::from_hours(24 * days);
+            File::open(path).unwrap().set_modified(written).unwrap();
+        }
+        let remove = |keep| remove_entries(root.path(), keep).unwrap();
+        let lock = File::create(root.path().join(LOCK)).unwrap();
+        lock.lock_shared().unwrap();
+        assert!(remove(0).is_empty());
+        lock.unlock().unwrap();
+        assert_eq!(
+            remove(8),
+            ["new.run", "expired"].map(|it| root.path().join(it))
+        );
+        assert_eq!(remove(1), [root.path().join("b")]);
+    }
+}
