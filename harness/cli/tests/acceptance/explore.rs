@@ -60,11 +60,27 @@ impl System {
         let mut command = Command::new(env!("CARGO_BIN_EXE_rehearse"));
         command.args(arguments).current_dir(self.project());
         command.env("PATH", &self.path);
+        command.env("XDG_CACHE_HOME", self.root.path().join("cache"));
         command
     }
 
     fn rehearse(&self, arguments: &[&str]) -> Output {
         self.command(arguments).output().unwrap()
+    }
+
+    /// Runs `rehearse`, checks its exit code and returns its output.
+    fn expect(&self, code: i32, arguments: &[&str]) -> String {
+        let output = self.rehearse(arguments);
+        let printed = output_text(&output);
+        assert_eq!(output.status.code(), Some(code), "{printed}");
+        printed
+    }
+
+    fn edit(&self, file: &str, old: &str, new: &str) {
+        let path = self.project().join(file);
+        let text = fs::read_to_string(&path).unwrap();
+        assert!(text.contains(old), "{text}");
+        fs::write(path, text.replace(old, new)).unwrap();
     }
 
     fn project(&self) -> PathBuf {
@@ -414,4 +430,92 @@ fn rejects_invalid_arguments_with_hints() {
         assert_eq!(output.status.code(), Some(2), "{}", output_text(&output));
         assert_mentions(&output_text(&output), data);
     }
+}
+
+#[test]
+fn smtp_stub_finds_repeated_mail() {
+    let Some(system) = System::new("mails-twice", "fixed") else {
+        return;
+    };
+    let stages = fs::read_to_string(system.project().join("stages.yaml")).unwrap();
+    system.edit("rehearsal.yaml", "limits:", &format!("{stages}limits:"));
+    system.expect(0, &["run"]);
+    system.edit("rehearsal.yaml", "VARIANT: fixed", "VARIANT: broken");
+    let printed = system.expect(1, &["run", "--name", "dies"]);
+    assert!(printed.contains("duplicate-write"), "{printed}");
+    let printed = system.expect(1, &["explore"]);
+    let failures = failures(&system.project());
+    assert!(failures.iter().all(|it| it.0 == "duplicated"), "{printed}");
+    assert!(failures.iter().any(|it| it.1.contains("MAIL")), "{printed}");
+}
+
+#[test]
+fn submit_command_is_retried_only_after_fault() {
+    let Some(system) = System::new("needs-a-login", "fixed") else {
+        return;
+    };
+    system.expect(0, &["explore"]);
+    system.edit("rehearsal.yaml", "VARIANT: fixed", "VARIANT: broken");
+    system.expect(1, &["explore"]);
+    system.edit("order.py", "token=", "nothing=");
+    for command in ["run", "explore"] {
+        let printed = system.expect(3, &[command]);
+        assert!(printed.contains("the API responded with 403"), "{printed}");
+    }
+    let command = r#"command: [python3, order.py, "${process.api.address}", "${message.key}"]"#;
+    let form = r#"process: api, request: POST /, form: { token: a/b c, key: "${message.key}" }"#;
+    system.edit("rehearsal.yaml", command, form);
+    system.expect(0, &["run"]);
+}
+
+#[test]
+fn prepare_cache_is_used_only_while_valid() {
+    let Some(system) = System::new("needs-a-login", "fixed") else {
+        return;
+    };
+    let prepared = || {
+        fs::read(system.project().join("prepared.log"))
+            .unwrap()
+            .len()
+    };
+    let expect_prepared = |times, arguments: &[&str]| {
+        let printed = system.expect(0, arguments);
+        assert_eq!(prepared(), times, "{printed}");
+        printed
+    };
+    system.edit(
+        "rehearsal.yaml",
+        "migrate]",
+        "migrate]\n    inputs: ['*.sql']",
+    );
+    expect_prepared(1, &["run"]);
+    let printed = expect_prepared(1, &["explore", "--fault", "restart"]);
+    assert!(printed.contains("using the cached database"), "{printed}");
+    expect_prepared(2, &["run", "--no-cache"]);
+
+    let cache = system.root.path().join("cache/rehearse/prepared");
+    let entries = || {
+        let paths = fs::read_dir(&cache).unwrap().map(|it| it.unwrap().path());
+        paths.filter(|path| path.is_dir()).collect::<Vec<_>>()
+    };
+    fs::remove_dir_all(entries()[0].join("data/pg_xact")).unwrap();
+    expect_prepared(3, &["run"]);
+    system.edit("schema.sql", " not null", "");
+    expect_prepared(4, &["run"]);
+    assert_eq!(entries().len(), 2);
+
+    system.edit("schema.sql", "create", "crate");
+    let printed = system.expect(3, &["run"]);
+    assert!(printed.contains("rehearsal.yaml:7"), "{printed}");
+    // Keep `clean` away from the runs of other tests.
+    let mut clean = system.command(&["clean"]);
+    assert!(
+        clean
+            .env("TMPDIR", system.root.path())
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
+    assert!(entries().is_empty());
 }
