@@ -13,6 +13,7 @@ mod addresses;
 mod backlog;
 mod bypass;
 mod client;
+mod commands;
 mod consumption;
 mod coordinator;
 mod correlation;
@@ -85,17 +86,18 @@ use crate::fault::Fault;
 
 pub use addresses::AddressError;
 pub use client::{ClientResponse, Submission, SubmissionRequest};
+pub use commands::OperatorOutput;
 pub use error::{BacklogError, RehearsalError};
 
 pub use coordinator::{AnsweredCall, ExpireError, Hit, RecordedCall, SurveyedCall};
 pub use correlation::search;
 pub use dependencies::DependencyError;
 pub use durable::{DurableState, Row, Write};
-pub use environment::{Environment, EnvironmentError, EnvironmentOptions};
+pub use environment::{Environment, EnvironmentError, EnvironmentOptions, clean_cache};
 
 pub use not_idle::{Blame, ExplainedReason, IdleError, NotIdle, ProgressStatus, Reason};
 pub use observer::RejectionCause;
-pub use operator::{OperatorError, OperatorOutput};
+pub use operator::OperatorError;
 pub use overrides::Overrides;
 pub use plan::{ExpectedExit, Plan, PlanError};
 pub use preflight::unchecked_warning;

@@ -161,6 +161,7 @@ impl Manifest {
         let processes = self.processes.values().map(|it| &it.command);
         let operator = self.operator.values().map(|it| &it.command);
         let commands = processes.chain(operator).chain(&self.build);
+        let commands = commands.chain(self.messages.submit.command());
         let default = |placeholder: &str| {
             let setting = self.settings.get(placeholder.strip_prefix("setting.")?);
             setting.map(|setting| setting.default.clone())
@@ -327,6 +328,11 @@ impl Manifest {
                     && (stage_method == "*" || stage_method.eq_ignore_ascii_case(method))
                     && match_path(pattern, path).is_some()
             }
+            StageTrigger::Call {
+                dependency: owner,
+                pattern: Pattern::Action { action, .. },
+                ..
+            } => owner == dependency && action == method,
             _ => false,
         };
         let counted = |name: &StageName| {
