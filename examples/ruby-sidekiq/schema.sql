@@ -1,0 +1,1 @@
+create table receipts (order_id text primary key);
