@@ -10,6 +10,7 @@ processes:
   worker:
     command: [java, "-XX:TieredStopAtLevel=1", Worker]
     consumes: broker/payments
+    ready_within: 60s
     environment:
       BROKEN: 1
       CLASSPATH: target:/usr/share/java/amqp-client.jar:/usr/share/java/slf4j-api.jar:/usr/share/java/postgresql.jar
@@ -19,3 +20,4 @@ processes:
       JDBC_PASSWORD: ${database.password}
 messages:
   submit: { queue: broker/payments, body: { id: "${message.key}", amount: 10 } }
+limits: { step: 90s, scenario: 3m }

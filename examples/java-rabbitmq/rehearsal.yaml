@@ -10,6 +10,7 @@ processes:
   worker:
     command: [java, "-XX:TieredStopAtLevel=1", Worker]
     consumes: broker/payments
+    ready_within: 60s
     environment:
       CLASSPATH: target:/usr/share/java/amqp-client.jar:/usr/share/java/slf4j-api.jar:/usr/share/java/postgresql.jar
       AMQP_URL: ${broker.url}
@@ -18,3 +19,4 @@ processes:
       JDBC_PASSWORD: ${database.password}
 messages:
   submit: { queue: broker/payments, body: { id: "${message.key}", amount: 10 } }
+limits: { step: 90s, scenario: 3m }

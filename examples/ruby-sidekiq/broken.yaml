@@ -13,10 +13,12 @@ processes:
   api:
     command: [ruby, api.rb]
     listens: true
+    ready_within: 60s
     environment: { PORT: "${port}", REDIS_URL: "${redis.url}" }
   worker:
     command: [sidekiq, --require, ./job.rb, --concurrency, "1"]
     consumes: redis
+    ready_within: 60s
     environment:
       BROKEN: 1
       REDIS_URL: ${redis.url}
@@ -24,3 +26,4 @@ processes:
       PAYMENTS_URL: ${payments.url}
 messages:
   submit: { process: api, request: POST /orders, body: { order: "${message.key}" } }
+limits: { step: 90s, scenario: 3m }

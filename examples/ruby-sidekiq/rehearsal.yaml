@@ -13,13 +13,16 @@ processes:
   api:
     command: [ruby, api.rb]
     listens: true
+    ready_within: 60s
     environment: { PORT: "${port}", REDIS_URL: "${redis.url}" }
   worker:
     command: [sidekiq, --require, ./job.rb, --concurrency, "1"]
     consumes: redis
+    ready_within: 60s
     environment:
       REDIS_URL: ${redis.url}
       DATABASE_URL: ${database.url}
       PAYMENTS_URL: ${payments.url}
 messages:
   submit: { process: api, request: POST /orders, body: { order: "${message.key}" } }
+limits: { step: 90s, scenario: 3m }
