@@ -50,8 +50,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use indexmap::IndexSet;
 use futures::future::OptionFuture;
+use indexmap::IndexSet;
 use nix::sys::signal::Signal;
 use rehearsal_checker::check::{CheckResult, Evidence, Ledger, check_with_ledger};
 use rehearsal_checker::history::{Conclusion, Event, History, SCHEMA};

@@ -31,7 +31,10 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 if account.generation_at(*seq) == generation {
                     let (route, request) = routes.get(seq).copied().unwrap_or_default();
                     let target = if route == MAIL { request } else { route };
-                    by_route.entry((target, digests.get(seq))).or_default().push(*seq);
+                    by_route
+                        .entry((target, digests.get(seq)))
+                        .or_default()
+                        .push(*seq);
                 }
             }
             for ((route, _), writes) in by_route.into_iter().filter(|(_, writes)| writes.len() > 1)

@@ -42,6 +42,7 @@ use rehearsal_process::{
 use rehearsal_proxy::dependency::stub::Stub;
 use rehearsal_proxy::dependency::{AddressOnly, DatabaseTemplate, Lease as _, ProgressFn};
 use rehearsal_proxy::dependency::{ProvideError, RunResources};
+use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 
 /// The options for setting up a run.
 #[derive(Clone, Debug)]
