@@ -56,7 +56,10 @@ impl Baseline {
         }
         let queue_bookkeeping = queue_bookkeeping(manifest, &first.calls);
         let ignore = manifest.explore.ignore.iter().chain(&queue_bookkeeping);
-        let ignore: Vec<String> = ignore.cloned().collect();
+        // The state names a Redis key outside database 0 with a prefix such as `db2:`.
+        let keys = queue_bookkeeping.iter().filter(|it| it.contains('/'));
+        let prefixed = keys.map(|it| it.replacen('/', "/db*:", 1));
+        let ignore: Vec<String> = ignore.cloned().chain(prefixed).collect();
         let filter = Filter::new(&ignore, &controls.idle, &controls.restarted, &first.state);
         let filter = Arc::new(filter);
         let mut workloads = BTreeMap::new();

@@ -128,7 +128,6 @@ pub(super) fn assign(draft: &mut Draft, uses: Option<&str>) -> Result<(), InitEr
         if let Some(needs) = &mut process.needs {
             needs.push(one.name.clone());
         }
-        check_redis_database(one, process);
     }
     assign_plain_queues(draft);
     Ok(())
@@ -182,26 +181,6 @@ fn find_broker(draft: &mut Draft, preset: &Preset, worker: &Process) -> Option<u
     let may_add =
         !draft.processes.iter().any(|it| it.is_unproxied) && draft.find(protocol).is_none();
     found.or_else(|| may_add.then(|| draft.find_or_add(protocol)))
-}
-
-/// Reports a broker URL with a Redis database in which the harness does not look for queues.
-fn check_redis_database(broker: &Dependency, worker: &mut Process) {
-    let urls = worker.environment.iter();
-    let urls: Vec<_> = urls
-        .filter(|(_, it)| broker.occurs_in(it) && it.contains(['/', '.']))
-        .collect();
-    let named = urls.iter().find(|(name, _)| name.contains("BROKER"));
-    let only = urls.first().filter(|_| urls.len() == 1);
-    if let Some((name, url)) = named.or(only)
-        && let Some((_, path)) = url.split_once(&format!("{}/", broker.placeholder("port")))
-        && broker.protocol == "redis"
-        && path.starts_with(|c| matches!(c, '1'..='9'))
-    {
-        let gap = format!(
-            "the harness tracks queues in Redis database 0; change the number in {name} to 0 in every process"
-        );
-        worker.todos.push(Todo::Gap(gap));
-    }
 }
 
 /// Returns the only process, or the processes whose names suggest a consumer.

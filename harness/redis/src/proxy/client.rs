@@ -26,6 +26,7 @@ pub(crate) struct ConnectionSettings {
 pub(crate) struct RedisClient {
     socket: BufferedSocket,
     scanner: Scanner,
+    database: u32,
 }
 
 /// A failed request to a server.
@@ -55,6 +56,7 @@ impl RedisClient {
         Ok(Self {
             socket: BufferedSocket::new(stream),
             scanner: Scanner::default(),
+            database: 0,
         })
     }
 
@@ -68,9 +70,14 @@ impl RedisClient {
             args.push(password.as_bytes());
             self.query(&args).await?;
         }
-        if settings.database > 0 {
-            let database = settings.database.to_string();
-            self.query(&[b"SELECT", database.as_bytes()]).await?;
+        self.select(settings.database).await
+    }
+
+    pub(super) async fn select(&mut self, database: u32) -> Result<(), ClientError> {
+        if database != self.database {
+            self.query(&[b"SELECT", database.to_string().as_bytes()])
+                .await?;
+            self.database = database;
         }
         Ok(())
     }

@@ -344,6 +344,7 @@ impl RedisConnection {
         let request_bytes = wrapped.as_deref().unwrap_or(request_bytes);
         self.outstanding = Some(Arc::clone(call));
         if let Some(request) = call.request.get::<RedisRequest>() {
+            self.view.locate_queues(request, self.session.database);
             self.view.on_send(&call.caller, call.id, request);
         }
         let (extent, interrupted) = self.write_upstream(request_bytes).await;

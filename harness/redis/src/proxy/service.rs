@@ -151,7 +151,7 @@ impl RedisService {
         let mut cached = self.client.lock().await;
         // Take the connection, so that it is closed if this future is dropped before the reply.
         if let Some(mut client) = cached.take() {
-            let reply = client.query(args).await;
+            let reply = self.query_on(&mut client, args).await;
             if !matches!(reply, Err(ClientError::Io(_))) {
                 *cached = Some(client);
                 return reply;
@@ -160,15 +160,41 @@ impl RedisService {
         let mut client = RedisClient::connect(self.address).await?;
         self.record_port(&client);
         client.log_in(&self.settings).await?;
-        let reply = client.query(args).await?;
+        let reply = self.query_on(&mut client, args).await?;
         *cached = Some(client);
         Ok(reply)
+    }
+
+    async fn query_on(
+        &self,
+        client: &mut RedisClient,
+        args: &[&[u8]],
+    ) -> Result<RespValue, ClientError> {
+        client.select(self.queue_database()).await?;
+        client.query(args).await
+    }
+
+    /// Returns the number of the database that holds the queues. On an external server, the harness
+    /// never leaves the database that it reserved.
+    fn queue_database(&self) -> u32 {
+        let used = self.view.database().filter(|_| !self.claimed);
+        used.unwrap_or(self.settings.database)
     }
 
     /// Reads every key that belongs to the rehearsal.
     pub(crate) async fn records(&self) -> Result<Vec<Record>, ClientError> {
         let databases: &[u8] = if self.claimed { b"selected" } else { b"all" };
-        let mut args = vec![b"EVAL", state::SCRIPT.as_bytes(), b"0", databases];
+        let prefix = match self.queue_database() {
+            number @ 1.. if !self.claimed => format!("db{number}:"),
+            _ => String::new(),
+        };
+        let mut args = vec![
+            b"EVAL",
+            state::SCRIPT.as_bytes(),
+            b"0",
+            databases,
+            prefix.as_bytes(),
+        ];
         for queue in self.queues.values() {
             if let KeyKind::Stream { key, group } = &queue.kind {
                 args.extend([key.as_bytes(), group.as_bytes()]);

@@ -28,6 +28,8 @@ pub(super) struct Session {
     /// Whether a `WATCH` is active. If so, scripts cannot be wrapped in a transaction, because
     /// `EXEC` would cancel the watch.
     pub(super) is_watching: bool,
+    /// The number of the selected database.
+    pub(super) database: u32,
     /// The commands since `MULTI`, if a transaction is open.
     queued: Option<Vec<Command>>,
     /// Whether the server refused to queue a command, which makes the whole transaction fail.
@@ -94,6 +96,10 @@ impl Session {
                 self.queued = Some(Vec::new());
                 self.transaction_bytes.extend_from_slice(sent);
                 self.transaction_replies = 1;
+            }
+            "SELECT" if self.queued.is_none() && !failed => {
+                let number = command.uppercase_argument(0).and_then(|it| it.parse().ok());
+                self.database = number.unwrap_or(self.database);
             }
             "UNWATCH" if self.queued.is_none() => self.is_watching = false,
             "HELLO" if !failed => {

@@ -10,8 +10,10 @@ use super::value::RespValue;
 
 /// Reads all keys atomically, so that an element that moves between two keys appears exactly once.
 ///
-/// `ARGV[1]` is `all` to read every database instead of the selected one. The other arguments are
-/// pairs of a stream and a consumer group. Each result has the form
+/// `ARGV[1]` is `all` to read every database instead of the selected one. `ARGV[2]` is the prefix
+/// of the queues' database. The other arguments are pairs of a stream and a consumer group.
+///
+/// Each result has the form
 /// `{key, type, lifetime, value, groups}`, where `groups` has the form
 /// `{{name, is declared, last delivered ID, pending entries}, ...}`.
 pub(super) const SCRIPT: &str = r"
@@ -21,8 +23,8 @@ local commands = {
 }
 local function progress(prefix, key)
   local declared, groups = {}, {}
-  for i = 2, #ARGV, 2 do
-    if ARGV[i] == prefix .. key then declared[ARGV[i + 1]] = 1 end
+  for i = 3, #ARGV, 2 do
+    if ARGV[2] .. ARGV[i] == prefix .. key then declared[ARGV[i + 1]] = 1 end
   end
   for _, list in ipairs(redis.call('XINFO', 'GROUPS', key)) do
     local group = {}
@@ -44,6 +46,7 @@ local function read(prefix)
     result[#result + 1] = {prefix .. key, kind, redis.call('PTTL', key), value, groups}
   end
 end
+if ARGV[1] == 'all' then redis.call('SELECT', 0) end
 read('')
 if ARGV[1] == 'all' then
   for database in string.gmatch(redis.call('INFO', 'keyspace'), 'db([1-9]%d*):') do

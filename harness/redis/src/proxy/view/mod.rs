@@ -32,7 +32,7 @@ mod undeclared;
 
 use std::cell::LazyCell;
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
 use indexmap::IndexMap;
@@ -63,6 +63,8 @@ pub(crate) struct QueueView {
     state: Mutex<ViewState>,
     /// A lock that is held while a Lua script is running.
     scripts: Arc<tokio::sync::Mutex<()>>,
+    /// The number of the database in which a process first used one of the queues.
+    database: OnceLock<u32>,
 }
 
 impl QueueView {
@@ -71,7 +73,26 @@ impl QueueView {
             queues,
             state: Mutex::default(),
             scripts: Arc::default(),
+            database: OnceLock::new(),
         }
+    }
+
+    /// Records that the queues are in `database`, if `request` is the first to use one of them.
+    pub(super) fn locate_queues(&self, request: &RedisRequest, database: u32) {
+        let uses = |queue: &RedisQueue| {
+            request
+                .commands
+                .iter()
+                .any(|it| it.touches_key(queue.key()))
+        };
+        if self.database.get().is_none() && self.queues.values().any(uses) {
+            self.database.get_or_init(|| database);
+        }
+    }
+
+    /// Returns the number of the database that holds the queues, once a process has used one.
+    pub(crate) fn database(&self) -> Option<u32> {
+        self.database.get().copied()
     }
 
     fn state(&self) -> MutexGuard<'_, ViewState> {

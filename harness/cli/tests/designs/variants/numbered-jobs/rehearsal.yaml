@@ -12,10 +12,10 @@ processes:
     listens: true
   relay:
     command: [python3, ../../worker.py, relay]
-    environment: { VARIANT: numbered-jobs, DATABASE_URL: "${database.url}", REDIS_URL: "${queue.url}" }
+    environment: { VARIANT: numbered-jobs, DATABASE_URL: "${database.url}", REDIS_URL: "redis://${queue.host}:${queue.port}/2" }
   worker:
     command: [python3, ../../worker.py, work]
-    environment: { VARIANT: numbered-jobs, REDIS_URL: "${queue.url}", PARTNER: "${partner.url}" }
+    environment: { VARIANT: numbered-jobs, REDIS_URL: "redis://${queue.host}:${queue.port}/2", PARTNER: "${partner.url}" }
     consumes: queue
 messages:
   submit: { process: api, request: "PUT /orders/${message.key}" }
