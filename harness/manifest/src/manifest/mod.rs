@@ -423,10 +423,10 @@ impl Manifest {
         }
         let fix = match presets::recognize(declared.protocol, calls) {
             Some(other) => format!("they match `uses: {}`", other.preset.name),
-            None => "remove `uses`, and describe the queues under `queues`".to_owned(),
+            None => "if the system uses another library, replace `uses` with `queues`".to_owned(),
         };
         Some(format!(
-            "the calls to `{dependency}` do not match {place}; {fix}"
+            "no call to `{dependency}` has matched {place}; {fix}"
         ))
     }
 

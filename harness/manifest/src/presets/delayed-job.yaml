@@ -7,7 +7,7 @@ postgres:
     "{queue}":
       table: delayed_jobs
       waiting: locked_at is null and failed_at is null
-      in_flight: locked_at is not null
+      in_flight: locked_at is not null and failed_at is null
       due: run_at <= now() at time zone 'utc'
       # This stands in for `max_run_time`, which is four hours by default.
       expire: update delayed_jobs set locked_at = null, locked_by = null where id = $1::bigint

@@ -22,6 +22,11 @@ redis:
 amqp:
   queues:
     "{queue}": {}
+    # These hold the three retries of the default strategy. Their messages expire back into the queue.
+    "delay-{queue}-1": { name: "delay_{queue}_{queue}_1000_retry" }
+    "delay-{queue}-2": { name: "delay_{queue}_{queue}_2000_retry" }
+    "delay-{queue}-3": { name: "delay_{queue}_{queue}_4000_retry" }
+  bookkeeping: ["delay-{queue}-*"]
 sqs:
   queues:
     "{queue}": {}
