@@ -177,6 +177,10 @@ impl ProtocolRequest for AmqpRequest {
         })
     }
 
+    fn is_awaited(&self) -> bool {
+        self.method != PUBLISH && !method::is_settlement(self.method)
+    }
+
     fn fake_success(&self) -> Result<Reply, String> {
         if self.method == PUBLISH || method::is_settlement(self.method) {
             return Ok(Reply::new(AmqpReply::default()));

@@ -180,7 +180,8 @@ impl Progress {
             self.held_messages = held.saturating_sub(answered.settled);
         }
         let follows = self.previous.take().filter(|_| !(is_after && is_durable));
-        self.previous = (is_after || !is_durable).then(|| point.clone());
+        let is_exact = is_after && answered.is_awaited;
+        self.previous = (is_exact || !is_durable).then(|| point.clone());
         Step {
             point,
             is_durable,
@@ -224,6 +225,7 @@ mod tests {
             answered: start + Duration::from_secs(2 * index + 1),
             kind: ReplyKind::Data,
             is_durable: name.chars().all(char::is_uppercase),
+            is_awaited: *name != "ACK",
             received: 0,
             settled: 0,
         });
@@ -253,6 +255,14 @@ mod tests {
         assert_eq!(
             tested(Merge::BetweenCalls),
             "before A, after A, after read, after A (call 2)"
+        );
+    }
+
+    #[test]
+    fn does_not_merge_after_a_call_without_a_reply() {
+        assert_eq!(
+            tested(&trace(&["ACK", "B"]), Merge::Fully),
+            "before ACK, after ACK, before B, after B"
         );
     }
 

@@ -99,6 +99,11 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
         false
     }
 
+    /// Returns whether the client always waits for a reply before it continues.
+    fn is_awaited(&self) -> bool {
+        true
+    }
+
     /// Checks that the proxy can forward the request twice.
     ///
     /// # Errors

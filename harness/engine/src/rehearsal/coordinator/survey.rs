@@ -105,6 +105,7 @@ impl Survey {
         let count = |is_counted: fn(&ConfirmedEffect) -> bool| {
             effects.iter().filter(|effect| is_counted(effect)).count()
         };
+        let is_awaited = call.request.inner().is_awaited();
         let is_durable = kind == ReplyKind::Messages
             || is_durable_change(call, reply)
             || call.request.inner().is_service_request()
@@ -116,6 +117,7 @@ impl Survey {
         {
             entries.answered.push(AnsweredCall {
                 call,
+                is_awaited,
                 answered: Instant::now(),
                 kind,
                 is_durable,
@@ -227,6 +229,8 @@ pub struct AnsweredCall {
     pub kind: ReplyKind,
     /// Whether the call may have made a change that survives a crash of the caller.
     pub is_durable: bool,
+    /// Whether the caller waits for the reply. If not, it may be further along when it is killed.
+    pub is_awaited: bool,
     /// The number of queue messages that the call received.
     pub received: usize,
     /// The number of queue messages that the call deleted or released.
