@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use rehearsal_core::call::ReplyKind;
 use rehearsal_core::ids::{Incarnation, RoleName};
+use rehearsal_core::normalized::Signature;
 use rehearsal_engine::rehearsal::AnsweredCall;
 
 use super::point::{CrashPoint, Phase};
@@ -90,7 +91,9 @@ impl Trace {
                     }
                 };
             if is_idle {
-                let has_changed = reply.is_some_and(|kind| kind != ReplyKind::Empty);
+                // The reply to a commit is empty, even if its transaction has claimed a job.
+                let is_commit = matches!(call.signature, Signature::Commit(_));
+                let has_changed = reply.is_some_and(|kind| kind != ReplyKind::Empty || is_commit);
                 progress.has_idle_write |= answered.is_durable && has_changed;
                 continue;
             }
@@ -199,7 +202,7 @@ mod tests {
     use std::time::Duration;
 
     use rehearsal_core::ids::CallId;
-    use rehearsal_core::normalized::{NormalizedCall, Signature};
+    use rehearsal_core::normalized::NormalizedCall;
     use rehearsal_engine::rehearsal::SurveyedCall;
 
     use super::*;
