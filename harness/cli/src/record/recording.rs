@@ -152,9 +152,6 @@ impl Recording {
                 return Step::Again;
             }
         }
-        if runs.iter().any(|run| !run.problems.is_empty()) {
-            return Step::Done;
-        }
         let before = self.editor.clone();
         let (added, added_terminal) =
             edits::add_stages(&mut self.editor, manifest, runs, &Self::messages());
