@@ -8,7 +8,9 @@
     REHEARSAL_ARGS: run
   script:
     - python3 -m pip install --quiet --only-binary=rehearsal-cli --target /tmp/rehearsal-cli $REHEARSAL_WHEEL
-    - eval "/tmp/rehearsal-cli/bin/rehearse $REHEARSAL_ARGS --reports reports --report junit=rehearsal-junit.xml"
+    # The arguments may span lines and contain comments.
+    - eval "set -- $(printf '%s\n' "$REHEARSAL_ARGS" | sed 's/\(^\| \)#.*//' | tr '\n' ' ')"
+    - /tmp/rehearsal-cli/bin/rehearse "$@" --reports reports --report junit=rehearsal-junit.xml
   artifacts:
     when: always
     expire_in: 14 days
