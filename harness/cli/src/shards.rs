@@ -8,12 +8,14 @@ use std::{fs, io};
 use rehearsal_core::private_dir::create_output_dir;
 use rehearsal_core::text::hex;
 use rehearsal_gherkin::{Evidence, Exit, Shard};
+use rehearsal_manifest::Manifest;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::accepted::{FileError, read_json, replace_json};
 
 const FILE: &str = "shard.json";
+pub(crate) const SUMMARY: &str = "summary.json";
 
 /// A command that can be sharded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +34,8 @@ pub struct ShardFile {
     /// A digest of the full list of scenarios, tests or mutants, before it is divided into shards.
     /// It is `None` until that list is known.
     work: Option<String>,
+    /// A digest of the manifest and of the scripts that its commands name.
+    sources: Option<String>,
     shard: Shard,
     /// Whether the shard ran to its end. This stays `false` if it is interrupted or killed.
     finished: bool,
@@ -72,16 +76,34 @@ impl ShardFile {
             command,
             system: system.to_owned(),
             work: None,
+            sources: None,
             shard: shard.unwrap_or(Shard { number: 1, of: 1 }),
             finished: false,
         }
+    }
+
+    /// Records which version of the system is tested. Programs are left out, because two builds of
+    /// the same code can differ.
+    #[must_use]
+    pub fn with_sources(self, manifest: &Path) -> Self {
+        let mut paths = vec![manifest.to_owned()];
+        if let Ok(manifest) = Manifest::load(manifest) {
+            let processes = manifest.processes.values().map(|it| &it.command);
+            let words = processes.chain(&manifest.prepare).flat_map(|it| &it.words);
+            let words = words.filter_map(|word| word.render(&|_| None).ok());
+            paths.extend(words.map(|word| manifest.root.join(word)));
+        }
+        let files = paths.iter().filter(|path| path.is_file());
+        let texts: Vec<String> = files.filter_map(|it| fs::read_to_string(it).ok()).collect();
+        let sources = Some(digest(&texts));
+        Self { sources, ..self }
     }
 
     /// Sets the scenarios, tests or mutants of the whole run, not just those of this shard.
     #[must_use]
     pub fn with_work(self, work: impl IntoIterator<Item = String>) -> Self {
         let work: Vec<String> = work.into_iter().collect();
-        let work = Some(hex(&Sha256::digest(work.join("\0"))[..8]));
+        let work = Some(digest(&work));
         Self { work, ..self }
     }
 
@@ -132,6 +154,7 @@ impl ShardFile {
         let same = [
             (self.command == other.command, "the command"),
             (self.system == other.system, "the system"),
+            (self.sources == other.sources, "the manifest or its scripts"),
             (self.shard.of == other.shard.of, "the number of shards"),
             (
                 works.is_none_or(|(own, other)| own == other),
@@ -140,6 +163,10 @@ impl ShardFile {
         ];
         same.into_iter().find(|(same, _)| !same).map(|(_, it)| it)
     }
+}
+
+fn digest(texts: &[String]) -> String {
+    hex(&Sha256::digest(texts.join("\0"))[..8])
 }
 
 /// The shards of one run, without duplicates.
@@ -158,9 +185,20 @@ impl Shards {
     /// # Panics
     /// If `runs` is empty.
     pub fn read(runs: &[PathBuf]) -> Result<Self, MergeError> {
-        let mut files = Vec::new();
+        let (mut files, mut absent) = (Vec::new(), None);
         for run in runs {
-            files.push((run, read_json::<ShardFile>(&run.join(FILE))?));
+            match read_json::<ShardFile>(&run.join(FILE)) {
+                Ok(file) => files.push((run, file)),
+                Err(error) if run.join(FILE).exists() => return Err(error.into()),
+                Err(error) => absent = absent.or(Some(error)),
+            }
+        }
+        // A shard that was killed early leaves no directory. It is reported as missing.
+        let has_gap = files
+            .first()
+            .is_some_and(|(_, it)| files.len() < it.shard.of);
+        if let Some(error) = absent.filter(|_| !has_gap) {
+            return Err(error.into());
         }
         let planned = files.iter().find(|(_, file)| file.work.is_some());
         let (first_run, first) = planned.unwrap_or(&files[0]).clone();
@@ -205,7 +243,13 @@ impl Shards {
         let gaps = (1..=of).filter_map(|number| {
             let gap = match self.directories.get(&number) {
                 None => "is missing".to_owned(),
-                Some(run) if ShardFile::is_finished(run) => return None,
+                Some(run) if ShardFile::is_finished(run) => {
+                    // `explore` and `mutate` notice missing results by comparing them with the plan.
+                    if self.first.command != Command::Run || run.join(SUMMARY).exists() {
+                        return None;
+                    }
+                    format!("has no {SUMMARY} in {}", run.display())
+                }
                 Some(run) => format!(
                     "did not finish; continue it with `--resume {}`",
                     run.display()
@@ -266,6 +310,12 @@ mod tests {
         shard(Command::Run, "shop", "1/2", "w").write(&runs[0])?;
         ShardFile::finish(&runs[0])?;
         other.write(&runs[1])?;
+        assert_eq!(Shards::read(&runs[..1])?.gaps().len(), 2, "no summary");
+        for run in &runs {
+            fs::write(run.join(SUMMARY), "").unwrap();
+        }
+        let with_absent = [runs[0].clone(), root.path().join("absent")];
+        assert_eq!(Shards::read(&with_absent)?.gaps().len(), 1);
         assert_eq!(Shards::read(&runs[..1])?.gaps().len(), 1);
         Ok(Shards::read(&runs)?.gaps().len())
     }
@@ -289,6 +339,7 @@ mod tests {
             shard(Command::Run, "desk", "2/2", "w"),
             shard(Command::Run, "shop", "2/3", "w"),
             shard(Command::Run, "shop", "2/2", "other"),
+            shard(Command::Run, "shop", "2/2", "w").with_sources(Path::new("Cargo.toml")),
         ] {
             let result = with_first_of_two(&mismatched);
             assert!(matches!(result, Err(MergeError::Mismatch { .. })));

@@ -140,7 +140,8 @@ fn start(
     system: &SystemArguments,
 ) -> Result<(), CommandError> {
     check_writable(&system.reports())?;
-    let mut shard = ShardFile::new(Command::Explore, name, request.shard);
+    let mut shard =
+        ShardFile::new(Command::Explore, name, request.shard).with_sources(&system.manifest.path());
     if let Some(run) = earlier {
         shard = shard.resuming(run).map_err(CommandError::invalid)?;
         request.done = resume(run, &request.directory)

@@ -12,7 +12,7 @@ use super::known_failures::KnownFailures;
 use super::options::{AcceptArguments, SystemArguments};
 use super::output::{ReportArgument, route, write_reports};
 use super::{CommandError, Console, VerboseArgument, explore, mutate};
-use crate::shards::{Command, Shards, copy_files};
+use crate::shards::{Command, SUMMARY, Shards, copy_files};
 
 #[derive(Clone, Debug, Args)]
 #[command(mut_arg("driver", |driver| driver.hide(true)))]
@@ -62,7 +62,7 @@ pub(super) fn merge(
     let (gaps, mut gate) = (shards.gaps(), arguments.gate.clone());
     let is_not_saved = !gaps.is_empty() && gate.accept.take().is_some();
     // A shard that was killed while it started has no summary.
-    let summaries = runs.iter().filter(|run| run.join("summary.json").exists());
+    let summaries = runs.iter().filter(|run| run.join(SUMMARY).exists());
     let recorded: Result<Vec<_>, _> = summaries.map(|run| RecordedResults::read(run)).collect();
     let recorded = recorded.map_err(CommandError::invalid)?;
     let mut problems = Vec::new();

@@ -268,7 +268,8 @@ impl Journal {
         info: &RunInfo,
         scenarios: &[Arc<Scenario>],
     ) -> Result<Self, CommandError> {
-        let mut shard = ShardFile::new(Command::Mutate, &info.system, arguments.shard);
+        let mut shard = ShardFile::new(Command::Mutate, &info.system, arguments.shard)
+            .with_sources(&arguments.system.manifest.path());
         let mut selection: Vec<String> = scenarios.iter().map(|it| fingerprint(it)).collect();
         selection.extend(arguments.mutant.iter().cloned());
         let mut results = Results::default();

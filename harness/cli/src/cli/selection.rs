@@ -79,7 +79,8 @@ impl SelectionArguments {
         system: &str,
     ) -> Result<ShardFile, CommandError> {
         let mut selection = self.selection(&manifest.sibling(FEATURES))?;
-        let shard = ShardFile::new(Command::Run, system, selection.shard.take());
+        let shard = ShardFile::new(Command::Run, system, selection.shard.take())
+            .with_sources(&manifest.path());
         selection.order = Order::Defined;
         let all = selection.select().map_err(to_command_error)?;
         Ok(shard.with_work(all.iter().map(|scenario| fingerprint(scenario))))
