@@ -102,6 +102,7 @@ async fn cleanup_keeps_user_containers() {
     let cleaned = Command::new(program)
         .arg("clean")
         .env("TMPDIR", directory.path())
+        .env("XDG_CACHE_HOME", directory.path())
         .output()
         .unwrap();
     let stdout = String::from_utf8_lossy(&cleaned.stdout);
