@@ -99,10 +99,14 @@ pub fn explore(
             .count(),
         duration: control_time,
     });
-    let system = &environment.manifest().name;
     let mut run = Run {
         explorer: &explorer,
-        journal: Journal::create(&request.directory, &plan, system, request.shard)?,
+        journal: Journal::create(
+            &request.directory,
+            &plan,
+            environment.manifest(),
+            request.shard,
+        )?,
         started: Instant::now(),
         outcomes: Vec::new(),
         total: 0,

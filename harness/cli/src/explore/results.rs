@@ -11,6 +11,7 @@ use rehearsal_checker::check::{FindingKind, Rule};
 use rehearsal_core::redact::{printable, redactor};
 use rehearsal_engine::rehearsal::RehearsalError;
 use rehearsal_gherkin::Shard;
+use rehearsal_manifest::Manifest;
 use serde::{Deserialize, Serialize};
 
 use super::compare::Difference;
@@ -106,14 +107,15 @@ impl Journal {
     pub(super) fn create(
         directory: &Path,
         plan: &Plan,
-        system: &str,
+        manifest: &Manifest,
         shard: Option<Shard>,
     ) -> Result<Self, FileError> {
         replace_json(&directory.join(PLAN), plan)?;
         // `rehearse merge` checks that all shards planned the same tests, so this list must be
         // identical in every shard. Sort the names, because the order of the plan can vary.
         let keys: BTreeSet<String> = plan.tests.iter().map(TestCase::key).collect();
-        let shard = ShardFile::new(Command::Explore, system, shard);
+        let shard =
+            ShardFile::new(Command::Explore, &manifest.name, shard).with_sources(&manifest.path);
         shard.with_work(keys).write(directory)?;
         Self::open(directory)
     }
