@@ -55,6 +55,8 @@ pub enum DatabaseError {
          a free one"
     )]
     PortInUse { port: u16 },
+    #[error("cannot find a free port for the database: {0}")]
+    NoFreePort(#[source] io::Error),
     /// The data directory is in use, or was not created for this server.
     #[error("cannot use {} as the data directory: {reason}", path.display())]
     DataDirectory { path: PathBuf, reason: String },

@@ -277,7 +277,9 @@ impl Launcher {
     async fn start(&self, port: Option<u16>) -> Result<(u16, Child), DatabaseError> {
         let started_at = Instant::now();
         loop {
-            let chosen = port.map_or_else(free_port, Ok)?;
+            // While the server restarts, any other socket could take an ephemeral port.
+            let chosen = port.map_or_else(rehearsal_process::free_port, Ok);
+            let chosen = chosen.map_err(DatabaseError::NoFreePort)?;
             let error = match self.launch(chosen).await {
                 Ok(child) => return Ok((chosen, child)),
                 Err(error) => error,
@@ -424,15 +426,8 @@ pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
     }
 }
 
-fn free_port() -> Result<u16, DatabaseError> {
-    check_port(0)
-}
-
-/// Checks that a port is free and returns it. For port 0, returns any free port.
-fn check_port(port: u16) -> Result<u16, DatabaseError> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port));
-    let address = listener.and_then(|listener| listener.local_addr());
-    address
-        .map(|address| address.port())
+fn check_port(port: u16) -> Result<(), DatabaseError> {
+    TcpListener::bind((Ipv4Addr::LOCALHOST, port))
+        .map(drop)
         .map_err(|_| DatabaseError::PortInUse { port })
 }
