@@ -145,6 +145,10 @@ impl Lease for Broker {
         Box::pin(async { self.log_in().await.map_err(|error| error.to_string()) })
     }
 
+    fn prepare_crash(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.flush_declarations())
+    }
+
     fn queues(&self) -> Option<&dyn Queues> {
         Some(self)
     }

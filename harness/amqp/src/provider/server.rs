@@ -28,9 +28,8 @@ use crate::proxy::{AmqpCredentials, BrokerError};
 const PACKAGE_DIRECTORY: &str = "/usr/lib/rabbitmq/bin";
 const WRAPPER_DIRECTORIES: [&str; 4] = ["/usr/sbin", "/sbin", "/usr/bin", "/bin"];
 const START_TIMEOUT: Duration = Duration::from_mins(2);
-/// The last log message of a start, and how long to wait for it after the port has opened.
+/// The last log message of a start.
 const STARTED_MESSAGE: &str = "Server startup complete";
-const STARTED_TIMEOUT: Duration = Duration::from_secs(10);
 /// Flags that make the Erlang VM use two scheduler threads, avoid busy waiting, and accept
 /// connections from other Erlang nodes only on the loopback interface.
 const ERLANG_FLAGS: &str = "+S 2:2 +sbwt none +sbwtdcpu none +sbwtdio none \
@@ -92,10 +91,9 @@ impl RabbitServer {
         match setup.launch_node().await {
             Ok(node) => {
                 if !shared {
-                    // The port opens before the first start is complete. A durable queue that is
-                    // declared in between may not survive a crash that follows soon after.
+                    // The port opens before the first start is complete.
                     let started = node.logs().line_containing(STARTED_MESSAGE);
-                    let _ = tokio::time::timeout(STARTED_TIMEOUT, started).await;
+                    let _ = tokio::time::timeout(START_TIMEOUT, started).await;
                 }
                 Ok(Self {
                     setup,

@@ -139,6 +139,15 @@ impl Broker {
         client.map_err(|error| BrokerError::Login(self.address, error.to_string()))
     }
 
+    /// Declares an unused queue, which writes the earlier declarations to disk. `RabbitMQ` confirms a
+    /// declaration while Mnesia still buffers its commit record, so a crash can undo the latest one.
+    pub(crate) async fn flush_declarations(&self) {
+        let name = format!("rehearse-flush-{}", uuid::Uuid::new_v4().simple());
+        let declare = async { self.client().await?.declare(&name, &[]).await };
+        // Another outage may have stopped the broker already.
+        let _ = tokio::time::timeout(LOGIN_TIMEOUT, declare).await;
+    }
+
     /// Replaces the harness's connection with a new one.
     pub(crate) async fn log_in(&self) -> Result<(), BrokerError> {
         self.state().client = None;

@@ -37,6 +37,9 @@ pub(super) struct ExploreArguments {
     #[command(flatten)]
     scope: ScopeArguments,
     /// Number of tests to run in parallel [default: two per CPU core]
+    ///
+    /// This does not limit the control runs, which come first and run at the same time. Tests that
+    /// only wait for a timer do not count, up to three for each parallel test.
     #[arg(long, short, value_name = "N", value_parser = super::number::parse_positive)]
     jobs: Option<NonZeroUsize>,
     /// Run only the test with this ID, which the `rerun:` line of a failure shows
@@ -144,10 +147,12 @@ fn start(
         ShardFile::new(Command::Explore, name, request.shard).with_sources(&system.manifest.path());
     if let Some(run) = earlier {
         shard = shard.resuming(run).map_err(CommandError::invalid)?;
+    }
+    scope.save(&request.directory)?;
+    if let Some(run) = earlier {
         request.done = resume(run, &request.directory)
             .map_err(|error| CommandError::invalid(miette::miette!("cannot resume: {error}")))?;
     }
-    scope.save(&request.directory)?;
     shard
         .write(&request.directory)
         .map_err(CommandError::harness_error)
@@ -162,10 +167,7 @@ fn run_tests(
     console: &mut Console,
 ) -> Result<Exploration, CommandError> {
     let interrupt = console.interrupt.clone();
-    let exploration = with_environment(suite, info, &interrupt, |environment| {
-        if let Some(status) = environment.cache_status() {
-            console.print(&format!("{status}\n"));
-        }
+    let exploration = with_environment(suite, info, console, |environment, console| {
         let mut on_progress = |progress: Progress<'_>| {
             console.print(&sql.format_text(&describe_progress(&progress)));
             if let Progress::Inspecting(inspection) = progress {

@@ -6,7 +6,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use regex::Regex;
-use rehearsal_engine::rehearsal::AnsweredCall;
+use rehearsal_engine::rehearsal::{AnsweredCall, RehearsalError};
+use rehearsal_gherkin::Slot;
 use rehearsal_manifest::protocol::postgres::{PgConfig, TableQueue};
 use rehearsal_manifest::{Dependency, Manifest, nearest, presets};
 
@@ -28,13 +29,18 @@ pub(super) struct Baseline {
 
 /// The fault-free behavior for one number of messages.
 pub(super) struct Workload {
-    messages: u32,
+    pub(super) messages: u32,
+    /// The orders in which the messages can be processed, starting with the natural one.
+    orders: Vec<Vec<u32>>,
     pub(super) runs: Vec<FaultFree>,
     /// The longest time that the system was silent in the middle of its work.
     pub(super) longest_pause: Duration,
     expected: Expected,
     /// The states that are correct according to further control runs.
-    refined: OnceLock<Vec<Expected>>,
+    refined: OnceLock<Result<Vec<Expected>, ExploreError>>,
+    with_follow_up: OnceLock<Result<Box<Self>, ExploreError>>,
+    /// Whether the last message is a follow-up message.
+    has_follow_up: bool,
 }
 
 impl Baseline {
@@ -64,17 +70,10 @@ impl Baseline {
         let filter = Arc::new(filter);
         let mut workloads = BTreeMap::new();
         for (messages, runs) in controls.fault_free {
-            let expected = expected(&filter, &runs.iter().collect::<Vec<_>>())?;
-            if !expected.has_effect() && manifest.terminal.is_empty() {
+            let workload = Workload::new(context, &filter, (messages, orders(messages)), runs)?;
+            if !workload.expected.has_effect() && manifest.terminal.is_empty() {
                 return Err(ExploreError::NothingToCompare);
             }
-            let workload = Workload {
-                messages,
-                longest_pause: longest_pause(&runs[0].calls, &context.routine.borrow()),
-                runs,
-                expected,
-                refined: OnceLock::new(),
-            };
             workloads.insert(messages, workload);
         }
         Ok(Self {
@@ -86,9 +85,53 @@ impl Baseline {
 }
 
 impl Workload {
+    fn new(
+        context: &Context,
+        filter: &Arc<Filter>,
+        (messages, orders): (u32, Vec<Vec<u32>>),
+        runs: Vec<FaultFree>,
+    ) -> Result<Self, ExploreError> {
+        Ok(Self {
+            messages,
+            orders,
+            longest_pause: longest_pause(&runs[0].calls, &context.routine.borrow()),
+            expected: expected(filter, &runs.iter().collect::<Vec<_>>())?,
+            runs,
+            refined: OnceLock::new(),
+            with_follow_up: OnceLock::new(),
+            has_follow_up: false,
+        })
+    }
+
+    /// Returns this workload with a follow-up message. The first call runs its controls.
+    pub(super) fn with_follow_up(
+        &self,
+        context: &Context,
+        filter: &Arc<Filter>,
+        slot: &Slot,
+    ) -> Result<&Self, &ExploreError> {
+        let run_controls = || {
+            let messages = self.messages + 1;
+            let orders = self.orders.iter().map(|it| [it, &[messages][..]].concat());
+            let orders: Vec<Vec<u32>> = orders.collect();
+            let runs = [0, 1].map(|variant| Serial {
+                has_extra: variant == 0,
+                ..self.serial(context, &orders[0], variant)
+            });
+            let runs = slot.block_on(run_serial(context, &runs));
+            let runs = runs.map_err(RehearsalError::Thread)??;
+            let workload = Self::new(context, filter, (messages, orders), runs)?;
+            Ok(Box::new(Self {
+                has_follow_up: true,
+                ..workload
+            }))
+        };
+        self.with_follow_up.get_or_init(run_controls).as_deref()
+    }
+
     /// Returns the states that are known to be correct.
     pub(super) fn expected(&self) -> &[Expected] {
-        let refined = self.refined.get().map(Vec::as_slice);
+        let refined = self.refined.get().and_then(|it| it.as_deref().ok());
         refined.unwrap_or(std::slice::from_ref(&self.expected))
     }
 
@@ -104,6 +147,7 @@ impl Workload {
     pub(super) fn could_explain(&self, comparison: &Comparison) -> bool {
         let has = |kind| comparison.differences.iter().any(|it| it.kind == kind);
         !comparison.differences.is_empty()
+            && !matches!(self.refined.get(), Some(Ok(_)))
             && !comparison.is_untouched
             && (self.messages > 1
                 || has(DifferenceKind::Changed)
@@ -116,14 +160,28 @@ impl Workload {
         &self,
         context: &Context,
         filter: &Arc<Filter>,
-        slot: &rehearsal_gherkin::Slot,
-    ) {
-        self.refined.get_or_init(|| {
+        slot: &Slot,
+    ) -> Result<(), &ExploreError> {
+        let refined = self.refined.get_or_init(|| {
             let refined = slot.block_on(self.run_more_controls(context, filter));
-            // If the controls fail, the differences stay unexplained and are reported.
-            let refined = refined.ok().and_then(Result::ok);
-            refined.unwrap_or_else(|| vec![self.expected.clone()])
+            match refined.map_err(RehearsalError::Thread)? {
+                // The system is not even reliable without faults, so the differences are reported.
+                Err(error) if !error.is_harness_error() => Ok(vec![self.expected.clone()]),
+                refined => refined,
+            }
         });
+        refined.as_ref().map(|_| ())
+    }
+
+    fn serial(&self, context: &Context, order: &[u32], variant: u8) -> Serial {
+        let observe = context.manifest().limits.observe;
+        Serial {
+            order: order.to_vec(),
+            has_extra: variant == 2,
+            has_restart: false,
+            variant,
+            observe: observe.min(2 * self.longest_pause + observe / 4),
+        }
     }
 
     async fn run_more_controls(
@@ -131,16 +189,9 @@ impl Workload {
         context: &Context,
         filter: &Arc<Filter>,
     ) -> Result<Vec<Expected>, ExploreError> {
-        let observe = context.manifest().limits.observe;
-        let serial = |order: &Vec<u32>, variant| Serial {
-            order: order.clone(),
-            has_extra: variant == 2,
-            variant,
-            observe: observe.min(2 * self.longest_pause + observe / 4),
-        };
-        let mut orders = orders(self.messages);
-        let first = orders.remove(0);
-        let more = run_serial(context, &[serial(&first, 2), serial(&first, 3)]).await?;
+        let serial = |order: &Vec<u32>, variant| self.serial(context, order, variant);
+        let (first, orders) = (&self.orders[0], &self.orders[1..]);
+        let more = run_serial(context, &[serial(first, 2), serial(first, 3)]).await?;
         let runs: Vec<&FaultFree> = more.iter().chain(&self.runs).collect();
         let mut all = vec![expected(filter, &runs)?];
         let runs: Vec<Serial> = orders.iter().map(|order| serial(order, 2)).collect();
@@ -151,7 +202,34 @@ impl Workload {
         for (run, again) in runs.iter().zip(run_serial(context, &again).await?) {
             all.push(expected(filter, &[run, &again])?);
         }
+        if self.has_follow_up {
+            all.extend(self.run_with_new_instance(context, filter, &all[0]).await?);
+        }
         Ok(all)
+    }
+
+    /// Returns the state after another instance has processed the last message, if that adds
+    /// records to the `usual` state. An example is a running total for each instance.
+    async fn run_with_new_instance(
+        &self,
+        context: &Context,
+        filter: &Arc<Filter>,
+        usual: &Expected,
+    ) -> Result<Option<Expected>, ExploreError> {
+        let runs = [4, 5].map(|variant| Serial {
+            has_restart: true,
+            ..self.serial(context, &self.orders[0], variant)
+        });
+        let runs = match run_serial(context, &runs).await {
+            Err(error) if !error.is_harness_error() => return Ok(None),
+            runs => runs?,
+        };
+        let differences = usual.compare(&runs[0].state).differences;
+        let has = |kind| differences.iter().any(|it| it.kind == kind);
+        let adds_records = (has(DifferenceKind::Unexpected) || has(DifferenceKind::Duplicate))
+            && !has(DifferenceKind::Missing);
+        let expected = expected(filter, &[&runs[0], &runs[1]]).ok();
+        Ok(expected.filter(|_| adds_records))
     }
 }
 

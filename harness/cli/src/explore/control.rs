@@ -70,6 +70,8 @@ pub(super) struct Serial {
     pub(super) order: Vec<u32>,
     /// Whether to submit one more message after the state has been read.
     pub(super) has_extra: bool,
+    /// Whether to restart all processes before the last message of `order`.
+    pub(super) has_restart: bool,
     /// See [`Context::plan`].
     pub(super) variant: u8,
     /// How long to watch for late work after each message.
@@ -88,6 +90,7 @@ pub(super) async fn run_controls(
         [0, 1].map(|variant| Serial {
             order: (1..=*count).collect(),
             has_extra: variant == 0 && *count > 1,
+            has_restart: false,
             variant,
             observe: context.manifest().limits.observe,
         })
@@ -211,6 +214,9 @@ async fn run_together(context: &Context, runs: &[Serial]) -> Result<Vec<FaultFre
     let deployments = start_all(context, runs.iter().map(Serial::setup)).await?;
     let results = deployments.iter().zip(runs).map(async |(deployment, run)| {
         deployment.watch(async |_, _| Ok(true)).await?;
+        if run.variant == 1 {
+            tokio::time::sleep(STAGGER).await;
+        }
         run.submit(deployment).await
     });
     let results = try_join_all(results).await;
@@ -225,8 +231,13 @@ impl Serial {
     /// Returns the name, the number of messages and the variant of the deployment.
     fn setup(&self) -> (String, u32, u8) {
         let order: Vec<String> = self.order.iter().map(|it| format!("M{it}")).collect();
-        let order = &order[..order.len().min(3)];
-        let name = format!("fault-free-{}-{}", order.join("-"), self.variant + 1);
+        let order = match &order[..] {
+            [first, second, third, _, _, ..] => {
+                format!("{first}-{second}-{third}-of-{}", order.len())
+            }
+            order => order.join("-"),
+        };
+        let name = format!("fault-free-{order}-{}", self.variant + 1);
         (name, self.count() + u32::from(self.has_extra), self.variant)
     }
 
@@ -236,6 +247,9 @@ impl Serial {
         // Late work shows at the first message. The others need to be watched only that long.
         let mut pause = self.observe;
         for number in &self.order {
+            if self.has_restart && self.order.last() == Some(number) {
+                restart_all(deployment, false).await?;
+            }
             let first = deployment.calls().answered.len();
             leaves_delayed |= finish_message(deployment, *number, pause, &mut findings).await?;
             let calls = calls.get_or_insert_with(|| deployment.calls().answered[first..].to_vec());
@@ -246,11 +260,13 @@ impl Serial {
         }
         let state = deployment.state().await?;
         let mut later = None;
+        // The extra message only improves the masking, so the fixtures need not cover it.
+        let mut of_extra = Findings::default();
         if self.has_extra && findings.is_empty() {
-            finish_message(deployment, self.count() + 1, pause, &mut findings).await?;
-            later = Some(deployment.state().await?);
+            finish_message(deployment, self.count() + 1, pause, &mut of_extra).await?;
+            later = Some(deployment.state().await?).filter(|_| of_extra.is_empty());
         }
-        if findings.is_empty() {
+        if findings.is_empty() && of_extra.is_empty() {
             deployment.rehearsal().record_idle().await?;
         }
         Ok(FaultFree {

@@ -4,12 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::call::ReplyKind;
+use rehearsal_core::ids::DependencyName;
 use rehearsal_core::state::StoreKind;
 use rehearsal_core::text::{plural, short_list};
 use serde::{Deserialize, Serialize};
 
-use super::baseline::Baseline;
+use super::baseline::{Baseline, Workload};
 use super::deployment::Context;
+use super::fault_kind::FaultKind;
 use super::trace::Trace;
 
 /// What an exploration compared and what it left out.
@@ -32,6 +34,9 @@ pub struct Coverage {
     pub has_expiring_keys: bool,
     /// The processes whose work left nothing to compare, each with the reason.
     pub unobserved: Vec<String>,
+    /// The writes that have no crash point, because an idle process makes them too.
+    #[serde(default)]
+    pub idle_writes: BTreeSet<String>,
     /// The requested faults that were not injected, each with the reason.
     pub not_tried: Vec<String>,
 }
@@ -48,7 +53,7 @@ impl Coverage {
                 names.push(store.name.clone());
             }
         }
-        for expected in workloads().flat_map(super::baseline::Workload::expected) {
+        for expected in workloads().flat_map(Workload::expected) {
             let [generated, times] = expected.masked();
             self.generated.extend(generated);
             self.times.extend(times);
@@ -62,24 +67,31 @@ impl Coverage {
     }
 
     /// Records the processes that did no visible work in `trace`, and the irregular calls.
-    pub(super) fn record_trace(&mut self, context: &Context, trace: &Trace, has_files: bool) {
+    pub(super) fn record_trace(
+        &mut self,
+        context: &Context,
+        baseline: &Baseline,
+        trace: &Trace,
+        has_files: bool,
+    ) {
+        let is_data_store = |dependency: &DependencyName| {
+            let mut expected = baseline.workloads.values().flat_map(Workload::expected);
+            context.manifest().protocol_of(dependency).is_database()
+                || expected.any(|it| it.has_keys_in(dependency.as_str()))
+        };
         let processes = context.manifest().processes.iter();
         let processes =
             processes.filter(|(role, it)| it.instances > 0 && context.request.selects(role));
         for (role, process) in processes {
             let own = || trace.steps.iter().filter(|it| it.point.process == *role);
             let after = |kind| own().filter(move |it| it.point.reply == Some(kind));
-            // One call receives the message and one deletes it. A table's rows are compared anyway.
+            // One call receives the message and one deletes it. Either can also write data.
             let has_effect = has_files
                 || after(ReplyKind::Data).any(|step| step.is_durable)
                 || after(ReplyKind::Empty).any(|step| step.is_durable)
                 || after(ReplyKind::Messages).count() > 2
-                || after(ReplyKind::Messages).any(|step| {
-                    context
-                        .manifest()
-                        .protocol_of(&step.point.call.dependency)
-                        .is_database()
-                });
+                || after(ReplyKind::Messages)
+                    .any(|step| is_data_store(&step.point.call.dependency));
             if own().next().is_none() && (!process.listens || !process.consumes.is_empty()) {
                 let text = format!("`{role}` made no call for the workload, so it was not tested");
                 self.unobserved.push(text);
@@ -88,6 +100,34 @@ impl Coverage {
                 self.unobserved.push(text);
             }
         }
+        if !context.request.idle_points {
+            let writes = trace.idle_writes.iter();
+            let routine = context.routine.borrow();
+            let only_kills = context.request.fault_kinds == [FaultKind::Kill];
+            let writes = writes.filter(|(role, call)| {
+                context.request.selects(role)
+                    && !(only_kills && routine.is_periodic_lock(role, call))
+            });
+            self.idle_writes = writes.map(|(_, call)| format!("\"{call}\"")).collect();
+        }
+        // Each caller has its own proxy, so a URL in a job leads the worker to the submitter's.
+        let manifest = context.manifest();
+        let points = trace.steps.iter().map(|step| &step.point);
+        let services: BTreeSet<&DependencyName> = points
+            .filter(|point| !manifest.processes.contains_key(&point.process))
+            .map(|point| &point.call.dependency)
+            .filter(|name| {
+                manifest
+                    .dependencies
+                    .get(*name)
+                    .is_some_and(|it| it.protocol.is_service())
+                    && !manifest.has_stable_address(name)
+            })
+            .collect();
+        self.not_tried.extend(services.iter().map(|name| format!(
+            "faults at the requests to `{name}` that used the submit command's URL; if a process \
+             sends them, set `dependencies.{name}.address` to a free port"
+        )));
         let irregular = trace.irregular.iter();
         let irregular = irregular.filter(|point| context.request.selects(&point.process));
         let calls: BTreeSet<String> = irregular.map(|it| format!("\"{}\"", it.call)).collect();
@@ -146,6 +186,10 @@ impl Coverage {
             (
                 "only noted (caches and locks)",
                 expiring.unwrap_or_default().to_owned(),
+            ),
+            (
+                "no crash points (also written without work)",
+                list(&mut self.idle_writes.iter()),
             ),
         ];
         facts.retain(|(_, text)| !text.is_empty());

@@ -1,6 +1,6 @@
 //! One running rehearsal of an exploration. Decides from the evidence when its work is finished.
 
-use std::cell::{Cell, Ref, RefCell};
+use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -8,9 +8,9 @@ use std::time::{Duration, Instant, SystemTime};
 
 use rehearsal_checker::check::CheckResult;
 use rehearsal_checker::history::{Conclusion, Entry, Event};
-use rehearsal_core::ids::{DependencyName, Incarnation, MessageName};
+use rehearsal_core::ids::{Incarnation, MessageName};
 use rehearsal_engine::rehearsal::{
-    AnsweredCall, DependencyError, Environment, Hit, Plan, Reason, Rehearsal, RehearsalError,
+    AnsweredCall, DependencyError, Environment, Plan, Reason, Rehearsal, RehearsalError,
     RehearsalInfo, RejectionCause, Submission, SurveyedCall,
 };
 use rehearsal_manifest::Manifest;
@@ -24,7 +24,7 @@ use super::routine::{ProcessCalls, Routine};
 /// How often a deployment is checked while the explorer waits for it.
 pub(super) const TICK: Duration = Duration::from_millis(20);
 /// How long the client waits before it submits a rejected message again.
-pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// After this many starts of one instance, another start no longer extends the time limit.
 const MAX_STARTS: u32 = 5;
 /// A system that keeps making progress gets this multiple of `limits.idle`.
@@ -82,6 +82,8 @@ impl Context {
             started,
             clock,
             disturbed: Cell::new(started),
+            open_submissions: Cell::new(0),
+            uncertain_submission: OnceCell::new(),
             calls: RefCell::default(),
         })
     }
@@ -100,6 +102,10 @@ pub(super) struct Deployment {
     clock: SystemTime,
     /// When the harness last submitted a message or injected a fault.
     disturbed: Cell<Instant>,
+    /// The number of submissions that are waiting for their result.
+    open_submissions: Cell<u32>,
+    /// Why the client first repeated a submission that may have succeeded.
+    uncertain_submission: OnceCell<String>,
     calls: RefCell<Calls>,
 }
 
@@ -215,9 +221,11 @@ impl Deployment {
         let message = message(number);
         let mut deadline = None;
         loop {
-            let submission = self.rehearsal.submit(&message).await?;
+            self.open_submissions.update(|count| count + 1);
+            let submission = self.rehearsal.submit(&message).await;
+            self.open_submissions.update(|count| count - 1);
             self.disturb();
-            let Submission::Rejected { reason, status } = submission else {
+            let Submission::Rejected { reason, status } = submission? else {
                 return Ok(None);
             };
             let limit = self.manifest().limits.idle;
@@ -236,7 +244,35 @@ impl Deployment {
                     reason: format!("the system did not accept {message}: {reason}"),
                 }));
             }
+            if status.is_none() {
+                self.uncertain_submission.get_or_init(|| reason);
+            }
             tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+
+    pub(super) fn is_submitting(&self) -> bool {
+        self.open_submissions.get() > 0
+    }
+
+    pub(super) fn uncertain_submission(&self) -> Option<String> {
+        self.uncertain_submission.get().cloned()
+    }
+
+    /// Like [`Self::submit`], but a restart may have removed the queue. Waits until a process
+    /// declares that queue again.
+    pub(super) async fn submit_after_restart(
+        &self,
+        number: u32,
+    ) -> Result<Option<Rejection>, RehearsalError> {
+        let deadline = Instant::now() + self.manifest().limits.idle;
+        loop {
+            match self.submit(number).await {
+                Err(RehearsalError::Dependency(_)) if Instant::now() < deadline => {
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+                result => return result,
+            }
         }
     }
 
@@ -267,25 +303,6 @@ impl Deployment {
         let mut queues = self.manifest().processes[&process.role].consumes.iter();
         queues.any(|(dependency, _)| {
             self.manifest().protocol_of(dependency).receive_mode() == Some(ReceiveMode::Pushed)
-        })
-    }
-
-    /// Returns whether a process has survived a fault at a call to `dependency`, but its calls do
-    /// not show that it can still work.
-    pub(super) fn may_have_stopped_working(&self, hit: &Hit, dependency: &DependencyName) -> bool {
-        let (process, since) = (&hit.incarnation, self.last_activity());
-        let (routine, calls, role) = (self.routine(), self.calls(), &process.role);
-        calls.running.get(process).is_some_and(|own| {
-            let waits_silently = !self.manifest().processes[role].consumes.is_empty()
-                && (self.is_pushed(process) || !routine.has_periodic_calls(role));
-            let is_connected = calls.answered.iter().any(|AnsweredCall { call, .. }| {
-                call.began > hit.at
-                    && call.incarnation == *process
-                    && call.normalized.dependency == *dependency
-            });
-            waits_silently
-                || !is_connected
-                || routine.missing_polls(role, own, since).next().is_some()
         })
     }
 

@@ -227,7 +227,12 @@ impl Explorer {
         let mut coverage = Coverage::default();
         coverage.record_comparison(&explorer.context, &explorer.baseline);
         for traces in explorer.traces.values().take(1) {
-            coverage.record_trace(&explorer.context, &traces.first_message, traces.has_files);
+            coverage.record_trace(
+                &explorer.context,
+                &explorer.baseline,
+                &traces.first_message,
+                traces.has_files,
+            );
         }
         let plan = Plan::new(&explorer.context, &explorer.traces, coverage);
         if plan.tests.is_empty() {
@@ -403,6 +408,7 @@ impl Explorer {
             reasons: result.findings.reasons(),
             differences: result.comparison.differences,
             notes: result.notes,
+            follow_up: result.follow_up,
             attempts: 1,
             duration: Duration::ZERO,
             history: Some(result.history),

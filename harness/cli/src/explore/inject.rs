@@ -6,14 +6,13 @@
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
-use rehearsal_core::call::ReplyKind;
 use rehearsal_core::ids::{FaultId, Incarnation};
-use rehearsal_engine::fault::{Effect, Fault, MessageFilter, Point, Times};
+use rehearsal_engine::fault::{Effect, Fault, MessageFilter, Point, Times, shutdown_hold};
 use rehearsal_engine::rehearsal::{AnsweredCall, ExpectedExit, Hit, Plan, Reason, RehearsalError};
 use rehearsal_gherkin::Slot;
-use rehearsal_manifest::Manifest;
+use rehearsal_manifest::{Manifest, Submit};
 
-use super::deployment::{Deployment, RETRY_DELAY, Rejection, TICK};
+use super::deployment::{Deployment, Rejection, TICK};
 use super::fault_kind::FaultKind;
 use super::point::{Phase, Site, TestCase};
 use super::routine::Routine;
@@ -43,6 +42,8 @@ pub(super) struct Injected {
     pub(super) rejection: Option<Rejection>,
     /// The reason why the fault could not have its full effect.
     pub(super) shortfall: Option<String>,
+    /// Facts about the faults that limit what a pass means.
+    pub(super) notes: Vec<String>,
 }
 
 /// Adds to `plan` what a test needs before its deployment starts.
@@ -166,22 +167,29 @@ impl Injector<'_> {
             );
             injected.faults.extend(fault.map(|it| rehearsal.arm(it)));
         }
-        let follow_up = async {
+        let completion = async {
             let mut shortfall = None;
             for (part, fault) in parts.iter().zip(&injected.faults) {
                 if let Some(hit) = self.wait_for_hit(*fault).await? {
-                    shortfall = shortfall.or(self.follow_up(part, *fault, &hit).await?);
+                    let notes = &mut injected.notes;
+                    shortfall =
+                        shortfall.or(self.complete_fault(part, *fault, &hit, notes).await?);
                     self.deployment.disturb();
                 }
             }
             Ok::<_, RehearsalError>(shortfall)
         };
-        (injected.rejection, injected.shortfall) = if point.phase == Phase::Work {
+        let is_direct = matches!(rehearsal.manifest().messages.submit, Submit::Queue(_));
+        (injected.rejection, injected.shortfall) = if test.fault == FaultKind::Restart && is_direct
+        {
+            // A broker can deliver a message before it has stored and confirmed it.
+            (self.submit(1, messages).await?, completion.await?)
+        } else if point.phase == Phase::Work {
             // The other messages of an overlap are submitted while the first one is held.
             let last = if test.fault.overlaps() { 1 } else { messages };
-            tokio::try_join!(self.submit(1, last), follow_up)?
+            tokio::try_join!(self.submit(1, last), completion)?
         } else {
-            let shortfall = follow_up.await?;
+            let shortfall = completion.await?;
             (self.submit(1, messages).await?, shortfall)
         };
         let is_held = !rehearsal.hits(injected.faults[0]).is_empty();
@@ -211,7 +219,7 @@ impl Injector<'_> {
         };
         if matches!(test.site, Site::BeforeWorkload(_)) {
             restart().await?;
-            return match self.submit_after_restart().await? {
+            return match self.deployment.submit_after_restart(1).await? {
                 None => self.submit(2, test.messages).await,
                 rejection => Ok(rejection),
             };
@@ -224,20 +232,6 @@ impl Injector<'_> {
         Ok(rejection)
     }
 
-    /// Submits the first message. The restart may have removed its queue, so waits until a process
-    /// declares that queue again.
-    async fn submit_after_restart(&self) -> Result<Option<Rejection>, RehearsalError> {
-        let deadline = Instant::now() + self.deployment.manifest().limits.idle;
-        loop {
-            match self.deployment.submit(1).await {
-                Err(RehearsalError::Dependency(_)) if Instant::now() < deadline => {
-                    tokio::time::sleep(RETRY_DELAY).await;
-                }
-                result => return result,
-            }
-        }
-    }
-
     /// Returns the time without work after which a process counts as finished.
     fn pause(&self) -> Duration {
         MIN_PAUSE + self.longest_pause.mul_f64(1.5)
@@ -248,6 +242,10 @@ impl Injector<'_> {
         let hit = || self.deployment.rehearsal().hits(fault).into_iter().next();
         let observe = self.deployment.manifest().limits.observe + self.pause();
         let finished = self.deployment.watch(async |pending, quiet| {
+            // A submit command can load for a long time before it makes its first call.
+            if self.deployment.is_submitting() {
+                return Ok(false);
+            }
             if quiet > self.pause() {
                 self.slot.release();
             }
@@ -266,21 +264,32 @@ impl Injector<'_> {
     }
 
     /// Completes a fault that has been triggered. Returns the reason if it fell short.
-    async fn follow_up(
+    async fn complete_fault(
         &self,
         part: &TestCase,
         fault: FaultId,
         hit: &Hit,
+        notes: &mut Vec<String>,
     ) -> Result<Option<String>, RehearsalError> {
         let rehearsal = self.deployment.rehearsal();
         let result = match part.fault {
             FaultKind::Terminate => {
+                let hold = shutdown_hold(rehearsal.manifest(), &hit.incarnation.role);
+                let has_exited = || !rehearsal.incarnations().contains(&hit.incarnation);
+                if !wait_until(MIN_PAUSE, has_exited).await {
+                    self.slot.release();
+                    wait_until(hold.saturating_sub(MIN_PAUSE), has_exited).await;
+                }
                 return kill_if_slow_to_exit(self.deployment, &hit.incarnation)
                     .await
                     .map(|()| None);
             }
             FaultKind::Unavailable | FaultKind::Unanswered => {
-                self.wait_until_given_up(part, fault, hit).await;
+                if !self.wait_until_given_up(part, fault, hit).await {
+                    let note = "the caller was still retrying after half of `limits.idle`, so \
+                        giving up was not tested";
+                    notes.push(note.to_owned());
+                }
                 Ok(None)
             }
             FaultKind::Restart => {
@@ -295,8 +304,9 @@ impl Injector<'_> {
         result
     }
 
-    /// Waits until the caller stops retrying: it exits, turns to its queue or falls silent.
-    async fn wait_until_given_up(&self, part: &TestCase, fault: FaultId, first: &Hit) {
+    /// Waits until the caller stops retrying: it exits, settles or receives a message, or falls
+    /// silent. Returns `false` if it keeps retrying.
+    async fn wait_until_given_up(&self, part: &TestCase, fault: FaultId, first: &Hit) -> bool {
         let limits = &self.deployment.manifest().limits;
         let failing = part.site.crash_point().map(|point| &point.call);
         let has_given_up = || {
@@ -310,15 +320,15 @@ impl Injector<'_> {
                     .is_some_and(|it| it.at.elapsed() > limits.observe)
                 || !calls.running.contains_key(&first.incarnation)
                 || later.any(|it| {
-                    it.kind == ReplyKind::Messages
+                    it.received + it.settled > 0
                         && it.call.incarnation == first.incarnation
                         && Some(&*it.call.normalized) != failing
                 })
         };
         if !wait_until(self.pause(), has_given_up).await {
             self.slot.release();
-            wait_until(limits.idle / 2, has_given_up).await;
         }
+        wait_until(limits.idle / 2, has_given_up).await
     }
 
     /// Lets other instances work while one is held: first on the other messages, and then on the
@@ -351,7 +361,7 @@ impl Injector<'_> {
             self.slot.release();
         }
         let has_taken_over = wait_until(timeout, has_taken_over).await;
-        if has_taken_over && test.fault != FaultKind::Redelivered {
+        if has_taken_over {
             wait_until(limits.idle, || self.are_others_done(held, since)).await;
         }
         if is_paused && rehearsal.incarnations().contains(held) {

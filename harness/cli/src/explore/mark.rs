@@ -165,6 +165,11 @@ impl Findings {
         self.reasons.push(reason.into());
     }
 
+    /// Adds a reason that comes before the others and does not affect the mark.
+    pub(super) fn explain(&mut self, reason: String) {
+        self.reasons.insert(0, reason);
+    }
+
     pub(super) fn add_rejection(&mut self, rejection: &Rejection) {
         let mark = match rejection.cause {
             RejectionCause::System | RejectionCause::Scenario => Mark::Stuck,
@@ -233,14 +238,13 @@ impl Findings {
             return;
         }
         let is_delayed = reasons().any(|it| matches!(it, Reason::Queue { delayed: 1.., .. }));
-        let is_delayed = is_delayed || reasons().any(Reason::is_scheduled);
         let timer = timer.or(is_delayed.then_some("a message is not due yet"));
         let timer = timer.or(unfinished
             .is_progressing
             .then_some("the system is still working"));
         let is_harness =
             |it: &Reason| it.is_caused_by_fault() || matches!(it, Reason::Outage { .. });
-        let mark = if timer.is_some() || reasons().any(is_harness) {
+        let mark = if timer.is_some() || reasons().any(|it| is_harness(it) || it.is_scheduled()) {
             Mark::Inconclusive
         } else {
             Mark::Stuck

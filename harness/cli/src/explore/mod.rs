@@ -42,6 +42,6 @@ pub use plan::Plan;
 pub use point::{CrashPoint, Phase, Site, TestCase};
 pub use report::to_results;
 pub use request::{ExploreError, Request};
-pub use results::{Outcome, merge, resume, save_report};
+pub use results::{FollowUp, Outcome, merge, resume, save_report};
 pub use summary::{Summary, ignore_hint};
 pub use trial::Inspection;

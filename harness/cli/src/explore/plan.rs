@@ -142,12 +142,12 @@ pub(super) fn order_pairs(mut pairs: Vec<(bool, TestCase)>, seed: u64) -> Vec<Te
     pairs.into_iter().map(|(_, test)| test).collect()
 }
 
-/// Returns the points at startup and while idle, if they were requested.
+/// Returns the points at startup and while idle, if they were requested. The point after a
+/// periodic lock is always included, because a kill at any other point hits that lock by chance.
 fn idle_points(context: &Context) -> Vec<CrashPoint> {
     let routine = context.routine.borrow();
     let mut points = Vec::new();
-    let roles = context.manifest().processes.keys();
-    for role in roles.filter(|_| context.request.idle_points) {
+    for role in context.manifest().processes.keys() {
         let phases = [Phase::Startup, Phase::Idle].into_iter();
         for (phase, replies) in phases.zip(routine.replies(role)) {
             for (call, kind) in replies {
@@ -164,6 +164,11 @@ fn idle_points(context: &Context) -> Vec<CrashPoint> {
             }
         }
     }
+    points.retain(|point| {
+        context.request.idle_points
+            || point.reply == Some(ReplyKind::Data)
+                && routine.is_periodic_lock(&point.process, &point.call)
+    });
     points
 }
 
@@ -208,6 +213,7 @@ impl Planner<'_> {
             }
             let idle = idle.iter().filter(|point| {
                 point.process == *role
+                    && (self.context.request.idle_points || fault == FaultKind::Kill)
                     && (fault.stops_process()
                         || point.phase == Phase::Idle
                             && fault.can_follow()
@@ -266,8 +272,8 @@ impl Planner<'_> {
         if self.fault.stops_process() {
             let merge = match self.fault {
                 _ if self.context.request.unmerged => Merge::Never,
-                FaultKind::Terminate if has_files => Merge::Never,
-                FaultKind::Terminate => Merge::BetweenCalls,
+                // The process keeps running, and its reaction depends on the call in flight.
+                FaultKind::Terminate => Merge::Never,
                 _ if has_files => Merge::WithinCalls,
                 _ if self.manifest().processes[role].listens => Merge::ExceptLast,
                 _ => Merge::Fully,
@@ -294,7 +300,7 @@ impl Planner<'_> {
         let protocol = self.manifest().protocol_of(&point.call.dependency);
         match self.fault {
             FaultKind::LostReply | FaultKind::Unanswered => point.reply.is_some(),
-            FaultKind::Restart => is_durable && point.reply > Some(ReplyKind::Empty),
+            FaultKind::Restart => is_durable && point.reply.is_some(),
             FaultKind::Duplicated => {
                 point.reply.is_none() && is_durable && protocol.check_duplication(action).is_ok()
             }

@@ -14,7 +14,7 @@ use rehearsal_gherkin::{
 };
 
 use super::results::Outcome;
-use super::summary::{Summary, ignore_hint, problems};
+use super::summary::{Summary, problems};
 
 /// Returns the tests of `shard` as the results of `run`. `evidence` has the problems that belong to
 /// no test. Without a `summary`, the exploration ended before its tests were planned.
@@ -75,9 +75,9 @@ pub fn to_results(
 
 fn to_scenario_outcome(outcome: &Outcome) -> ScenarioOutcome {
     let verdict = outcome.mark.exit();
-    let hint = outcome.mark.hint(outcome.test.fault);
+    let hint = outcome.hint();
     let hints = hint.map(str::to_owned).into_iter();
-    let hints = hints.chain(ignore_hint(&outcome.differences));
+    let hints = hints.chain(outcome.ignore_hint());
     let is_rule = |id: &&str| Rule::ALL.iter().any(|rule| rule.id() == *id);
     let evidence = (verdict != Exit::Passed).then(|| Evidence {
         help: hints.reduce(|first, second| format!("{first}\n{second}")),

@@ -113,3 +113,18 @@ pub enum ExploreError {
     #[error("interrupted")]
     Interrupted,
 }
+
+impl ExploreError {
+    /// Returns whether the harness or its environment failed, and not the system under test.
+    pub(super) fn is_harness_error(&self) -> bool {
+        matches!(
+            self,
+            Self::Rehearsal(_)
+                | Self::Results(_)
+                | Self::FailsWithoutFaults {
+                    mark: Mark::Error,
+                    ..
+                }
+        )
+    }
+}

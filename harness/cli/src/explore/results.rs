@@ -18,6 +18,7 @@ use super::compare::Difference;
 use super::mark::Mark;
 use super::plan::Plan;
 use super::point::TestCase;
+use super::summary::ignore_hint;
 use crate::accepted::{FileError, read_json, replace_json, write_file};
 use crate::shards::{Command, ShardFile, copy_files};
 
@@ -36,6 +37,8 @@ pub struct Outcome {
     pub differences: Vec<Difference>,
     /// Facts that limit what a pass means, but do not fail the test.
     pub notes: Vec<String>,
+    /// The result of the follow-up message, if the test called for one.
+    pub follow_up: Option<FollowUp>,
     /// The number of times that the test ran. A test is retried if its fault is not triggered.
     pub attempts: u32,
     /// The duration of all attempts.
@@ -50,6 +53,17 @@ pub struct Outcome {
     pub(super) second_faults: Vec<(bool, TestCase)>,
 }
 
+/// The result of the *follow-up message*: one more message after a correct recovery, which shows
+/// whether the system still works.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum FollowUp {
+    Passed,
+    Failed,
+    /// The message was not submitted, because the control runs for it did not pass.
+    Skipped,
+}
+
 impl Outcome {
     /// Returns the rule and diagnostic IDs in `reasons`. A reason that has an ID is formatted as
     /// `ID: text`.
@@ -60,6 +74,19 @@ impl Outcome {
                 || FindingKind::ALL.iter().any(|kind| kind.id() == prefix);
             is_id.then_some(prefix)
         })
+    }
+
+    /// Returns advice on how to fix the failure.
+    pub(super) fn hint(&self) -> Option<&'static str> {
+        if self.follow_up == Some(FollowUp::Failed) && self.mark.is_failure() {
+            return Some("check the threads, connections and cached values that outlive the fault");
+        }
+        self.mark.hint(self.test.fault)
+    }
+
+    /// Returns the manifest lines that accept the differences, unless they are unfinished work.
+    pub(super) fn ignore_hint(&self) -> Option<String> {
+        ignore_hint(&self.differences).filter(|_| self.mark != Mark::Stuck)
     }
 
     /// Returns the pairs that start with this test's fault. See `second_faults` for the flag.
@@ -87,6 +114,7 @@ impl Outcome {
             reasons: vec![error.to_string()],
             differences: Vec::new(),
             notes: Vec::new(),
+            follow_up: None,
             attempts: 1,
             duration: Duration::ZERO,
             history: None,
@@ -226,7 +254,13 @@ pub fn merge(runs: &[&Path], directory: &Path) -> Result<Merged, FileError> {
             merged.outcomes.push(Outcome { test, ..outcome });
         }
     }
-    let pairs = found.into_values().filter(|it| it.test.then.is_some());
-    merged.outcomes.extend(pairs);
+    // A system that does not always make the same calls gives some shards further tests.
+    let (pairs, singles): (Vec<_>, Vec<_>) =
+        found.into_values().partition(|it| it.test.then.is_some());
+    merged
+        .plan
+        .tests
+        .extend(singles.iter().map(|it| it.test.clone()));
+    merged.outcomes.extend(singles.into_iter().chain(pairs));
     Ok(merged)
 }

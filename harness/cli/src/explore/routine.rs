@@ -34,9 +34,10 @@ struct Occurrences {
     latest: [Instant; 2],
     latest_id: CallId,
     is_open: bool,
+    takes_permanent_lock: bool,
     count: usize,
-    /// The distinct values of the requests, up to one more than [`MAX_CONSTANT_VALUES`].
-    values: BTreeSet<u64>,
+    /// For each of the two digests of a request, up to one more than [`MAX_CONSTANT_VALUES`].
+    values: [BTreeSet<u64>; 2],
     longest_gap: Duration,
     longest_duration: Duration,
     /// When each kind of reply last arrived.
@@ -71,14 +72,17 @@ impl ProcessCalls {
             latest: [call.began; 2],
             latest_id: call.id,
             is_open: false,
+            takes_permanent_lock: call.takes_permanent_lock,
             count: 1,
-            values: BTreeSet::new(),
+            values: Default::default(),
             longest_gap: Duration::ZERO,
             longest_duration: Duration::ZERO,
             replies: BTreeMap::new(),
         });
-        if occurrences.values.len() <= MAX_CONSTANT_VALUES {
-            occurrences.values.insert(call.values);
+        for (seen, digest) in occurrences.values.iter_mut().zip(call.values) {
+            if seen.len() <= MAX_CONSTANT_VALUES {
+                seen.insert(digest);
+            }
         }
         if call.id > occurrences.latest_id {
             occurrences.count += 1;
@@ -119,9 +123,9 @@ struct RoleRoutine {
     startup_replies: BTreeSet<(Call, ReplyKind)>,
     /// The calls that the process makes after startup, with the replies that they get.
     idle: BTreeMap<Call, BTreeSet<ReplyKind>>,
-    /// The values of those idle calls whose values do not vary. With other values, such a call
+    /// For each idle call, those of its two digests that do not vary. With another digest, the call
     /// carries work.
-    idle_values: BTreeMap<Call, BTreeSet<u64>>,
+    idle_values: BTreeMap<Call, [Option<BTreeSet<u64>>; 2]>,
     periodic: BTreeMap<Call, Periodic>,
     until_first_call: Duration,
     /// The longest time between two calls that the process had not made before.
@@ -132,6 +136,7 @@ struct RoleRoutine {
 struct Periodic {
     interval: Duration,
     blocks: bool,
+    takes_permanent_lock: bool,
 }
 
 impl Routine {
@@ -155,15 +160,18 @@ impl Routine {
                 continue;
             }
             routine.idle.insert(Arc::clone(call), replies);
-            if seen.values.len() <= MAX_CONSTANT_VALUES.min(seen.count / 2) {
-                routine
-                    .idle_values
-                    .insert(Arc::clone(call), seen.values.clone());
-            }
+            let limit = MAX_CONSTANT_VALUES.min(seen.count / 2);
+            let values = seen.values.clone();
+            let constant = values.map(|digests| (digests.len() <= limit).then_some(digests));
+            routine.idle_values.insert(Arc::clone(call), constant);
             let interval = seen.longest_gap;
             let recurs = !interval.is_zero() && seen.latest[1].elapsed() < 2 * interval + SLACK;
             if recurs || seen.is_open {
-                let periodic = Periodic { interval, blocks };
+                let periodic = Periodic {
+                    interval,
+                    blocks,
+                    takes_permanent_lock: seen.takes_permanent_lock,
+                };
                 routine.periodic.insert(Arc::clone(call), periodic);
             }
         }
@@ -182,12 +190,12 @@ impl Routine {
             return;
         };
         let is_made = |call: &Call| other.calls.contains_key(call);
-        routine.idle_values.retain(|call, values| {
-            other
-                .calls
-                .get(call)
-                .is_none_or(|it| it.values.is_subset(values))
-        });
+        for (call, constant) in &mut routine.idle_values {
+            let seen = other.calls.get(call).into_iter().flat_map(|it| &it.values);
+            for (digests, seen) in constant.iter_mut().zip(seen) {
+                digests.take_if(|digests| !seen.is_subset(digests));
+            }
+        }
         let startup = &routine.startup;
         if is_restart {
             // The restarted process may not have run long enough to make the late calls.
@@ -238,7 +246,7 @@ impl Routine {
     }
 
     /// Returns the interval of each periodic call that a process has not repeated after `since`.
-    pub(super) fn missing_polls(
+    fn missing_polls(
         &self,
         role: &RoleName,
         process: &ProcessCalls,
@@ -260,6 +268,12 @@ impl Routine {
         })
     }
 
+    /// Returns whether `call` periodically takes a lock that a crash does not release.
+    pub(super) fn is_periodic_lock(&self, role: &RoleName, call: &NormalizedCall) -> bool {
+        let periodic = self.0.get(role).and_then(|it| it.periodic.get(call));
+        periodic.is_some_and(|it| it.takes_permanent_lock)
+    }
+
     pub(super) fn has_periodic_calls(&self, role: &RoleName) -> bool {
         self.0.get(role).is_some_and(|it| !it.periodic.is_empty())
     }
@@ -277,8 +291,8 @@ impl Routine {
             .get(&call.normalized)
     }
 
-    /// If an idle process reaches a crash point too, but always with the same values in its
-    /// request, returns those values.
+    /// If an idle process reaches a crash point too, returns the most specific digests by which its
+    /// requests can be recognized.
     pub(super) fn idle_values(
         &self,
         role: &RoleName,
@@ -288,7 +302,8 @@ impl Routine {
         let routine = self.0.get(role)?;
         let is_reached =
             reply.is_none_or(|kind| routine.idle.get(call).is_some_and(|it| it.contains(&kind)));
-        routine.idle_values.get(call).filter(|_| is_reached)
+        let constant = routine.idle_values.get(call).filter(|_| is_reached)?;
+        constant.iter().flatten().next()
     }
 
     /// Returns whether an idle process makes this call too.

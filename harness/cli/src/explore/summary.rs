@@ -17,7 +17,7 @@ use super::fault_kind::FaultKind;
 use super::mark::Mark;
 use super::plan::Plan;
 use super::point::TestCase;
-use super::results::Outcome;
+use super::results::{FollowUp, Outcome};
 
 /// The number of characters after which the description of a crash point is shortened in a table.
 const MAX_WIDTH: usize = 72;
@@ -225,7 +225,8 @@ impl Summary<'_> {
             tests if tests < all => format!(", merged into {}", plural(tests, "test")),
             _ => String::new(),
         };
-        let extent = if self.plan.coverage.is_complete() {
+        let is_partial = |it: &Outcome| it.follow_up == Some(FollowUp::Skipped);
+        let extent = if self.plan.coverage.is_complete() && !self.outcomes.iter().any(is_partial) {
             format!("{} %", percent(covered, all))
         } else {
             "incomplete".to_owned()
@@ -248,9 +249,9 @@ pub(super) fn problems(outcome: &Outcome) -> Vec<String> {
 /// Returns the lines that explain why a test did not pass, and what to do about it.
 fn explain(outcome: &Outcome) -> Vec<String> {
     let mut lines = problems(outcome);
-    let hint = outcome.mark.hint(outcome.test.fault);
+    let hint = outcome.hint();
     lines.extend(hint.map(|hint| format!("hint: {hint}")));
-    lines.extend(ignore_hint(&outcome.differences));
+    lines.extend(outcome.ignore_hint());
     lines.extend(explain_hints(outcome.ids()));
     if !outcome.excerpt.is_empty() {
         lines.push(format!("{LEGEND}\n  {}", outcome.excerpt.join("\n  ")));

@@ -4,7 +4,8 @@
 //! them are therefore equivalent, and are merged into one test. For example, crashing before a read
 //! is equivalent to crashing after it.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 use std::time::Instant;
 
 use rehearsal_core::call::ReplyKind;
@@ -13,7 +14,7 @@ use rehearsal_core::normalized::Signature;
 use rehearsal_engine::rehearsal::AnsweredCall;
 
 use super::point::{CrashPoint, Phase};
-use super::routine::Routine;
+use super::routine::{Call, Routine};
 
 /// The crash points of a workload, in the order in which they were reached.
 #[derive(Clone, Debug, Default)]
@@ -21,6 +22,8 @@ pub(super) struct Trace {
     pub(super) steps: Vec<Step>,
     /// The crash points that some runs reached and others did not.
     pub(super) irregular: Vec<CrashPoint>,
+    /// The calls that may write but have no crash point, because an idle process makes them too.
+    pub(super) idle_writes: BTreeSet<(RoleName, Call)>,
 }
 
 /// One crash point of a trace.
@@ -50,9 +53,7 @@ pub(super) enum Merge {
     ExceptLast,
     /// Merge only the points before and after one call, because the process writes files.
     WithinCalls,
-    /// Merge only the point after one call with the point before the next. A signal handler can
-    /// react differently to each call.
-    BetweenCalls,
+    /// Test every point.
     Never,
 }
 
@@ -69,21 +70,25 @@ impl Trace {
             sides.flat_map(|it| [(it.call.began, None, it), (it.answered, Some(it.kind), it)]);
         let mut sides: Vec<_> = sides.filter(|(at, ..)| Some(*at) > since).collect();
         sides.sort_by_key(|(at, ..)| *at);
-        let mut counts = HashMap::new();
+        let (mut counts, mut counts_by_digest) = (HashMap::new(), HashMap::new());
         let mut processes: BTreeMap<&Incarnation, Progress> = BTreeMap::new();
-        let mut steps = Vec::new();
+        let (mut steps, mut idle_writes) = (Vec::new(), BTreeSet::new());
         for (_, reply, answered) in sides {
             let (process, call) = (&answered.call.incarnation, &answered.call.normalized);
             let progress = processes.entry(process).or_default();
             let idle_values = routine.idle_values(&process.role, call, reply);
-            let is_usual = idle_values.map(|values| values.contains(&answered.call.values));
+            let digests = &answered.call.values;
+            let is_usual = idle_values.map(|idle| digests.iter().any(|it| idle.contains(it)));
             let nth = counts.entry((&process.role, call, reply)).or_insert(0);
             *nth += u32::from(is_usual != Some(true));
+            let similar = counts_by_digest.entry((&process.role, call, reply, digests[1]));
+            let similar = similar.or_insert(0);
+            *similar += u32::from(is_usual != Some(true));
             // Once there is data, a periodic call can keep finding or reporting it, so only one
-            // occurrence per message counts.
+            // occurrence per message counts. One script can serve several purposes, though.
             let is_idle = routine.is_idle_call(&answered.call)
                 && match (reply, is_usual) {
-                    (_, Some(is_usual)) => is_usual || !answered.is_durable || *nth > messages,
+                    (_, Some(is_usual)) => is_usual || !answered.is_durable || *similar > messages,
                     (None | Some(ReplyKind::Empty), _) => true,
                     (Some(ReplyKind::Messages), _) => routine.is_idle_reply(answered),
                     (Some(ReplyKind::Data), _) => {
@@ -95,6 +100,9 @@ impl Trace {
                 let is_commit = matches!(call.signature, Signature::Commit(_));
                 let has_changed = reply.is_some_and(|kind| kind != ReplyKind::Empty || is_commit);
                 progress.has_idle_write |= answered.is_durable && has_changed;
+                if answered.is_durable && (has_changed || is_commit) {
+                    idle_writes.insert((process.role.clone(), Arc::clone(call)));
+                }
                 continue;
             }
             let point = CrashPoint {
@@ -106,9 +114,17 @@ impl Trace {
             };
             steps.push(progress.step(point, answered, routine));
         }
+        // A process can have other effects inside a transaction, so a commit needs a point before it.
+        let covers_call = |it: &&CrashPoint| {
+            it.reply.is_none() || !matches!(it.call.signature, Signature::Commit(_))
+        };
+        for point in steps.iter().map(|it| &it.point).filter(covers_call) {
+            idle_writes.retain(|(role, call)| *role != point.process || **call != point.call);
+        }
         Self {
             steps,
             irregular: Vec::new(),
+            idle_writes,
         }
     }
 
@@ -144,7 +160,6 @@ impl Trace {
             let may_merge = match merge {
                 Merge::Fully | Merge::ExceptLast => true,
                 Merge::WithinCalls => is_after,
-                Merge::BetweenCalls => !is_after,
                 Merge::Never => false,
             };
             let previous = step.follows.as_ref();
@@ -198,7 +213,6 @@ impl Progress {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
     use std::time::Duration;
 
     use rehearsal_core::ids::CallId;
@@ -222,7 +236,8 @@ mod tests {
                     dependency: "database".into(),
                     signature: Signature::Statements((*name).to_owned()),
                 }),
-                values: 0,
+                values: [0; 2],
+                takes_permanent_lock: false,
                 began: start + Duration::from_secs(2 * index),
             },
             answered: start + Duration::from_secs(2 * index + 1),
@@ -254,10 +269,6 @@ mod tests {
         assert_eq!(
             tested(Merge::WithinCalls),
             "before A, after A, before read, before A (call 2), after A (call 2)"
-        );
-        assert_eq!(
-            tested(Merge::BetweenCalls),
-            "before A, after A, after read, after A (call 2)"
         );
     }
 

@@ -10,16 +10,19 @@ use rehearsal_checker::timeline;
 use rehearsal_core::ids::CallId;
 use rehearsal_core::state::StoreKind;
 use rehearsal_core::text::short_list;
-use rehearsal_engine::rehearsal::{AnsweredCall, Hit, Reason, RehearsalError};
+use rehearsal_engine::rehearsal::{AnsweredCall, Hit, Reason, RehearsalError, RejectionCause};
 use rehearsal_gherkin::{Interrupt, Slot};
 
 use super::baseline::{Baseline, Workload};
 use super::compare::{Comparison, DifferenceKind, Direction, State};
 use super::control::is_only_delayed;
-use super::deployment::{Context, Deployment, Ended, TICK, Unfinished};
+use super::deployment::{Context, Deployment, Ended, TICK, Unfinished, message};
+use super::fault_kind::FaultKind;
 use super::inject::{Injected, Injector, prepare};
 use super::mark::{Findings, Mark};
 use super::point::{Phase, TestCase};
+use super::request::ExploreError;
+use super::results::FollowUp;
 use super::trace::Trace;
 
 /// A test that has been silent for this long is only waiting, so another test may start.
@@ -61,28 +64,87 @@ pub(super) struct TrialResult {
     pub(super) history: std::path::PathBuf,
     /// Whether every fault was triggered.
     pub(super) is_reached: bool,
+    pub(super) follow_up: Option<FollowUp>,
+}
+
+impl TrialResult {
+    /// Records that the control runs for the follow-up message ended with `error`.
+    fn skip_follow_up(&mut self, error: &ExploreError) {
+        self.follow_up = Some(FollowUp::Skipped);
+        let text = format!(
+            "no follow-up message was submitted, because a control run with more messages did not \
+             pass: {error}"
+        );
+        if error.is_harness_error() {
+            self.findings.add(Mark::Error, text);
+        } else {
+            self.notes.push(text);
+        }
+    }
 }
 
 /// What a trial saw while its deployment was running.
-struct Observed {
+struct Observed<'a> {
     submitted: Instant,
     injected: Injected,
+    uncertain_submission: Option<String>,
     hits: Vec<Option<Hit>>,
+    recovered: Settled<'a>,
+    /// When the follow-up message was submitted, and the state after it.
+    follow_up: Option<(Instant, Settled<'a>)>,
+}
+
+impl<'a> Observed<'a> {
+    /// Returns the state after the follow-up message, unless the recovery was already wrong.
+    fn after_follow_up(&self) -> Option<&Settled<'a>> {
+        let (_, settled) = self.follow_up.as_ref()?;
+        self.recovered
+            .compare()
+            .differences
+            .is_empty()
+            .then_some(settled)
+    }
+
+    /// Returns the state that decides the result.
+    fn decisive(&self) -> &Settled<'a> {
+        self.after_follow_up().unwrap_or(&self.recovered)
+    }
+}
+
+/// The state in which the system settled after a workload.
+struct Settled<'a> {
+    workload: &'a Workload,
     state: State,
     unfinished: Option<Unfinished>,
     /// The reason why missing work is acceptable.
     excuse: Option<String>,
-    /// When one more message was submitted after the recovery. `unfinished` is then its work.
-    probed: Option<Instant>,
 }
 
-impl Trial<'_> {
-    fn workload(&self) -> &Workload {
+impl Settled<'_> {
+    fn compare(&self) -> Comparison {
+        let mut comparison = self.workload.compare(&self.state);
+        if self.excuse.is_some() {
+            keep_only_duplicates(&mut comparison);
+        }
+        comparison
+    }
+
+    fn is_idle(&self) -> bool {
+        self.unfinished.iter().all(|it| it.reasons.is_empty())
+    }
+}
+
+impl<'a> Trial<'a> {
+    fn workload(&self) -> &'a Workload {
         &self.baseline.workloads[&self.messages]
     }
 
     pub(super) fn run(&self, slot: &Slot) -> Result<TrialResult, RehearsalError> {
-        let rehearsed = slot.block_on(self.rehearse(slot));
+        let filter = &self.baseline.filter;
+        let with_follow_up = self
+            .needs_follow_up()
+            .then(|| self.workload().with_follow_up(self.context, filter, slot));
+        let rehearsed = slot.block_on(self.rehearse(slot, with_follow_up.and_then(Result::ok)));
         let (observed, ended) = rehearsed.map_err(RehearsalError::Thread)??;
         let mut result = TrialResult {
             findings: Findings::default(),
@@ -92,29 +154,41 @@ impl Trial<'_> {
             excerpt: Vec::new(),
             history: ended.history.clone(),
             is_reached: true,
+            follow_up: None,
         };
         let mut fault_time = None;
         match observed {
             Ok(observed) => {
-                if self.workload().could_explain(&self.compare(&observed)) {
-                    let filter = &self.baseline.filter;
-                    self.workload().refine(self.context, filter, slot);
-                }
+                let mut refine = |settled: &Settled<'_>| {
+                    if result.findings.is_empty()
+                        && settled.workload.could_explain(&settled.compare())
+                        && let Err(error) = settled.workload.refine(self.context, filter, slot)
+                    {
+                        let text =
+                            format!("cannot check the differences with more control runs: {error}");
+                        result.findings.add(Mark::Error, text);
+                    }
+                };
+                refine(&observed.recovered);
+                refine(observed.decisive());
                 fault_time = observed.hits.iter().flatten().next().map(|hit| hit.at);
                 let phase = match fault_time {
                     Some(at) => (Phase::Recovery, Some(at)),
                     None => (Phase::Work, Some(observed.submitted)),
                 };
                 let routine = self.context.routine.borrow();
-                let is_tested =
-                    |it: &AnsweredCall| observed.probed.is_none_or(|at| it.answered < at);
+                let followed_up = observed.follow_up.as_ref().map(|(at, _)| *at);
+                let is_tested = |it: &AnsweredCall| followed_up.is_none_or(|at| it.answered < at);
                 let calls = &ended.calls[..ended.calls.partition_point(is_tested)];
                 result.trace = Trace::new(calls, &routine, phase, self.messages);
-                self.assess(observed, &mut result);
+                self.assess(&observed, &mut result);
             }
             Err(error) => result.findings.add_error(&error),
         }
         result.findings.add_check(&ended.check, self.test.is_some());
+        if let Some(Err(error)) = with_follow_up.filter(|_| result.findings.is_empty()) {
+            result.skip_follow_up(error);
+        }
         if result.findings.mark() != Mark::Survived {
             result.excerpt = self.excerpt(&ended, fault_time);
         }
@@ -124,7 +198,8 @@ impl Trial<'_> {
     async fn rehearse(
         &self,
         slot: &Slot,
-    ) -> Result<(Result<Observed, RehearsalError>, Ended), RehearsalError> {
+        with_follow_up: Option<&'a Workload>,
+    ) -> Result<(Result<Observed<'a>, RehearsalError>, Ended), RehearsalError> {
         let manifest = self.context.manifest();
         let mut plan = self.context.plan(self.messages + 1, 0);
         if let Some(test) = self.test {
@@ -134,12 +209,13 @@ impl Trial<'_> {
             .test
             .map_or_else(|| format!("control run {}", self.name), TestCase::key);
         let deployment = self.context.start(&self.name, &title, &plan).await?;
-        let observed = self.observe(&deployment, slot).await;
+        let observed = self.observe(&deployment, slot, with_follow_up).await;
         let (mut findings, mut differences) = (Findings::default(), Vec::new());
         match &observed {
             Ok(observed) => {
-                let comparison = self.compare(observed);
-                findings.add_state(&comparison, observed.unfinished.as_ref(), manifest);
+                let settled = observed.decisive();
+                let comparison = settled.compare();
+                findings.add_state(&comparison, settled.unfinished.as_ref(), manifest);
                 differences = comparison.differences;
             }
             Err(error) => findings.add_error(error),
@@ -165,7 +241,8 @@ impl Trial<'_> {
         &self,
         deployment: &Deployment,
         slot: &Slot,
-    ) -> Result<Observed, RehearsalError> {
+        with_follow_up: Option<&'a Workload>,
+    ) -> Result<Observed<'a>, RehearsalError> {
         let rehearsal = deployment.rehearsal();
         while !deployment.starting().is_empty() {
             tokio::time::sleep(TICK).await;
@@ -177,85 +254,68 @@ impl Trial<'_> {
         };
         let initial = deployment.state().await?;
         let submitted = Instant::now();
-        let injected = injector.run(self.test, self.messages).await?;
-        let mut unfinished = self.recover(deployment, slot, &injected, &initial).await?;
-        if let Some(unfinished) = &mut unfinished {
-            unfinished.reasons.retain(|reason| self.is_work(reason));
-        }
+        let mut injected = injector.run(self.test, self.messages).await?;
+        let is_forgotten = || self.is_forgotten(deployment, &injected);
+        let recovered = self
+            .settle(deployment, slot, self.workload(), &initial, is_forgotten)
+            .await?;
         let hits = injected.faults.iter();
-        let mut observed = Observed {
-            submitted,
-            hits: hits
-                .map(|it| rehearsal.hits(*it).into_iter().next())
-                .collect(),
-            injected,
-            state: deployment.state().await?.since(&initial),
-            unfinished,
-            excuse: self.excuse(deployment).await?,
-            probed: None,
-        };
-        if self.needs_probe(deployment, &observed) {
-            observed.probed = Some(Instant::now());
-            observed.unfinished = self.probe(deployment, slot).await?;
+        let hits: Vec<_> = hits
+            .map(|it| rehearsal.hits(*it).into_iter().next())
+            .collect();
+        let may_pass = recovered.is_idle()
+            && hits.iter().all(Option::is_some)
+            && (self.workload().could_explain(&recovered.compare())
+                || recovered.compare().differences.is_empty());
+        let mut follow_up = None;
+        if let Some(workload) = with_follow_up.filter(|_| may_pass) {
+            let followed_up = Instant::now();
+            let rejection = deployment.submit_after_restart(workload.messages).await?;
+            injected.rejection = injected.rejection.or(rejection);
+            let settled = self.settle(deployment, slot, workload, &initial, || true);
+            follow_up = Some((followed_up, settled.await?));
         }
-        if observed.unfinished.iter().all(|it| it.reasons.is_empty()) {
+        if follow_up
+            .as_ref()
+            .map_or(&recovered, |(_, it)| it)
+            .is_idle()
+        {
             rehearsal.record_idle().await?;
         }
-        Ok(observed)
+        Ok(Observed {
+            submitted,
+            injected,
+            uncertain_submission: deployment.uncertain_submission(),
+            hits,
+            recovered,
+            follow_up,
+        })
     }
 
-    /// Returns whether the state is correct, but the fault may have ended a consumer's loop or
-    /// connection without ending its process.
-    fn needs_probe(&self, deployment: &Deployment, observed: &Observed) -> bool {
-        let Some(test) = self.test.filter(|test| !test.every) else {
-            return false;
-        };
-        let mut hits = observed.hits.iter().flatten().zip(test.parts());
-        observed.unfinished.is_none()
-            && observed.hits.iter().all(Option::is_some)
-            && hits
-                .any(|(hit, part)| deployment.may_have_stopped_working(hit, part.site.dependency()))
-            && self.compare(observed).differences.is_empty()
-    }
-
-    /// Submits one more message. Returns the work that the system leaves pending.
-    async fn probe(
-        &self,
-        deployment: &Deployment,
-        slot: &Slot,
-    ) -> Result<Option<Unfinished>, RehearsalError> {
-        deployment.submit(self.messages + 1).await?;
-        let pause = deployment.manifest().limits.observe + self.workload().longest_pause;
-        let is_done = async |pending: &[Reason], quiet| {
-            if quiet > WAITING {
-                slot.release();
-            }
-            Ok(quiet > pause && !pending.iter().any(|reason| self.is_work(reason)))
-        };
-        let mut unfinished = deployment.watch(is_done).await?;
-        if let Some(unfinished) = &mut unfinished {
-            unfinished.reasons.retain(|reason| self.is_work(reason));
-        }
-        Ok(unfinished.filter(|it| !it.reasons.is_empty()))
+    /// Returns whether a process outlives the fault, so that it may be left unable to work.
+    fn needs_follow_up(&self) -> bool {
+        let test = self.test.filter(|test| !test.every);
+        test.is_some_and(|test| test.parts().iter().any(|it| !it.fault.stops_process()))
     }
 
     /// Watches the deployment until its state is final, or the time limit passes.
-    async fn recover(
+    async fn settle(
         &self,
         deployment: &Deployment,
         slot: &Slot,
-        injected: &Injected,
+        workload: &'a Workload,
         initial: &State,
-    ) -> Result<Option<Unfinished>, RehearsalError> {
+        is_forgotten: impl Fn() -> bool,
+    ) -> Result<Settled<'a>, RehearsalError> {
         let observe = deployment.manifest().limits.observe;
         // Work that takes this long in a fault-free run can also be repeated this late.
-        let pause = self.workload().longest_pause.mul_f64(1.5).min(observe);
+        let pause = workload.longest_pause.mul_f64(1.5).min(observe);
         let is_final = async |pending: &[Reason], quiet: Duration| {
             if quiet > WAITING {
                 slot.release();
             }
             if pending.iter().any(|reason| self.is_work(reason)) {
-                if quiet > observe + 2 * self.workload().longest_pause {
+                if quiet > observe + 2 * workload.longest_pause {
                     skip_visibility_timeouts(deployment).await;
                 }
                 return Ok(false);
@@ -264,19 +324,31 @@ impl Trial<'_> {
                 return Ok(false);
             }
             let state = deployment.state().await?.since(initial);
-            let mut comparison = self.workload().compare(&state);
+            let mut comparison = workload.compare(&state);
             if !comparison.differences.is_empty() && self.excuse(deployment).await?.is_some() {
                 keep_only_duplicates(&mut comparison);
             }
             // With several messages, the order of the times varies even without a fault.
-            if comparison.is_reordered && self.messages == 1 && deployment.routine().has_timers() {
+            if comparison.is_reordered
+                && workload.messages == 1
+                && deployment.routine().has_timers()
+            {
                 return Ok(false);
             }
-            let is_forgotten = !state.has_files() && self.is_forgotten(deployment, injected);
+            let is_forgotten = !state.has_files() && is_forgotten();
             let wait = remaining_wait(deployment, &comparison, is_forgotten);
             Ok(wait.is_some_and(|wait| quiet >= wait))
         };
-        deployment.watch(is_final).await
+        let mut unfinished = deployment.watch(is_final).await?;
+        if let Some(unfinished) = &mut unfinished {
+            unfinished.reasons.retain(|reason| self.is_work(reason));
+        }
+        Ok(Settled {
+            workload,
+            state: deployment.state().await?.since(initial),
+            unfinished,
+            excuse: self.excuse(deployment).await?,
+        })
     }
 
     /// Returns whether no process can have a late effect of the fault in its memory, such as a
@@ -347,35 +419,32 @@ impl Trial<'_> {
         Ok(None)
     }
 
-    fn compare(&self, observed: &Observed) -> Comparison {
-        let mut comparison = self.workload().compare(&observed.state);
-        if observed.excuse.is_some() {
-            keep_only_duplicates(&mut comparison);
-        }
-        comparison
-    }
-
-    fn assess(&self, observed: Observed, result: &mut TrialResult) {
-        let comparison = self.compare(&observed);
-        let findings = &mut result.findings;
-        findings.add_state(
-            &comparison,
-            observed.unfinished.as_ref(),
-            self.context.manifest(),
-        );
-        if observed.probed.is_some() && observed.unfinished.is_some() {
-            let reason = "the state was correct, but the next message was not processed; check that \
-                the consumer keeps running and reconnects after an error";
-            findings.add(Mark::Stuck, reason);
+    fn assess(&self, observed: &Observed<'_>, result: &mut TrialResult) {
+        let settled = observed.decisive();
+        let (comparison, findings) = (settled.compare(), &mut result.findings);
+        let unfinished = settled.unfinished.as_ref();
+        findings.add_state(&comparison, unfinished, self.context.manifest());
+        result.follow_up = observed.after_follow_up().map(|_| {
+            if findings.is_empty() {
+                FollowUp::Passed
+            } else {
+                FollowUp::Failed
+            }
+        });
+        if result.follow_up == Some(FollowUp::Failed) {
+            findings.explain(format!(
+                "the state was correct after the fault, but not after the follow-up message, {}",
+                message(settled.workload.messages)
+            ));
         }
         // An API may reject the retry of a submission that it has already accepted.
-        if let Some(rejection) = observed.injected.rejection.filter(|_| !findings.is_empty()) {
-            findings.add(Mark::Stuck, rejection.reason);
+        if !findings.is_empty() {
+            self.assess_submissions(observed, findings);
         }
         result.is_reached = observed.hits.iter().all(Option::is_some);
         if !result.is_reached {
             findings.add(Mark::Unreached, "the crash point was not reached");
-        } else if let Some(shortfall) = observed.injected.shortfall {
+        } else if let Some(shortfall) = &observed.injected.shortfall {
             findings.add(Mark::Unreached, shortfall);
         }
         let keys: BTreeSet<&String> = comparison.notes.iter().map(|it| &it.address).collect();
@@ -385,11 +454,47 @@ impl Trial<'_> {
                 .notes
                 .push(format!("keys that expire differ: {keys}"));
         }
-        let excuse = observed
+        let excuse = settled
             .excuse
+            .as_ref()
             .map(|it| format!("{it}, so only duplicates were checked"));
         result.notes.extend(excuse);
+        result.notes.extend_from_slice(&observed.injected.notes);
         result.comparison = comparison;
+    }
+
+    /// Adds the failed submissions that can explain a wrong state.
+    fn assess_submissions(&self, observed: &Observed<'_>, findings: &mut Findings) {
+        if let Some(rejection) = &observed.injected.rejection {
+            let mark = match rejection.cause {
+                RejectionCause::Command => Mark::Error,
+                _ => Mark::Stuck,
+            };
+            findings.add(mark, &rejection.reason);
+            if rejection.cause == RejectionCause::System {
+                return;
+            }
+        }
+        if let Some(reason) = &observed.uncertain_submission
+            && !self.can_disturb_client()
+        {
+            let text = format!(
+                "the client repeated a submission that may have succeeded, although no fault hit \
+                 a server that it uses: {reason}\nif the machine is busy, lower `--jobs` or \
+                 increase `limits.step`"
+            );
+            findings.add(Mark::Inconclusive, text);
+        }
+    }
+
+    /// Returns whether a fault hits a server that a submission may use.
+    fn can_disturb_client(&self) -> bool {
+        let processes = &self.context.manifest().processes;
+        self.test.iter().flat_map(|it| it.parts()).any(|part| {
+            let point = part.site.crash_point();
+            part.fault == FaultKind::Restart
+                || point.is_some_and(|it| processes[&it.process].listens)
+        })
     }
 
     /// Returns the history lines of the faults, and of the work just before and after the first.

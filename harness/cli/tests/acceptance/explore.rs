@@ -377,6 +377,15 @@ fn merges_and_resumes_shards() {
     );
     assert_eq!(resumed.status.code(), Some(0), "{}", output_text(&resumed));
     assert!(!ran_tests(&resumed), "{}", output_text(&resumed));
+
+    // A finding counts even if the first shard did not plan its test.
+    let points = system.project().join(second).join("points.jsonl");
+    let lines = fs::read_to_string(&points).unwrap();
+    let mut extra: Value = serde_json::from_str(lines.lines().next().unwrap()).unwrap();
+    extra["test"]["location"] = "after an irregular call".into();
+    extra["mark"] = "lost".into();
+    fs::write(points, format!("{lines}{extra}\n")).unwrap();
+    system.expect(1, &["merge", first, second]);
 }
 
 /// Returns whether `explore` ran any tests. For each test, it prints a progress line that starts
@@ -450,6 +459,14 @@ fn smtp_stub_finds_repeated_mail() {
 }
 
 #[test]
+fn record_accepts_smtp_stub() {
+    let Some(system) = System::new("mails-twice", "fixed") else {
+        return;
+    };
+    system.expect(0, &["record", "--write"]);
+}
+
+#[test]
 fn submit_command_is_retried_only_after_fault() {
     let Some(system) = System::new("needs-a-login", "fixed") else {
         return;
@@ -466,6 +483,70 @@ fn submit_command_is_retried_only_after_fault() {
     let form = r#"process: api, request: POST /, form: { token: a/b c, key: "${message.key}" }"#;
     system.edit("rehearsal.yaml", command, form);
     system.expect(0, &["run"]);
+}
+
+#[test]
+fn resubmission_that_no_fault_explains_is_inconclusive() {
+    let Some(system) = System::new("calls-without-a-key", "fixed") else {
+        return;
+    };
+    // The command fails once if the worker was restarted, after it has sent its message.
+    let submit = r#"
+import os, sys, time, uuid
+sys.path.insert(0, "..")
+from kit import Queue, database
+count = lambda table, db=database(): db.execute(f"select count(*) from {table}").fetchone()[0]
+before = count("labels")
+Queue(sys.argv[1]).send({"id": str(uuid.uuid4())})
+while count("labels") == before:
+    time.sleep(0.1)
+sys.exit(before == 0 and count("starts") > 1)
+"#;
+    fs::write(system.project().join("submit.py"), submit).unwrap();
+    system.edit(
+        "worker.py",
+        "create table",
+        "create table starts (n int); create table",
+    );
+    let start = "    labels.execute('insert into starts values (1)')\n    for receipt";
+    system.edit("worker.py", "    for receipt", start);
+    let queue = r#"queue: queue/orders, body: { id: "${message.key}" }"#;
+    let command = r#"command: [python3, submit.py, "${queue.orders.url}"], environment: { DATABASE_URL: "${database.url}" }"#;
+    system.edit("rehearsal.yaml", queue, command);
+    system.expect(4, &["explore"]);
+    assert!(
+        outcomes(&system.project())
+            .iter()
+            .any(|it| it["mark"] == "inconclusive")
+    );
+}
+
+#[test]
+fn harness_error_in_follow_up_control_is_an_error() {
+    let Some(system) = System::new("needs-a-login", "fixed") else {
+        return;
+    };
+    let only_first = r#"[sh, -c, 'echo "$$2" | grep -q M1 && python3 order.py "$$@"', sh,"#;
+    system.edit("rehearsal.yaml", "[python3, order.py,", only_first);
+    let printed = system.expect(3, &["explore", "--fault", "lost-reply"]);
+    let outcome = &outcomes(&system.project())[0];
+    assert_eq!(outcome["follow_up"], "skipped", "{printed}");
+}
+
+#[test]
+fn skipped_follow_up_makes_coverage_incomplete() {
+    let Some(system) = System::new("calls-without-a-key", "fixed") else {
+        return;
+    };
+    let handle = "        label(orders, labels, receipt, order)";
+    let only_first = format!("        if 'M1' in order['id']:\n    {handle}");
+    system.edit("worker.py", handle, &only_first);
+    let limits = "limits: { idle: 8s, observe: 500ms }\nmessages:";
+    system.edit("rehearsal.yaml", "messages:", limits);
+    let printed = system.expect(0, &["explore", "--fault", "lost-request"]);
+    let outcome = &outcomes(&system.project())[0];
+    assert_eq!(outcome["follow_up"], "skipped", "{printed}");
+    assert!(!has_full_coverage(&printed), "{printed}");
 }
 
 #[test]

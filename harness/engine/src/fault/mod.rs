@@ -17,6 +17,10 @@ mod times;
 mod trigger;
 
 use std::fmt;
+use std::time::Duration;
+
+use rehearsal_core::ids::RoleName;
+use rehearsal_manifest::Manifest;
 
 pub use effect::{Effect, HoldCondition};
 pub use rehearsal_core::message_filter::MessageFilter;
@@ -127,6 +131,13 @@ impl fmt::Display for Fault {
         }
         Ok(())
     }
+}
+
+/// Returns how long a call is held after SIGTERM at a [`Point::Exact`]. The signal handler, and any
+/// shutdown deadline up to `limits.observe`, then act while the call is in flight.
+pub fn shutdown_hold(manifest: &Manifest, role: &RoleName) -> Duration {
+    let longest_timer = manifest.limits.observe.mul_f64(1.25);
+    longest_timer.min(manifest.processes[role].stop_within / 2)
 }
 
 #[cfg(test)]

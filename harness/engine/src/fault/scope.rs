@@ -43,7 +43,7 @@ pub enum Point {
         call: NormalizedCall,
         /// The kind of reply after which the fault is injected. `None` injects it before the call.
         reply: Option<ReplyKind>,
-        /// Calls with these [values](crate::rehearsal::SurveyedCall::values) do not count.
+        /// Calls with one of these [digests](crate::rehearsal::SurveyedCall::values) do not count.
         except: Vec<u64>,
         /// Calls count only once this other fault has been triggered.
         after: Option<FaultId>,

@@ -166,6 +166,10 @@ impl Dependencies {
         named.collect()
     }
 
+    pub(super) async fn prepare_crash(&self, name: &DependencyName) {
+        self.provided[name].lease.prepare_crash().await;
+    }
+
     /// Waits until a restarted server answers requests. Returns the last error if it does not
     /// answer in time.
     pub(super) async fn wait_until_answering(&self, name: &DependencyName) -> Result<(), String> {

@@ -1,12 +1,16 @@
 //! Collects the requests that make up the state of the external services.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read as _;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use flate2::read::MultiGzDecoder;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::state::{Record, Store, StoreKind, digest};
 use rehearsal_manifest::{Manifest, Provide};
 use rehearsal_proxy::dependency::stub::HandledRequest;
+use rehearsal_proxy::http::HttpRequest;
+use serde_json::{Value, json};
 
 /// A longer body is replaced with its digest.
 const MAX_BODY_LEN: usize = 1 << 20;
@@ -50,15 +54,11 @@ impl ExternalRequests {
         if !may_have_effect && !handled.is_configured_error {
             return;
         }
-        let body = match str::from_utf8(&request.body) {
-            Ok(text) if text.len() <= MAX_BODY_LEN && !request.is_truncated => text.to_owned(),
-            _ => digest(&request.body[..]).unwrap_or_default(),
-        };
         let mut record = Record::new([
             ("method", method.into()),
             ("path", request.path.as_str().into()),
             ("query", request.query.clone().into()),
-            ("body", body.into()),
+            ("body", decode_body(request)),
         ]);
         if handled.is_configured_error {
             record.fields.insert("status".into(), handled.status.into());
@@ -89,5 +89,69 @@ impl ExternalRequests {
             Store::new(StoreKind::Requests, name.to_string(), records.collect())
         };
         self.services().iter().map(store).collect()
+    }
+}
+
+/// Returns a body without its gzip or multipart framing. Both differ between equal requests, which
+/// would mask the digest of the whole body.
+fn decode_body(request: &HttpRequest) -> Value {
+    if request.is_truncated {
+        return digest(&request.body[..]).unwrap_or_default().into();
+    }
+    let content_type = request
+        .headers
+        .iter()
+        .find(|(name, _)| name == "content-type");
+    let boundary = content_type.and_then(|(_, value)| value.split_once("boundary="));
+    let boundary = boundary.and_then(|(_, rest)| rest.split(';').next());
+    let parts = boundary.and_then(|it| split_parts(&request.body, it.trim_matches([' ', '"'])));
+    parts.unwrap_or_else(|| content(&request.body))
+}
+
+fn split_parts(body: &[u8], boundary: &str) -> Option<Value> {
+    let delimiter = format!(r"(?:^|\r\n)--{}(?:--)?(?:\r\n|$)", regex::escape(boundary));
+    let delimiter = regex::bytes::Regex::new(&delimiter).ok()?;
+    let parts = delimiter.split(body).filter(|part| !part.is_empty());
+    let parts = parts.map(|part| {
+        let end = part.windows(4).position(|it| it == b"\r\n\r\n")?;
+        Some(json!({ "headers": content(&part[..end]), "content": content(&part[end + 4..]) }))
+    });
+    parts.collect()
+}
+
+/// Returns the text of `bytes`, or a digest if it is binary or too long.
+fn content(bytes: &[u8]) -> Value {
+    let mut unpacked = Vec::new();
+    let mut decoder = MultiGzDecoder::new(bytes).take(MAX_BODY_LEN as u64 + 1);
+    let bytes = match decoder.read_to_end(&mut unpacked) {
+        Ok(..=MAX_BODY_LEN) => &unpacked,
+        _ => bytes,
+    };
+    match str::from_utf8(bytes) {
+        Ok(text) if text.len() <= MAX_BODY_LEN => text.into(),
+        _ => digest(bytes).unwrap_or_default().into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keeps_text_parts_beside_binary_ones() {
+        let body = b"--x\r\nname: a\r\n\r\n80\r\n--x\r\nname: b\r\n\r\n\xff\r\n--x--\r\n";
+        let parts = json!([
+            { "headers": "name: a", "content": "80" },
+            { "headers": "name: b", "content": digest(&b"\xff"[..]).unwrap() },
+        ]);
+        assert_eq!(split_parts(body, "x"), Some(parts));
+    }
+
+    #[test]
+    fn unpacks_gzip() {
+        let mut packed = Vec::new();
+        let mut encoder = flate2::read::GzEncoder::new(&b"80"[..], flate2::Compression::fast());
+        encoder.read_to_end(&mut packed).unwrap();
+        assert_eq!(content(&packed), "80");
     }
 }

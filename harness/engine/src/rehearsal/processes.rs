@@ -619,7 +619,9 @@ impl Processes {
         for (name, template) in words.chain(environment) {
             for placeholder in template.placeholders() {
                 let prefix = placeholder.split('.').next().unwrap_or_default();
-                uses.entry(prefix).or_default().push(name);
+                let names = uses.entry(prefix).or_default();
+                names.push(name);
+                names.dedup();
             }
         }
         let history = self.0.coordinator.history();

@@ -44,6 +44,8 @@ pub struct Statement {
     /// The number of rows written. Rows that the same transaction later removed do not count.
     /// `None` if the statement has not completed or the server reported no count.
     pub row_count: Option<u64>,
+    /// Whether the server reported that the statement found or changed no rows.
+    pub is_empty: bool,
     /// The rows of a completed `COPY FROM STDIN`.
     pub copied_rows: Option<Arc<CopiedRows>>,
     /// The rows that the statement returned. The proxy keeps them for an insert, or if a stage in
@@ -84,6 +86,7 @@ impl Statement {
             sql: sql.into(),
             binds,
             row_count: None,
+            is_empty: false,
             copied_rows: None,
             returned: None,
         }
@@ -198,6 +201,11 @@ impl ProtocolRequest for PgRequest {
                 bound.join("\n").into_bytes()
             },
         }
+    }
+
+    fn committed_results(&self) -> usize {
+        let earlier = self.commits.then(|| self.transaction.in_order());
+        earlier.iter().flatten().filter(|it| !it.is_empty).count()
     }
 
     fn matches_filter(&self, filter: &str) -> bool {

@@ -190,6 +190,7 @@ impl Transaction {
             _ => {}
         }
         executed.statement.row_count = row_count;
+        executed.statement.is_empty = tag.ends_with(" 0");
         if let Some(resolution) = self.tables.resolution() {
             executed.statement.sql = executed.statement.sql.in_session(resolution);
         }

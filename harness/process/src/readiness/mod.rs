@@ -104,7 +104,8 @@ impl std::fmt::Display for NotReady {
         {
             write!(
                 f,
-                "; the timeout was extended to {:.0} s because the process was still busy",
+                "; the timeout was extended to {:.0} s because the process was still busy; lower \
+                 `--jobs`, or increase `ready_within` and `limits.step`",
                 waited.as_secs_f64()
             )?;
         }

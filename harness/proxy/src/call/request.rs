@@ -44,6 +44,12 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
     /// their values.
     fn payload(&self) -> Payload;
 
+    /// If the request commits a transaction, returns how many earlier statements in it found or
+    /// changed any data. This tells the commit of a job from the commit of an empty poll.
+    fn committed_results(&self) -> usize {
+        0
+    }
+
     /// Registers the values of sensitive headers and columns with the redactor, so that they are
     /// masked in all output.
     fn register_sensitive(&self, _redactor: &Redactor) {}
@@ -96,6 +102,11 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
 
     /// Returns whether the request may change state, regardless of its reply.
     fn may_change_state(&self) -> bool {
+        false
+    }
+
+    /// Returns whether the request takes a lock that neither expires nor ends with its connection.
+    fn takes_permanent_lock(&self) -> bool {
         false
     }
 

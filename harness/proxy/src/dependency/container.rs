@@ -46,7 +46,7 @@ pub async fn start(
 }
 
 #[cfg(not(feature = "containers"))]
-pub(super) async fn start(
+pub async fn start(
     _: &ServerContext<'_>,
     _: ContainerSpec,
 ) -> Result<Arc<dyn ManagedServer>, ProvideError> {

@@ -60,6 +60,12 @@ pub trait Lease: Send + Sync {
         Box::pin(async { Ok(()) })
     }
 
+    /// Makes the declarations that the server has confirmed survive a crash. In production, they
+    /// would be much older than in a rehearsal.
+    fn prepare_crash(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
     fn queues(&self) -> Option<&dyn Queues> {
         None
     }

@@ -132,6 +132,15 @@ pub(super) fn fake_success_reply(request: &RedisRequest) -> Result<RedisReply, S
 }
 
 impl ProtocolRequest for RedisRequest {
+    fn takes_permanent_lock(&self) -> bool {
+        self.commands
+            .iter()
+            .any(|command| match (&*command.name, &command.arguments[..]) {
+                ("SET", [_, _, option]) => option.eq_ignore_ascii_case(b"NX"),
+                (name, _) => name == "SETNX",
+            })
+    }
+
     fn describe(&self) -> String {
         truncate_line(&describe::request(self))
     }

@@ -280,6 +280,12 @@ impl Expected {
         masked
     }
 
+    /// Returns whether the fault-free runs leave keys that are compared in the store `name`.
+    pub(in crate::explore) fn has_keys_in(&self, name: &str) -> bool {
+        let mut stores = self.templates.iter().map(|it| &it.example.store);
+        stores.any(|it| it.kind == StoreKind::Keys && it.name == name)
+    }
+
     /// Returns whether the fault-free runs leave keys that expire.
     pub(in crate::explore) fn has_expiring_keys(&self) -> bool {
         self.expiring.as_ref().is_none_or(|keys| !keys.is_empty())
@@ -365,10 +371,10 @@ impl Template {
 type Bound<'t> = HashMap<&'t str, String>;
 
 fn is_consistent(bound: &Bound<'_>, bindings: &Bindings<'_>) -> bool {
+    let mut own = HashMap::new();
     bindings.iter().all(|(name, value)| {
-        let mut same_name = bindings.iter().filter(|(other, _)| other == name);
         bound.get(name).is_none_or(|known| known == value)
-            && same_name.all(|(_, other)| other == value)
+            && *own.entry(name).or_insert(value) == value
     })
 }
 

@@ -9,6 +9,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use rehearsal_core::state::{Record, Store, StoreKind};
 use serde_json::Value;
 
+use super::pattern::words;
+
+/// A shorter generated name is more likely a serial number or a date than a random ID.
+const MIN_RANDOM_LEN: usize = 16;
+
 /// A key that lives longer than this holds data. It is not a cache or a lock.
 const MAX_CACHE_LIFETIME: Duration = Duration::from_hours(31 * 24);
 
@@ -130,6 +135,10 @@ impl Item {
         for (name, value) in &record.fields {
             if store.key.contains(name) {
                 leaves.insert(name.clone(), value.clone());
+            } else if store.kind == StoreKind::Requests
+                && let Some(form) = value.as_str().and_then(parse_form)
+            {
+                flatten(name.clone(), &form, &mut leaves);
             } else {
                 flatten(name.clone(), value, &mut leaves);
             }
@@ -270,8 +279,21 @@ fn flatten(path: String, value: &Value, leaves: &mut BTreeMap<String, Value>) {
     match value {
         Value::Object(members) if !members.is_empty() => {
             // A generated member name is data, so it becomes a leaf that can be masked.
-            let (generated, named): (Vec<_>, Vec<_>) =
+            let (mut generated, named): (Vec<_>, Vec<_>) =
                 members.iter().partition(|(name, _)| is_generated(name));
+            // Random names sort differently in each run, so the values decide the order.
+            if generated
+                .iter()
+                .all(|(name, _)| name.len() >= MIN_RANDOM_LEN)
+            {
+                generated.sort_by_cached_key(|(_, member)| {
+                    let text = member.to_string();
+                    words(&text)
+                        .into_iter()
+                        .filter(|it| !is_generated(it))
+                        .collect::<String>()
+                });
+            }
             for (name, member) in named {
                 flatten(format!("{path}.{name}"), member, leaves);
             }
@@ -293,6 +315,29 @@ fn flatten(path: String, value: &Value, leaves: &mut BTreeMap<String, Value>) {
         }
         _ => _ = leaves.insert(path, value.clone()),
     }
+}
+
+/// Parses a query or a URL-encoded body. A name that occurs several times gets an array of values.
+fn parse_form(text: &str) -> Option<Value> {
+    // Base64 text has equals signs too, but only at its end.
+    if text.contains([' ', '\n', '"', '<']) || !text.trim_end_matches('=').contains('=') {
+        return None;
+    }
+    let decode = |part: &str| rehearsal_core::url::decode(&part.replace('+', " "));
+    let mut fields: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for field in text.split('&') {
+        let (name, value) = field.split_once('=')?;
+        // Decoding binary data would make different values equal.
+        let value = Some(decode(value)).filter(|it| !it.contains(char::REPLACEMENT_CHARACTER))?;
+        fields.entry(decode(name)).or_default().push(value);
+    }
+    let fields = fields
+        .into_iter()
+        .map(|(name, mut values)| match values.len() {
+            1 => (name, Value::from(values.remove(0))),
+            _ => (name, Value::from(values)),
+        });
+    Some(fields.collect())
 }
 
 fn is_generated(name: &str) -> bool {

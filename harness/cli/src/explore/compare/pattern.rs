@@ -1,6 +1,8 @@
 //! Derives a pattern from the values that one leaf has in several runs. The pattern is as narrow as
 //! those values allow: only the words that differ become wildcards.
 
+use std::collections::HashSet;
+use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
 use regex::Regex;
@@ -12,6 +14,8 @@ use super::item::{Period, text};
 
 const ISO_TIME: &str =
     r"(\d{4}-\d\d-\d\d)[ T](\d\d:\d\d)(:\d\d(?:\.\d+)?)?(?: ?(Z|UTC|[+-]\d\d(?::?\d\d)?))?";
+const URL_TIME: &str =
+    r"\d{4}-\d\d-\d\d(?:T|\+|%20)\d\d(?:%3[Aa]\d\d){2}(?:\.\d+)?(?:Z|(?:%2[Bb]|-)\d\d%3[Aa]\d\d)?";
 const HTTP_TIME: &str = r"\w{3}, \d\d? \w{3} \d{4} \d\d:\d\d:\d\d (?:GMT|[+-]\d{4})";
 const UUID: &str = r"[[:xdigit:]]{8}(?:-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}";
 
@@ -19,12 +23,17 @@ const UUID: &str = r"[[:xdigit:]]{8}(?:-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}";
 /// digits.
 static WORD: LazyLock<Regex> = LazyLock::new(|| {
     let word = format!(
-        r"(?-u)^(?:{ISO_TIME}|{HTTP_TIME}|{UUID}|\d\d:\d\d:\d\d(?:\.\d+)?|\d+\.\d+\b|[[:alnum:]]+)"
+        r"(?-u)^(?:{ISO_TIME}|{URL_TIME}|{HTTP_TIME}|{UUID}|\d\d:\d\d:\d\d(?:\.\d+)?|\d+\.\d+\b|[[:alnum:]]+)"
     );
     Regex::new(&word).expect("the regex is valid")
 });
 static ISO: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(&format!("(?-u)^{ISO_TIME}$")).expect("the regex is valid"));
+/// Matches a time without separators, such as `20270105T042318Z` or `20270105042318`.
+static COMPACT_TIME: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"(?-u)^(20\d\d)([01]\d)([0-3]\d)T?(\d\d)(\d\d)(\d\d)(?:\.?\d+)?Z?$")
+        .expect("the regex is valid")
+});
 
 /// A number counts as a Unix timestamp if it is within this many seconds of the present.
 const MAX_EPOCH_DISTANCE: f64 = 10.0 * 365.0 * 86_400.0;
@@ -181,6 +190,30 @@ impl Part {
         })
     }
 
+    /// Returns the lengths in bytes with which this part matches the start of `text`.
+    fn lengths(&self, text: &str, period: &Period) -> Option<RangeInclusive<usize>> {
+        let len = match self {
+            Self::Literal(literal) => text.starts_with(literal).then_some(literal.len())?,
+            Self::Time(expected) => {
+                let word = WORD.find(text)?;
+                let common = intersect(offset(word.as_str(), period)?, expected.clone());
+                (!common.is_empty()).then_some(word.end())?
+            }
+            Self::Variable(variable) => {
+                let longest = text.find(|c| !variable.alphabet.contains(c));
+                let longest = longest.unwrap_or(text.len()).min(variable.max_len);
+                // Zeros alone are a placeholder, such as the nil UUID.
+                let zeros = text.len() - text.trim_start_matches(['0', '-']).len();
+                let shortest = match variable.min_len {
+                    len @ MIN_DISTINCTIVE_LEN.. => len.max(zeros + 1),
+                    len => len,
+                };
+                return Some(shortest..=longest);
+            }
+        };
+        Some(len..=len)
+    }
+
     /// Turns a time or a named variable into a plain wildcard.
     pub(super) fn loosen(&mut self) {
         match self {
@@ -270,33 +303,41 @@ fn align(runs: &[Vec<&str>]) -> Vec<Vec<String>> {
     columns
 }
 
+/// Matches `text` against `parts`, and prefers the longest value for each variable. A text can have
+/// thousands of parts, so this uses neither recursion nor unbounded backtracking.
 fn match_parts<'p>(parts: &'p [Part], text: &str, period: &Period) -> Option<Bindings<'p>> {
-    let Some((part, rest)) = parts.split_first() else {
-        return text.is_empty().then(Vec::new);
-    };
-    match part {
-        Part::Literal(literal) => match_parts(rest, text.strip_prefix(literal.as_str())?, period),
-        Part::Time(expected) => {
-            let word = WORD.find(text)?;
-            let common = intersect(offset(word.as_str(), period)?, expected.clone());
-            (!common.is_empty()).then(|| match_parts(rest, &text[word.end()..], period))?
+    // The start of each matched part, with the lengths that have not been tried for it.
+    let mut path: Vec<(usize, RangeInclusive<usize>)> = Vec::new();
+    let mut visited = HashSet::new();
+    let mut start = 0;
+    while path.len() < parts.len() || start < text.len() {
+        if let Some(part) = parts.get(path.len())
+            && let Some(rest) = text.get(start..)
+            && visited.insert((path.len(), start))
+            && let Some(lengths) = part.lengths(rest, period)
+        {
+            path.push((start, lengths));
         }
-        Part::Variable(variable) => {
-            let longest = text.find(|c| !variable.alphabet.contains(c));
-            let longest = longest.unwrap_or(text.len()).min(variable.max_len);
-            (variable.min_len..=longest).rev().find_map(|len| {
-                let (value, tail) = text.split_at_checked(len)?;
-                let mut bindings = match_parts(rest, tail, period)?;
-                bindings.extend(
-                    variable
-                        .name
-                        .as_deref()
-                        .map(|name| (name, bare_id(value).to_owned())),
-                );
-                Some(bindings)
-            })
-        }
+        start = loop {
+            let (start, lengths) = path.last_mut()?;
+            match lengths.next_back() {
+                Some(len) => break *start + len,
+                None => drop(path.pop()),
+            }
+        };
     }
+    let starts = || path.iter().map(|(start, _)| *start);
+    let values = starts().zip(starts().skip(1).chain([text.len()]));
+    let bindings = parts.iter().zip(values).filter_map(|(part, (start, end))| {
+        let Part::Variable(variable) = part else {
+            return None;
+        };
+        Some((
+            variable.name.as_deref()?,
+            bare_id(&text[start..end]).to_owned(),
+        ))
+    });
+    Some(bindings.collect())
 }
 
 /// Returns a serial number without its prefix and padding, such as `701002` for `INV0000701002`.
@@ -348,11 +389,17 @@ fn offset(word: &str, run: &Period) -> Option<Period> {
 
 /// Parses a date with a time of day, or a Unix timestamp in any unit. Returns Unix seconds.
 pub(super) fn parse_time(word: &str, now: f64) -> Option<f64> {
+    if COMPACT_TIME.is_match(word) {
+        return parse_time(&COMPACT_TIME.replace(word, "$1-$2-$3 $4:$5:$6"), now);
+    }
     if let Ok(number) = word.parse::<f64>() {
         let mut times = [1.0, 1e3, 1e6, 1e9].into_iter().map(|unit| number / unit);
         return times.find(|time| (time - now).abs() < MAX_EPOCH_DISTANCE);
     }
-    let time = match ISO.captures(word) {
+    let decoded = word
+        .contains('%')
+        .then(|| rehearsal_core::url::decode(&word.replace('+', " ")));
+    let time = match ISO.captures(decoded.as_deref().unwrap_or(word)) {
         Some(iso) => {
             let part = |index, default| iso.get(index).map_or(default, |it| it.as_str());
             let zone = match part(4, "Z") {

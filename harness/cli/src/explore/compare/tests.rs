@@ -82,6 +82,21 @@ fn masks_only_the_words_that_vary() {
 }
 
 #[test]
+fn matches_a_long_text() {
+    let mail = |code: u32, end: &str| format!("{}{end}", format!("line {code}, ").repeat(20_000));
+    assert!(accepts(
+        mail(17, "paid"),
+        mail(23, "paid"),
+        mail(42, "paid")
+    ));
+    assert!(!accepts(
+        mail(17, "paid"),
+        mail(23, "paid"),
+        mail(42, "due")
+    ));
+}
+
+#[test]
 fn a_placeholder_is_not_a_generated_value() {
     assert!(!accepts("hGk2Lm9xQz1a", "Zp0aWq8nBv7c", "pending"));
     assert!(accepts("9f3a1c7e02bd", "41c0de77a9f3", "c0de77a9f3"));
@@ -268,4 +283,49 @@ fn a_leftover_with_a_future_time_is_a_timer() {
     let timer = |at: u64| expected.compare(&state(&row(&json!(at)))).timer;
     assert!(timer(now() + 60).is_some());
     assert!(timer(now() - 60).is_none());
+}
+
+#[test]
+fn compares_forms_field_by_field() {
+    let leaves = |body: &str| {
+        let records = vec![Record::new([("body", body.into())])];
+        let store = Store::new(StoreKind::Requests, "api".to_owned(), records);
+        json!(State::new(vec![store], SystemTime::now()).items[0].leaves)
+    };
+    assert_eq!(
+        leaves("at=04%3A03+UTC&tag=a&tag=a"),
+        json!({"body.at": "04:03 UTC", "body.tag[0]": "a", "body.tag[1]": "a"})
+    );
+    for other in ["YQ==", "a = b", "a=%ff"] {
+        assert_eq!(leaves(other), json!({ "body": other }));
+    }
+}
+
+#[test]
+fn compares_times_without_separators_with_the_clock() {
+    for separator in ["T", ""] {
+        let at = |day: &str, second: &str| format!("due 203001{day}{separator}0423{second}");
+        assert!(accepts(at("05", "18"), at("05", "19"), at("05", "20")));
+        assert!(!accepts(at("05", "18"), at("05", "19"), at("12", "20")));
+    }
+}
+
+#[test]
+fn members_with_random_names_have_no_order() {
+    let map = |run: u8, [one, other]: [u8; 2]| json!({ format!("a{run:020}"): one, format!("b{run:020}"): other });
+    assert!(accepts(map(1, [1, 2]), map(2, [1, 2]), map(3, [2, 1])));
+    assert!(!accepts(map(1, [1, 2]), map(2, [2, 1]), map(3, [2, 2])));
+}
+
+#[test]
+fn compares_percent_encoded_times_with_the_clock() {
+    let at = |minute: u8, second: u8| format!("at=2030-01-05T04%3A{minute}%3A{second}%2B00%3A00");
+    assert!(accepts(at(23, 57), at(23, 58), at(23, 59)));
+    assert!(!accepts(at(23, 57), at(23, 58), at(23, 10)));
+}
+
+#[test]
+fn zeros_are_not_a_generated_id() {
+    assert!(accepts("7f3a91c2", "c91e52d0", "000000a1"));
+    assert!(!accepts("7f3a91c2", "c91e52d0", "00000000"));
 }

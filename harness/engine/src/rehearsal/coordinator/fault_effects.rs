@@ -31,7 +31,7 @@ use super::redelivery::Redelivery;
 use super::shared::Shared;
 use crate::fault::armed::ArmedFault;
 use crate::fault::inject::{Confirmation, Injection};
-use crate::fault::{Effect, HoldCondition, inject};
+use crate::fault::{Effect, HoldCondition, Point, inject, shutdown_hold};
 
 /// Applies triggered faults to a call and its process.
 pub(crate) struct FaultEffects {
@@ -102,6 +102,12 @@ impl FaultEffects {
                 }
             }
             return Some(Disposition::killed(kill_fault));
+        }
+        if let Some(process) = call.caller.incarnation()
+            && grouped.waits_for_handler
+            && call.request.inner().is_awaited()
+        {
+            tokio::time::sleep(shutdown_hold(self.shared.manifest(), &process.role)).await;
         }
         self.delay(call, &grouped.delays, &mut pending).await;
         self.wait_at_stage(call, &grouped.holds, triggered_at, &mut pending)
@@ -350,6 +356,8 @@ pub(super) struct TriggeredFault {
     pub(super) targeted: Option<String>,
     /// The deliveries of the message that were in flight when the fault triggered.
     in_flight: Vec<Delivery>,
+    /// Whether the call is held while the process handles the fault's signal.
+    waits_for_handler: bool,
     /// The kill to carry out, if the fault kills the process.
     pub(super) pending_kill: Option<PendingKill>,
 }
@@ -367,6 +375,8 @@ impl TriggeredFault {
             message: message.cloned(),
             targeted: is_targeted.then(|| armed.fault.to_string()),
             in_flight,
+            waits_for_handler: armed.fault.effect == Effect::Signal(Signal::SIGTERM)
+                && matches!(armed.fault.scope.point, Point::Exact { .. }),
             pending_kill: None,
         }
     }
@@ -398,6 +408,7 @@ impl Disposition {
 struct GroupedFaults {
     redeliveries: Vec<TriggeredFault>,
     signals: BTreeMap<Signal, Vec<FaultId>>,
+    waits_for_handler: bool,
     pending_kills: Vec<PendingKill>,
     child_kills: Vec<FaultId>,
     delays: Vec<(FaultId, Duration)>,
@@ -412,6 +423,7 @@ impl GroupedFaults {
     pub(super) fn new(triggered: Vec<TriggeredFault>) -> Self {
         let mut grouped = Self::default();
         for mut entry in triggered {
+            grouped.waits_for_handler |= entry.waits_for_handler;
             grouped.pending_kills.extend(entry.pending_kill.take());
             match &entry.effect {
                 Effect::Redeliver => grouped.redeliveries.push(entry),

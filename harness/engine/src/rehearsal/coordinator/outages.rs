@@ -62,7 +62,12 @@ impl Outages {
         let server = self.shared.state().connections.server(&calls.dependency);
         match (&fault.effect, server) {
             (Effect::Freeze, Some(server)) => self.log.record_outcome(id, server.suspend().await),
-            (Effect::Crash, Some(server)) => self.log.record_outcome(id, server.kill().await),
+            (Effect::Crash, Some(server)) => {
+                if let Some(injector) = self.shared.injector() {
+                    injector.prepare_crash(calls.dependency.clone()).await;
+                }
+                self.log.record_outcome(id, server.kill().await);
+            }
             (Effect::Freeze | Effect::Crash, None) => {
                 let name = &calls.dependency;
                 self.log

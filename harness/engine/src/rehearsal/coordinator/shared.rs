@@ -46,6 +46,11 @@ pub(crate) trait Injector: Send + Sync {
     /// Immediately ends the visibility timeouts of deliveries that no process owns.
     fn expire(&self, orphans: Vec<Delivery>) -> BoxFuture<'static, ()>;
 
+    /// Prepares the server of a dependency for a crash that follows at once.
+    fn prepare_crash(&self, _: DependencyName) -> BoxFuture<'static, ()> {
+        Box::pin(async {})
+    }
+
     /// Waits until the restarted server of a dependency answers requests.
     fn wait_until_answering(&self, _: DependencyName) -> BoxFuture<'static, Result<(), String>> {
         Box::pin(async { Ok(()) })

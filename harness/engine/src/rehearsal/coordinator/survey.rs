@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::hash::BuildHasher as _;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use regex::Regex;
 use rehearsal_core::call::ReplyKind;
 use rehearsal_core::ids::{CallId, DependencyName, FaultId, Incarnation};
 use rehearsal_core::normalized::NormalizedCall;
@@ -86,7 +87,8 @@ impl Survey {
                 id: call.id,
                 incarnation,
                 normalized: Arc::new(normalized.clone()),
-                values: values_digest(call),
+                values: value_digests(call),
+                takes_permanent_lock: call.request.inner().takes_permanent_lock(),
                 began: Instant::now(),
             };
             entries.unanswered.insert(call.id, surveyed);
@@ -216,8 +218,12 @@ pub struct SurveyedCall {
     pub id: CallId,
     pub incarnation: Incarnation,
     pub normalized: Arc<NormalizedCall>,
-    /// A digest of the values in the request, without timestamps.
-    pub values: u64,
+    /// Two digests of the values in the request. The first leaves out timestamps. The second also
+    /// leaves out numbers and generated IDs. For a commit, both depend on whether its transaction
+    /// found any data.
+    pub values: [u64; 2],
+    /// Whether the call takes a lock that a crash of the caller does not release.
+    pub takes_permanent_lock: bool,
     pub began: Instant,
 }
 
@@ -246,11 +252,18 @@ pub struct Hit {
 }
 
 /// See [`SurveyedCall::values`].
-pub(super) fn values_digest(call: &Call) -> u64 {
+pub(super) fn value_digests(call: &Call) -> [u64; 2] {
     const MAX_LEN: usize = 4096;
+    static ID: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"(?-u)[\w+/=.-]*\d[\w+/=.-]*").expect("the regex is valid"));
     let payload = call.request.inner().payload().into_bytes();
     let text = String::from_utf8_lossy(&payload[..payload.len().min(MAX_LEN)]);
-    FxBuildHasher.hash_one(mask_timestamps(&text))
+    let text = mask_timestamps(&text);
+    let results = call.request.inner().committed_results();
+    [
+        FxBuildHasher.hash_one((0, results, &text)),
+        FxBuildHasher.hash_one((1, results, ID.replace_all(&text, "*"))),
+    ]
 }
 
 /// Classifies a reply. Returns `None` if the connection broke before the reply arrived.

@@ -23,7 +23,7 @@ use super::message_tracker::MessageTracker;
 use super::pending_kill::Signals;
 use super::shared::{Shared, State};
 use super::stage_recorder::{HitAttribution, each_or_none};
-use super::survey::{Survey, is_checkpoint, reply_kind, values_digest};
+use super::survey::{Survey, is_checkpoint, reply_kind, value_digests};
 use crate::fault::{Effect, Point, Times, inject};
 use crate::rehearsal::correlation::Correlation;
 use crate::rehearsal::correlation::deferred::{ProvisionalInjection, RecordKind, UndecidedFault};
@@ -438,7 +438,7 @@ fn is_counted(state: &mut State, fault: FaultId, hit_point: HitPoint<'_>, call: 
     let is_retry = matches!(scope.times, Times::From(_)) && has_triggered(fault);
     (kind == *reply || is_retry)
         && after.is_none_or(has_triggered)
-        && (except.is_empty() || !except.contains(&values_digest(call)))
+        && (except.is_empty() || !value_digests(call).iter().any(|it| except.contains(it)))
 }
 
 /// Returns whether `fault` targets `message`, or `None` if that cannot be determined yet.

@@ -78,8 +78,6 @@ pub struct Environment {
     driver: Arc<dyn Driver>,
     versions: BTreeMap<String, String>,
     rehearsals: AtomicU32,
-    /// The progress line that says whether the `prepare` cache was used.
-    preparation: Option<String>,
     /// Whether a message was submitted in any rehearsal.
     submitted: AtomicBool,
     /// The stages that any rehearsal has reached.
@@ -156,7 +154,6 @@ impl Environment {
             driver,
             versions,
             rehearsals: AtomicU32::new(0),
-            preparation: None,
             submitted: AtomicBool::new(false),
             reached: Mutex::default(),
             inferred: Mutex::default(),
@@ -191,10 +188,10 @@ impl Environment {
             Ok(cache) => self.restore(cache).await,
             Err(reason) => Err(format!("not cached: {reason}")),
         };
-        report(self.preparation.insert(match &restored {
+        report(&match &restored {
             Ok(()) => "using the cached database (--no-cache prepares it again)".to_owned(),
             Err(reason) => format!("preparing the database ({reason})"),
-        }));
+        });
         if restored.is_ok() {
             return Ok(self.servers.save_prepared().await?);
         }
@@ -341,12 +338,6 @@ impl Environment {
     /// Returns the versions of the harness and its servers, for the history header.
     pub fn versions(&self) -> &BTreeMap<String, String> {
         &self.versions
-    }
-
-    /// Says whether the `prepare` cache was used, if the manifest asks for caching.
-    pub fn cache_status(&self) -> Option<&str> {
-        let has_inputs = self.manifest.prepare.iter().any(|it| it.inputs.is_some());
-        self.preparation.as_deref().filter(|_| has_inputs)
     }
 
     /// Returns the driver that runs the processes.

@@ -115,6 +115,11 @@ impl Injector for Processes {
         Box::pin(async move { processes.expire_all(orphans).await })
     }
 
+    fn prepare_crash(&self, name: DependencyName) -> BoxFuture<'static, ()> {
+        let dependencies = Arc::clone(&self.0.dependencies);
+        Box::pin(async move { dependencies.prepare_crash(&name).await })
+    }
+
     fn wait_until_answering(&self, name: DependencyName) -> BoxFuture<'static, Result<(), String>> {
         let dependencies = Arc::clone(&self.0.dependencies);
         Box::pin(async move { dependencies.wait_until_answering(&name).await })

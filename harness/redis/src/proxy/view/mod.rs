@@ -945,6 +945,18 @@ impl QueueView {
                 let Some(key) = key else { return };
                 state.finish_entries(&groups_at(&key), command, effects);
             }
+            "XGROUP" => {
+                if let [action, key, group, consumer] = &command.arguments[..]
+                    && action.eq_ignore_ascii_case(b"DELCONSUMER")
+                {
+                    let pending = Location::Read {
+                        stream: key.clone(),
+                        group: group.clone(),
+                        consumer: consumer.clone(),
+                    };
+                    state.finish_all_at(&groups_at(key), &pending, effects);
+                }
+            }
             _ => {}
         }
     }
@@ -973,7 +985,6 @@ const IGNORED_COMMANDS: &[&str] = &[
     "EXPIREAT",
     "PEXPIREAT",
     "PERSIST",
-    "XGROUP",
     "ZINCRBY",
     "XTRIM",
 ];
@@ -1004,6 +1015,7 @@ const TRACKED_COMMANDS: &[&str] = &[
     "XADD",
     "XACK",
     "XDEL",
+    "XGROUP",
     "ZREMRANGEBYSCORE",
 ];
 
@@ -1290,6 +1302,24 @@ impl ViewState {
                 if let Some(number) = self.elements.find(&index_key, can_finish) {
                     self.finished(number, effects);
                 }
+            }
+        }
+    }
+
+    /// Finishes the elements of `queues` that are at `location`.
+    fn finish_all_at(
+        &mut self,
+        queues: &[&RedisQueue],
+        location: &Location,
+        effects: &mut Vec<QueueEffect>,
+    ) {
+        for queue in queues {
+            let index_key = IndexKey::Queue(queue.name());
+            while let Some(number) = self
+                .elements
+                .find(&index_key, |it| it.location == *location)
+            {
+                self.finished(number, effects);
             }
         }
     }

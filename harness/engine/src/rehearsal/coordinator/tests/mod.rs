@@ -370,6 +370,7 @@ fn statement(sql: &str, binds: &[&str]) -> Statement {
             .map(|bind| Bind::Text((*bind).to_owned()))
             .collect(),
         row_count: Some(1),
+        is_empty: false,
         copied_rows: None,
         returned: None,
     }

@@ -54,6 +54,18 @@ fn groups_have_distinct_ids_and_receipts() {
 }
 
 #[test]
+fn deleting_a_consumer_drops_its_pending_entries() {
+    let mut fixture = two_groups();
+    fixture.add_entry();
+    fixture.read_entry("g");
+    let receipt = fixture.read_entry("h");
+    let other = fixture.run(&worker(1), "XGROUP DELCONSUMER s h other", number(0));
+    assert!(other.is_empty());
+    let dropped = fixture.run(&worker(1), "XGROUP DELCONSUMER s h c", number(1));
+    assert_eq!(dropped, [deleted_line(&receipt)]);
+}
+
+#[test]
 fn ack_affects_only_its_group() {
     let mut fixture = two_groups();
     fixture.add_entry();
