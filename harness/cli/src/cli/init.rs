@@ -54,13 +54,21 @@ pub(super) fn init<A: Application>(
         CommandError::harness_error(miette::miette!("cannot write {}: {error}", path.display()))
     })?;
     let mut gaps = draft.gaps();
-    if gaps.is_empty()
-        && let Err(error) = Manifest::parse(path, &text)
-    {
-        gaps.extend(error.to_plain_text().lines().skip(1).map(str::to_owned));
+    let mut notes = draft.notes();
+    match Manifest::parse(path, &text) {
+        Ok(manifest) => notes.extend(
+            manifest
+                .dependencies
+                .keys()
+                .filter_map(|name| manifest.slow_recovery(name)),
+        ),
+        Err(error) if gaps.is_empty() => {
+            gaps.extend(error.to_plain_text().lines().skip(1).map(str::to_owned));
+        }
+        Err(_) => {}
     }
     let mut output = format!("wrote {}\n", path.display());
-    for note in draft.notes() {
+    for note in notes {
         let _ = writeln!(output, "- {note}");
     }
     if !gaps.is_empty() {

@@ -150,9 +150,8 @@ pub(super) fn record_rounds<A: Application>(
             directory: info.directory.join(format!("round-{round}")),
             ..info.clone()
         });
-        let interrupt = &console.interrupt;
-        let runs = with_environment(&Arc::new(suite), &run, interrupt, |environment| {
-            record_round(environment, &run, interrupt)
+        let runs = with_environment(&Arc::new(suite), &run, console, |environment, console| {
+            record_round(environment, &run, &console.interrupt)
                 .map_err(|error| CommandError::harness_error(miette::miette!("{error}")))
         })?;
         let interrupted = || CommandError::interrupted("interrupted; the manifest was not changed");

@@ -158,6 +158,15 @@ impl Addresses<'_> {
         }
         let protocol = match url.protocol()? {
             "http" if url.host.starts_with("sqs.") => "sqs",
+            "http" if is_local && !variable.is_empty() && url.port.is_some() => {
+                let todo = Todo::Check(format!(
+                    "{variable} has a local address; if a process calls it, use the address of a process or a stub"
+                ));
+                if !self.draft.todos.contains(&todo) {
+                    self.draft.todos.push(todo);
+                }
+                return None;
+            }
             "http" if is_local || variable.is_empty() || url.host.ends_with("amazonaws.com") => {
                 return None;
             }
@@ -273,6 +282,11 @@ impl Addresses<'_> {
             let Some((prefix, Part::Host)) = split_name(name) else {
                 continue;
             };
+            let port = literal.get(&format!("{prefix}PORT")).map(String::as_str);
+            // A service's own name selects its role, as in `SERVICE=api`.
+            if *value == process.name && port.is_none() {
+                continue;
+            }
             if let Some(Target::Process(_, port @ None)) = self.hosts.get_mut(value) {
                 *port = literal
                     .get(&format!("{prefix}PORT"))
@@ -283,11 +297,17 @@ impl Addresses<'_> {
             }
             let is_host = !value.is_empty() && !value.contains([':', '/', ',', '@', '*']);
             let target = self.hosts.get(value).cloned().or_else(|| {
-                let protocol = protocol_of(prefix).filter(|_| is_host)?;
+                let by_port = port.and_then(protocol_of_port);
+                let protocol = by_port.or(protocol_of(prefix)).filter(|_| is_host)?;
                 // A name such as `DB_HOST` does not show the kind of server.
-                let is_certain = protocol != "postgres" || self.draft.find(protocol).is_some();
+                let is_certain = by_port.is_some()
+                    || protocol != "postgres"
+                    || self.draft.find(protocol).is_some();
                 is_certain.then(|| Target::Dependency(self.replace_server(protocol, value)))
             });
+            if target.is_none() && is_host && value != "0.0.0.0" && name.ends_with("HOST") {
+                process.todos.push(Todo::Check(format!("kept the host in {name}; if a process connects to it, use the address of a dependency")));
+            }
             groups.extend(target.map(|target| (prefix, target)));
         }
         for (name, value) in literal {
@@ -373,6 +393,27 @@ impl Addresses<'_> {
                 one.name
             )));
         }
+    }
+}
+
+/// Returns the protocol of a URL in `text` that points to `host`, unless it is HTTP.
+pub(super) fn server_protocol(text: &str, host: &str) -> Option<&'static str> {
+    let urls = ADDRESS
+        .captures_iter(text)
+        .map(|found| Address::new(&found));
+    let mut protocols = urls
+        .filter(|url| url.host == host)
+        .filter_map(|url| url.protocol());
+    protocols.find(|protocol| *protocol != "http")
+}
+
+fn protocol_of_port(port: &str) -> Option<&'static str> {
+    match port {
+        "5432" => Some("postgres"),
+        "6379" => Some("redis"),
+        "5672" => Some("amqp"),
+        "25" | "465" | "587" => Some("smtp"),
+        _ => None,
     }
 }
 

@@ -14,7 +14,15 @@ use super::{InitError, directory_name};
 const MAX_DEPTH: usize = 16;
 const FIX_HELP: &str = "correct the Compose file; `docker compose config` checks it";
 /// Service keys that change how a process behaves, but that a manifest cannot express.
-const UNSUPPORTED_KEYS: &[&str] = &["working_dir", "user", "secrets", "configs", "extra_hosts"];
+const UNSUPPORTED_KEYS: &[&str] = &[
+    "working_dir",
+    "user",
+    "secrets",
+    "configs",
+    "extra_hosts",
+    "post_start",
+    "pre_stop",
+];
 
 /// A Compose project, with its variables, `include` and `extends` resolved.
 #[derive(Debug, Default)]
@@ -33,6 +41,8 @@ pub(super) struct Service {
     pub(super) entrypoint: Option<Vec<String>>,
     pub(super) command: Option<Vec<String>>,
     pub(super) environment: Environment,
+    /// The variables that `environment` names without giving them a value.
+    pub(super) unset_variables: IndexSet<String>,
     pub(super) missing_env_files: Vec<String>,
     /// The container ports in `ports` and `expose`.
     pub(super) ports: Vec<u16>,
@@ -218,6 +228,16 @@ impl Compose {
             }
         }
         service.environment.extend(self.pairs(&keys["environment"]));
+        let names = keys["environment"]
+            .as_object()
+            .into_iter()
+            .flat_map(|it| it.keys().cloned());
+        let items = strings(&keys["environment"]).into_iter();
+        let items = items.filter_map(|it| Some(it.split('=').next()?.to_owned()));
+        service.unset_variables.extend(names.chain(items));
+        service
+            .unset_variables
+            .retain(|name| service.environment.get(name).is_none_or(String::is_empty));
     }
 
     fn apply_build(&self, service: &mut Service, keys: &Value, directory: &Path) {

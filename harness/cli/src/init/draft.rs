@@ -17,12 +17,56 @@ pub struct Draft {
     pub(super) prepare: Vec<Process>,
     pub(super) dependencies: Vec<Dependency>,
     pub(super) processes: Vec<Process>,
-    /// The YAML value of `messages.submit`. It is only a suggestion if `submit_gap` is set.
-    pub(super) submit: String,
+    /// The value of `messages.submit`. It is only a suggestion if `submit_gap` is set.
+    pub(super) submit: Submit,
     pub(super) submit_gap: Option<String>,
     pub(super) todos: Vec<Todo>,
     /// Decisions that the user should know about, but that need no edit.
     pub(super) notes: IndexSet<String>,
+}
+
+/// How a message is submitted.
+#[derive(Clone, Debug)]
+pub(super) enum Submit {
+    /// A request or a queue message, in YAML flow style.
+    Inline(String),
+    Command(Box<Process>),
+}
+
+impl Default for Submit {
+    fn default() -> Self {
+        Self::Inline(String::new())
+    }
+}
+
+/// Writes the environments of commands. Equal ones share a YAML anchor, so that one edit changes
+/// all of them.
+struct EnvironmentWriter<'d> {
+    all: Vec<&'d Environment>,
+    anchored: Vec<&'d Environment>,
+}
+
+impl<'d> EnvironmentWriter<'d> {
+    fn write(&mut self, text: &mut String, environment: &'d Environment) {
+        if environment.is_empty() {
+            return;
+        }
+        if let Some(index) = self.anchored.iter().position(|it| *it == environment) {
+            let _ = writeln!(text, "    environment: *env{}", index + 1);
+            return;
+        }
+        if self.all.iter().filter(|it| **it == environment).count() > 1 {
+            self.anchored.push(environment);
+            let _ = writeln!(text, "    environment: &env{}", self.anchored.len());
+        } else {
+            text.push_str("    environment:\n");
+        }
+        for (name, value) in environment {
+            let key = quoted(name);
+            let key = if name.starts_with('_') { name } else { &key };
+            let _ = writeln!(text, "      {key}: {}", quoted(value));
+        }
+    }
 }
 
 /// A comment that asks the user to edit the manifest.
@@ -77,6 +121,14 @@ impl Draft {
     /// Renders the manifest as YAML.
     pub fn to_yaml(&self) -> String {
         let mut text = String::new();
+        let commands = self.prepare.iter().chain(&self.processes);
+        let mut environments = EnvironmentWriter {
+            all: commands.map(|it| &it.environment).collect(),
+            anchored: Vec::new(),
+        };
+        if let Submit::Command(command) = &self.submit {
+            environments.all.push(&command.environment);
+        }
         write_todos(&mut text, &self.todos, "");
         let _ = writeln!(text, "version: 1\nname: {}", quoted(&self.name));
         if self.in_containers {
@@ -92,7 +144,7 @@ impl Draft {
             text += "\nprepare:\n";
             for command in &self.prepare {
                 write_todos(&mut text, &command.todos, "  ");
-                command.write(&mut text, "  - ");
+                command.write(&mut text, "  - ", &mut environments);
             }
         }
         text += "\ndependencies:\n";
@@ -103,7 +155,7 @@ impl Draft {
         for process in &self.processes {
             write_todos(&mut text, &process.todos, "  ");
             let _ = writeln!(text, "  {}:", quoted(&process.name));
-            process.write(&mut text, "    ");
+            process.write(&mut text, "    ", &mut environments);
         }
         if self.processes.iter().any(|it| it.is_unproxied) {
             text += "\n# Some traffic has no proxy, so the harness waits this long for it.\n";
@@ -114,7 +166,14 @@ impl Draft {
             write_todos(&mut text, &[Todo::Gap(gap.clone())], "  ");
         }
         let indent = self.submit_gap.as_ref().map_or("  ", |_| "  # ");
-        let _ = writeln!(text, "{indent}submit: {}", self.submit);
+        let mut submit = "  submit:".to_owned();
+        match &self.submit {
+            Submit::Inline(value) => _ = write!(submit, " {value}"),
+            Submit::Command(command) => command.write(&mut submit, "\n    ", &mut environments),
+        }
+        for line in submit.lines() {
+            let _ = writeln!(text, "{}", line.replacen("  ", indent, 1));
+        }
         text
     }
 
@@ -137,7 +196,9 @@ impl Draft {
         for process in self.prepare.iter().chain(&self.processes) {
             for todo in process.todos.iter().filter(|it| is_selected(it)) {
                 let name = format!("`{}`", process.name);
-                names.entry(todo.text()).or_default().push(name);
+                let names = names.entry(todo.text()).or_default();
+                names.push(name);
+                names.dedup();
             }
         }
         let general = self.todos.iter().filter(|it| is_selected(it));
@@ -192,6 +253,12 @@ impl Draft {
                     .to_owned(),
             ));
         }
+    }
+
+    /// Returns the first consumer, or else the first of the application's processes.
+    pub(super) fn worker(&self) -> Option<&Process> {
+        let own = self.processes.iter().filter(|it| !it.is_unproxied);
+        own.min_by_key(|it| it.consumes.is_empty())
     }
 
     /// Returns the index of the first dependency with this protocol.
@@ -303,16 +370,14 @@ impl Process {
         self.args.iter().chain(self.environment.values())
     }
 
-    fn write(&self, text: &mut String, first_indent: &str) {
+    fn write<'d>(
+        &'d self,
+        text: &mut String,
+        first_indent: &str,
+        environments: &mut EnvironmentWriter<'d>,
+    ) {
         let _ = writeln!(text, "{first_indent}command: {}", list(&self.args));
-        if !self.environment.is_empty() {
-            text.push_str("    environment:\n");
-        }
-        for (name, value) in &self.environment {
-            let key = quoted(name);
-            let key = if name.starts_with('_') { name } else { &key };
-            let _ = writeln!(text, "      {key}: {}", quoted(value));
-        }
+        environments.write(text, &self.environment);
         let listens = self.listens.map(|listens| match listens {
             Listens::Assigned => "true".to_owned(),
             Listens::Fixed(port) => port.to_string(),

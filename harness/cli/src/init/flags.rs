@@ -2,6 +2,9 @@
 
 use std::path::Path;
 
+use indexmap::IndexMap;
+
+use super::addresses::Addresses;
 use super::compose::split_words;
 use super::draft::{Draft, Environment, Listens, Process, Todo, manifest_name};
 use super::services::{add_preparation, is_pull_request, unproxied_message, unproxied_server};
@@ -71,7 +74,13 @@ pub(super) fn add_processes(
     options: &Options,
     root: &Path,
 ) -> Result<(), InitError> {
-    let environment = explicit_environment(options)?;
+    let mut environment = explicit_environment(options)?;
+    if !draft.in_containers {
+        convert_addresses(draft, &mut environment);
+    }
+    for process in draft.processes.iter_mut().filter(|it| !it.is_unproxied) {
+        process.environment.extend(environment.clone());
+    }
     for spec in &options.process {
         let (name, command) = spec.split_once('=').ok_or_else(|| {
             InitError::new(
@@ -92,12 +101,28 @@ pub(super) fn add_processes(
         draft.processes.push(process);
     }
     for process in draft.processes.iter_mut().filter(|it| !it.is_unproxied) {
-        process.environment.extend(environment.clone());
         if process.texts().any(|it| listen::has_placeholder(it)) {
             process.listens = Some(Listens::Assigned);
         }
     }
     Ok(())
+}
+
+/// Replaces the addresses of real servers. Values with a placeholder stay as they are.
+fn convert_addresses(draft: &mut Draft, environment: &mut Environment) {
+    let mut process = Process {
+        environment: environment.clone(),
+        ..Process::default()
+    };
+    process.environment.retain(|_, value| !value.contains('$'));
+    let hosts = IndexMap::new();
+    Addresses { draft, hosts }.convert(&mut process);
+    draft.todos.extend(process.todos);
+    for (name, value) in process.environment {
+        if environment.get(&name).is_none_or(|it| !it.contains('$')) {
+            environment.insert(name, value);
+        }
+    }
 }
 
 /// Adds each `--prepare`. With a Compose file, it runs in the image of a process.
@@ -107,8 +132,7 @@ pub(super) fn add_prepare(
     root: &Path,
 ) -> Result<(), InitError> {
     for line in &options.prepare {
-        let candidates = draft.processes.iter().filter(|it| !it.is_unproxied);
-        let model = candidates.min_by_key(|it| it.consumes.is_empty());
+        let model = draft.worker();
         let mut command = Process {
             name: "prepare".to_owned(),
             args: split(line)?,
@@ -119,25 +143,38 @@ pub(super) fn add_prepare(
         if command.image.is_none() {
             // A copy of the draft keeps stubs that only this command mentions out of the manifest.
             let mut copy = draft.clone();
-            let own = read_command(
-                &mut copy,
-                command.name,
-                line,
-                &explicit_environment(options)?,
-                root,
-            )?;
-            let added = &copy.dependencies[draft.dependencies.len()..];
-            command = Process {
-                todos: Vec::new(),
-                ..own
-            };
-            command
-                .environment
-                .retain(|_, value| !added.iter().any(|it| it.occurs_in(value)));
+            let mut explicit = explicit_environment(options)?;
+            convert_addresses(&mut copy, &mut explicit);
+            command = read_command(&mut copy, command.name, line, &explicit, root)?;
+            command.todos.clear();
+            replace_stopped_servers(&mut command, &copy);
         }
         add_preparation(draft, command, None);
     }
     Ok(())
+}
+
+/// Only databases run during `prepare`, but settings often require every variable to be set.
+fn replace_stopped_servers(command: &mut Process, draft: &Draft) {
+    let before = command.environment.clone();
+    for one in draft
+        .dependencies
+        .iter()
+        .filter(|it| it.protocol != "postgres")
+    {
+        let url = format!("{}://127.0.0.1:1", one.protocol.replace("sqs", "http"));
+        let address = [("url", &*url), ("host", "127.0.0.1"), ("port", "1")];
+        let login = ["user", "password", "vhost"].map(|part| (part, "none"));
+        for (part, dummy) in address.into_iter().chain(login) {
+            for value in command.environment.values_mut() {
+                *value = value.replace(&one.placeholder(part), dummy);
+            }
+        }
+    }
+    if command.environment != before {
+        let text = "only databases run during `prepare`, so the other addresses are dummy values";
+        command.todos.push(Todo::Check(text.to_owned()));
+    }
 }
 
 /// Returns a process that sets the variables that its source files read.
@@ -155,7 +192,9 @@ fn read_command(
         ..Process::default()
     };
     let mut unknown = Vec::new();
-    let variables = scan::variables(root, &process.args).into_iter();
+    // A variable can name a source file too, as in `DJANGO_SETTINGS_MODULE=shop.settings`.
+    let words: Vec<String> = process.texts().cloned().collect();
+    let variables = scan::variables(root, &words).into_iter();
     // A host can add the dependency that the other variables refer to.
     let (hosts, others): (Vec<_>, Vec<_>) = variables.partition(|it| it.ends_with("HOST"));
     for variable in hosts.into_iter().chain(others) {
@@ -187,7 +226,7 @@ fn explicit_environment(options: &Options) -> Result<Environment, InitError> {
     options.env.iter().map(pair).collect()
 }
 
-fn split(command: &str) -> Result<Vec<String>, InitError> {
+pub(super) fn split(command: &str) -> Result<Vec<String>, InitError> {
     let words = split_words(command).filter(|it| !it.is_empty());
     words.ok_or_else(|| {
         InitError::new(

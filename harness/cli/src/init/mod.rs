@@ -54,6 +54,8 @@ pub struct Options {
     #[arg(long, value_name = "COMMAND")]
     pub prepare: Vec<String>,
     /// Set an environment variable for every process (can be repeated)
+    ///
+    /// The address of a server, such as a mail server, is replaced with that of a dependency.
     #[arg(long, value_name = "NAME=VALUE")]
     pub env: Vec<String>,
     /// HTTP request or queue message that submits a job
@@ -62,6 +64,11 @@ pub struct Options {
     /// "${message.key}"}' to send directly to the queue `orders`.
     #[arg(long, value_name = "REQUEST")]
     pub submit: Option<String>,
+    /// Command that submits a job, such as 'python3 enqueue.py ${message.key}'
+    ///
+    /// The command gets the environment variables of the worker.
+    #[arg(long, value_name = "COMMAND", conflicts_with = "submit")]
+    pub submit_command: Option<String>,
     /// Name of the system [default: the name of the directory or Compose project]
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
@@ -99,7 +106,10 @@ pub fn generate(
     library::assign(&mut draft, options.uses.as_deref())?;
     variables::add_missing(&mut draft);
     flags::add_prepare(&mut draft, options, root)?;
-    submit::add(&mut draft, options.submit.as_deref())?;
+    match &options.submit_command {
+        Some(line) => draft.submit = submit::command(&draft, flags::split(line)?),
+        None => submit::add(&mut draft, options.submit.as_deref())?,
+    }
     draft.mark_gaps();
     Ok(draft)
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 use indexmap::IndexMap;
 use rehearsal_manifest::protocol;
 
-use super::addresses::{Addresses, Target};
+use super::addresses::{Addresses, Target, server_protocol};
 use super::compose::{Build, Compose, Service};
 use super::draft::{Draft, Listens, Process, Todo, manifest_name};
 use super::image::{ImageConfig, from_dockerfile, inspect};
@@ -52,8 +52,9 @@ const INITDB_DIR: &str = "/docker-entrypoint-initdb.d";
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
     Dependency(&'static str),
-    /// A connection pooler. Its clients connect to the database instead.
-    Pooler,
+    /// A connection pooler or an unknown server with this protocol. Its clients connect to a
+    /// dependency instead.
+    Replaced(&'static str),
     /// A service that runs once before the processes start, such as a migration.
     Preparation,
     Process,
@@ -82,8 +83,10 @@ pub(super) fn convert(compose: &Compose, root: &Path, draft: &mut Draft) {
     };
     let mut hosts = IndexMap::new();
     let mut programs = Vec::new();
-    let (poolers, others): (Vec<_>, Vec<_>) = roles.iter().partition(|it| *it.1 == Role::Pooler);
-    for (name, role) in others.into_iter().chain(poolers) {
+    let (replaced, others): (Vec<_>, Vec<_>) = roles
+        .iter()
+        .partition(|it| matches!(it.1, Role::Replaced(_)));
+    for (name, role) in others.into_iter().chain(replaced) {
         let service = &compose.services[*name];
         let target = match *role {
             Role::Skipped(reason) => {
@@ -94,11 +97,12 @@ pub(super) fn convert(compose: &Compose, root: &Path, draft: &mut Draft) {
                 continue;
             }
             Role::Dependency(protocol) => Target::Dependency(converter.dependency(name, protocol)),
-            Role::Pooler => {
-                let note =
-                    format!("skipped `{name}`: its clients connect to the database directly");
+            Role::Replaced(protocol) => {
+                let index = converter.draft.find_or_add(protocol);
+                let other = &converter.draft.dependencies[index].name;
+                let note = format!("skipped `{name}`: its clients connect to `{other}` instead");
                 converter.draft.notes.insert(note);
-                Target::Dependency(converter.draft.find_or_add("postgres"))
+                Target::Dependency(index)
             }
             Role::Preparation | Role::Process | Role::Unproxied(..) => {
                 let (process, port) = converter.program(name, *role);
@@ -125,6 +129,7 @@ pub(super) fn convert(compose: &Compose, root: &Path, draft: &mut Draft) {
         let has_all_variables = compose.services[name].missing_env_files.is_empty();
         let needs: Vec<String> = needs.collect();
         process.needs = (has_all_variables || !needs.is_empty()).then_some(needs);
+        mark_unset_variables(&compose.services[name], &mut process);
         if roles[name] == Role::Preparation {
             add_preparation(draft, process, Some(&original));
             continue;
@@ -139,6 +144,19 @@ pub(super) fn convert(compose: &Compose, root: &Path, draft: &mut Draft) {
         draft.processes.push(process);
     }
     remove_unused_stubs(draft);
+}
+
+fn mark_unset_variables(service: &Service, process: &mut Process) {
+    let unset = service.unset_variables.iter().map(String::as_str);
+    let unset: Vec<&str> = unset
+        .filter(|it| process.environment.get(*it).is_none_or(String::is_empty))
+        .collect();
+    if !unset.is_empty() {
+        process.todos.push(Todo::Check(format!(
+            "found no value for {}; set any that are required under `environment`",
+            unset.join(", ")
+        )));
+    }
 }
 
 /// Removes web servers that no process calls. They are reverse proxies or serve static files.
@@ -249,7 +267,11 @@ struct Converter<'c> {
 impl Converter<'_> {
     fn dependency(&mut self, name: &str, protocol: &'static str) -> usize {
         let service = &self.compose.services[name];
-        let image = self.image(name, service);
+        let image = match protocol {
+            // A stub replaces the service, so its image is not built.
+            "http" | "smtp" | "sqs" => service.image.as_deref().unwrap_or(name).to_owned(),
+            _ => self.image(name, service),
+        };
         let index = self.draft.add(name, protocol);
         let dependency = &mut self.draft.dependencies[index];
         (dependency.image, dependency.comment) = match protocol {
@@ -359,7 +381,8 @@ impl Converter<'_> {
                     process.image = None;
                 }
                 (Some(_), _) => lost.push(format!("the mount at {target}")),
-                (None, _) => {}
+                (None, _) if process.is_unproxied => {}
+                (None, _) => lost.push(format!("the volume at {target}")),
             }
         }
         lost.extend(
@@ -519,7 +542,14 @@ fn role(compose: &Compose, name: &str) -> Role {
     if command.iter().any(|it| it == "flower") {
         return TOOL;
     }
-    role_by_image(name, service)
+    let mut values = others().flat_map(|it| it.environment.values());
+    match (
+        role_by_image(name, service),
+        values.find_map(|it| server_protocol(it, name)),
+    ) {
+        (Role::Process, Some(protocol)) => Role::Replaced(protocol),
+        (role, _) => role,
+    }
 }
 
 fn role_by_image(name: &str, service: &Service) -> Role {
@@ -548,7 +578,7 @@ fn role_by_image(name: &str, service: &Service) -> Role {
     } else if has_word(stem, TOOLS) || stem.ends_with("-ui") || has_word(name, "flower") {
         TOOL
     } else if has_word(stem, POOLERS) {
-        Role::Pooler
+        Role::Replaced("postgres")
     } else if has_word(stem, MAIL_CATCHERS) {
         Role::Dependency("smtp")
     } else if let Some(protocol) = proxied {

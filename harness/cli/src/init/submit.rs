@@ -4,11 +4,11 @@
 
 use serde_json::{Value, json};
 
-use super::draft::{Draft, Process, Todo, manifest_name, quoted};
+use super::draft::{Draft, Process, Submit, Todo, manifest_name, quoted};
 use super::{InitError, listen};
 
 const SUBMIT_HELP: &str = "use --submit 'POST /orders {\"item\": \"${message.name}\"}' for an HTTP request, \
-    or --submit 'orders {\"id\": \"${message.key}\"}' for a queue";
+    --submit 'orders {\"id\": \"${message.key}\"}' for a queue, or --submit-command for a program";
 /// Words in the names of processes that serve an API, with the most likely first.
 const API_WORDS: &[&str] = &[
     "api", "web", "http", "server", "rails", "app", "back", "gateway",
@@ -80,13 +80,30 @@ fn suggest(draft: &mut Draft) {
             (to_queue(queue, None), "the queue and the body of a job")
         }
         _ => (
-            "{ command: [./enqueue, \"${message.key}\"], environment: {} }".to_owned(),
+            command(
+                draft,
+                vec!["./enqueue".to_owned(), "${message.key}".to_owned()],
+            ),
             "a command that enqueues one job",
         ),
     };
     draft.submit_gap = Some(format!(
-        "uncomment `messages.submit` and fill in {edit}, or pass `--submit`"
+        "uncomment `messages.submit` and fill in {edit}, or pass `--submit` or `--submit-command`"
     ));
+}
+
+/// Returns a submit command that has the variables of the worker.
+pub(super) fn command(draft: &Draft, args: Vec<String>) -> Submit {
+    let mut environment = draft
+        .worker()
+        .map(|it| it.environment.clone())
+        .unwrap_or_default();
+    environment.retain(|_, value| !listen::has_placeholder(value));
+    Submit::Command(Box::new(Process {
+        args,
+        environment,
+        ..Process::default()
+    }))
 }
 
 fn named_process(draft: &Draft, name: &str) -> Result<usize, InitError> {
@@ -150,17 +167,20 @@ fn find_queue(draft: &mut Draft, name: &str) -> Result<String, InitError> {
     ))
 }
 
-fn request(process: &str, request: &str, body: Option<&Value>) -> String {
+fn request(process: &str, request: &str, body: Option<&Value>) -> Submit {
     let body = body.map_or_else(String::new, |it| format!(", body: {}", to_flow_yaml(it)));
-    format!(
+    Submit::Inline(format!(
         "{{ process: {process}, request: {}, headers: {{ Idempotency-Key: \"${{message.key}}\" }}{body} }}",
         quoted(request),
-    )
+    ))
 }
 
-fn to_queue(queue: &str, body: Option<Value>) -> String {
+fn to_queue(queue: &str, body: Option<Value>) -> Submit {
     let body = body.unwrap_or_else(|| json!({ "id": "${message.key}" }));
-    format!("{{ queue: {queue}, body: {} }}", to_flow_yaml(&body))
+    Submit::Inline(format!(
+        "{{ queue: {queue}, body: {} }}",
+        to_flow_yaml(&body)
+    ))
 }
 
 /// Returns the declared queues, each as `dependency/queue`.

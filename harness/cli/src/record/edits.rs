@@ -13,7 +13,7 @@ const COMMENTED_TERMINAL: &str = "# terminal:";
 /// Returns a copy of the manifest with placeholders for required entries that are missing.
 pub(super) fn with_placeholders(editor: &Editor) -> Editor {
     let mut completed = editor.clone();
-    for service in stubs(editor) {
+    for service in http_stubs(editor) {
         let path = ["dependencies", &service];
         let list = ["dependencies", service.as_str(), "routes"];
         if editor.is_empty_list(&list) {
@@ -30,13 +30,12 @@ pub(super) fn with_placeholders(editor: &Editor) -> Editor {
     completed
 }
 
-fn stubs(editor: &Editor) -> Vec<String> {
+fn http_stubs(editor: &Editor) -> Vec<String> {
     let mut services = editor.keys(&["dependencies"]);
     services.retain(|name| {
-        editor
-            .text_at(&["dependencies", name, "provide"])
-            .as_deref()
-            == Some("stub")
+        let is =
+            |key, value| editor.text_at(&["dependencies", name, key]).as_deref() == Some(value);
+        is("provide", "stub") && is("protocol", "http")
     });
     services
 }

@@ -207,6 +207,20 @@ fn polling_query<'s>(
                 }
             }
         }
+        // A job can repeat a query too, but only a poll also runs before or after all the work.
+        let own = || {
+            run.calls
+                .iter()
+                .filter(|one| ObservedRun::role(one) == Some(role))
+        };
+        let before = own().take_while(|one| one.messages.is_empty());
+        let idle = before.chain(own().rev().take_while(|one| one.messages.is_empty()));
+        let idle = idle.filter_map(|one| one.call.request.get::<PgRequest>());
+        let idle: BTreeSet<&str> = idle
+            .flat_map(|it| &it.statements)
+            .map(|it| it.sql.original())
+            .collect();
+        counts.retain(|(_, text), _| idle.contains(text));
         min_count = min_count.min(counts.values().map(|(count, _)| *count).max().unwrap_or(0));
     }
     if min_count < MIN_POLLS {

@@ -272,6 +272,54 @@ fn programs_get_addresses_with_or_without_source_code() {
 }
 
 #[test]
+fn installed_application_needs_no_edit() {
+    let manifest = complete(
+        &[("settings.py", r#"os.environ["SHOP_DB_URL"]"#)],
+        &[
+            "--process=worker=sh work",
+            "--database=postgres",
+            "--prepare=sh migrate",
+            "--env=SETTINGS_MODULE=settings",
+            "--env=EMAIL_HOST=localhost",
+            "--env=STORE__HOST=localhost",
+            "--env=STORE__PORT=5432",
+            "--submit-command=sh enqueue ${message.key}",
+        ],
+    );
+    let parts = [
+        r#"SHOP_DB_URL: "${database.url}""#,
+        r#"STORE__PORT: "${database.port}""#,
+        r#"EMAIL_PORT: "${mail.port}""#,
+        r#"EMAIL_HOST: "127.0.0.1""#,
+        "\"${message.key}\"]\n    environment: *env1",
+    ];
+    assert_contains(&manifest, &parts);
+}
+
+#[test]
+fn unknown_poolers_variables_and_volumes_are_accounted_for() {
+    let compose = "services:
+  mq: { image: rabbitmq }
+  pool: { image: cloudamqp/amqproxy }
+  web:
+    image: shop
+    entrypoint: shop --port=8000
+    expose: [8000]
+    volumes: ['keys:/keys']
+    environment: [BROKER=amqp://a:b@pool/%2f/jobs, SERVICE=web, SHOP_KEY, SHOP_TOKEN=$SHOP_UNSET]";
+    let manifest = complete(&[("compose.yaml", compose)], &[SUBMIT]);
+    assert_contains(
+        &manifest,
+        &[
+            "${mq.url}/jobs",
+            "SHOP_KEY, SHOP_TOKEN",
+            "/keys",
+            "SERVICE: web",
+        ],
+    );
+}
+
+#[test]
 fn sqs_clients_get_the_endpoint() {
     let files = [("worker.py", "os.environ['QUEUE_URL']")];
     let manifest = complete(
