@@ -8,9 +8,8 @@
     REHEARSAL_ARGS: run
   script:
     - python3 -m pip install --quiet --only-binary=rehearsal-cli --target /tmp/rehearsal-cli $REHEARSAL_WHEEL
-    # The arguments may span lines and contain comments.
-    - eval "set -- $(printf '%s\n' "$REHEARSAL_ARGS" | sed 's/\(^\| \)#.*//' | tr '\n' ' ')"
-    - /tmp/rehearsal-cli/bin/rehearse "$@" --reports reports --report junit=rehearsal-junit.xml
+    # A Bash array can span lines and contain comments, and it rejects operators such as `|`.
+    - bash -ec 'printf -v parse "args=(%s\n)" "$REHEARSAL_ARGS"; eval "$parse"; exec /tmp/rehearsal-cli/bin/rehearse "${args[@]}" --reports reports --report junit=rehearsal-junit.xml'
   artifacts:
     when: always
     expire_in: 14 days

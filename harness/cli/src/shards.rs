@@ -16,6 +16,8 @@ use crate::accepted::{FileError, read_json, replace_json};
 
 const FILE: &str = "shard.json";
 pub(crate) const SUMMARY: &str = "summary.json";
+/// The files from which `rehearse merge` reads the results of a shard.
+const RESULT_FILES: [&str; 4] = [SUMMARY, "plan.json", "points.jsonl", "mutants.json"];
 
 /// A command that can be sharded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,9 +38,11 @@ pub struct ShardFile {
     work: Option<String>,
     /// A digest of the manifest and of the scripts that its commands name.
     sources: Option<String>,
+    /// The Git commit of the project, if it is in a repository.
+    commit: Option<String>,
     shard: Shard,
-    /// Whether the shard ran to its end. This stays `false` if it is interrupted or killed.
-    finished: bool,
+    /// A digest of each result file. It stays `None` if the shard is interrupted or killed.
+    results: Option<BTreeMap<String, String>>,
 }
 
 /// The reason that shards cannot be merged or resumed.
@@ -67,6 +71,9 @@ pub enum MergeError {
         earlier: PathBuf,
         difference: &'static str,
     },
+    #[error("cannot resume: the earlier run {0}")]
+    #[diagnostic(help("remove `--resume` to run the shard again"))]
+    Damaged(String),
 }
 
 impl ShardFile {
@@ -77,8 +84,9 @@ impl ShardFile {
             system: system.to_owned(),
             work: None,
             sources: None,
+            commit: None,
             shard: shard.unwrap_or(Shard { number: 1, of: 1 }),
-            finished: false,
+            results: None,
         }
     }
 
@@ -95,8 +103,11 @@ impl ShardFile {
         }
         let files = paths.iter().filter(|path| path.is_file());
         let texts: Vec<String> = files.filter_map(|it| fs::read_to_string(it).ok()).collect();
-        let sources = Some(digest(&texts));
-        Self { sources, ..self }
+        Self {
+            sources: Some(digest(&texts)),
+            commit: find_commit(manifest),
+            ..self
+        }
     }
 
     /// Sets the scenarios, tests or mutants of the whole run, not just those of this shard.
@@ -114,6 +125,9 @@ impl ShardFile {
     pub fn resuming(self, earlier: &Path) -> Result<Self, MergeError> {
         let other: Self = read_json(&earlier.join(FILE))?;
         let number = (self.shard.number != other.shard.number).then_some("the shard number");
+        if let Some(damage) = find_gap(earlier).filter(|_| other.results.is_some()) {
+            return Err(MergeError::Damaged(damage));
+        }
         match self.difference(&other).or(number) {
             Some(difference) => Err(MergeError::NotResumable {
                 earlier: earlier.to_owned(),
@@ -140,21 +154,28 @@ impl ShardFile {
     /// If the file cannot be read or written.
     pub fn finish(directory: &Path) -> Result<(), FileError> {
         let mut file: Self = read_json(&directory.join(FILE))?;
-        file.finished = true;
+        let results = RESULT_FILES.into_iter();
+        let results = results.filter_map(|it| Some((it.to_owned(), digest_file(directory, it)?)));
+        file.results = Some(results.collect());
         file.write(directory)
     }
 
     /// Returns whether the run in `directory` has finished.
     pub fn is_finished(directory: &Path) -> bool {
-        read_json(&directory.join(FILE)).is_ok_and(|file: Self| file.finished)
+        read_json(&directory.join(FILE)).is_ok_and(|file: Self| file.results.is_some())
     }
 
     fn difference(&self, other: &Self) -> Option<&'static str> {
         let works = self.work.as_ref().zip(other.work.as_ref());
+        let commits = self.commit.as_ref().zip(other.commit.as_ref());
         let same = [
             (self.command == other.command, "the command"),
             (self.system == other.system, "the system"),
             (self.sources == other.sources, "the manifest or its scripts"),
+            (
+                commits.is_none_or(|(own, other)| own == other),
+                "the Git commit",
+            ),
             (self.shard.of == other.shard.of, "the number of shards"),
             (
                 works.is_none_or(|(own, other)| own == other),
@@ -165,8 +186,43 @@ impl ShardFile {
     }
 }
 
+fn find_commit(manifest: &Path) -> Option<String> {
+    let manifest = manifest.canonicalize().ok()?;
+    let mut git = std::process::Command::new("git");
+    git.args(["rev-parse", "--verify", "--quiet", "HEAD"]);
+    let output = git.current_dir(manifest.parent()?).output().ok()?;
+    let commit = String::from_utf8(output.stdout).ok()?;
+    output.status.success().then(|| commit.trim().to_owned())
+}
+
 fn digest(texts: &[String]) -> String {
     hex(&Sha256::digest(texts.join("\0"))[..8])
+}
+
+fn digest_file(directory: &Path, name: &str) -> Option<String> {
+    Some(digest(&[fs::read_to_string(directory.join(name)).ok()?]))
+}
+
+/// Says why the results of the shard in `directory` are incomplete, if they are.
+fn find_gap(directory: &Path) -> Option<String> {
+    let file = read_json::<ShardFile>(&directory.join(FILE)).ok();
+    let Some(results) = file.and_then(|file| file.results) else {
+        let directory = directory.display();
+        return Some(format!(
+            "did not finish; continue it with `--resume {directory}`"
+        ));
+    };
+    results.into_iter().find_map(|(name, expected)| {
+        let path = directory.join(&name);
+        match digest_file(directory, &name) {
+            None => Some(format!("has lost {}", path.display())),
+            Some(actual) if actual != expected => Some(format!(
+                "wrote {}, but the file has changed since",
+                path.display()
+            )),
+            Some(_) => None,
+        }
+    })
 }
 
 /// The shards of one run, without duplicates.
@@ -232,28 +288,25 @@ impl Shards {
         &self.first.system
     }
 
+    /// Returns how the project of `manifest` differs from the one that the shards tested.
+    pub fn difference_from(&self, manifest: &Path) -> Option<&'static str> {
+        let is_same_system = Manifest::load(manifest).is_ok_and(|it| it.name == self.system());
+        let current = is_same_system.then(|| self.first.clone().with_sources(manifest))?;
+        self.first.difference(&current)
+    }
+
     /// Returns the run directories in shard order. There is at least one.
     pub fn directories(&self) -> Vec<&Path> {
         self.directories.values().map(PathBuf::as_path).collect()
     }
 
-    /// Describes each shard that is missing or did not finish.
+    /// Describes each shard that is missing, did not finish or has lost results.
     pub fn gaps(&self) -> Vec<Evidence> {
         let of = self.first.shard.of;
         let gaps = (1..=of).filter_map(|number| {
             let gap = match self.directories.get(&number) {
                 None => "is missing".to_owned(),
-                Some(run) if ShardFile::is_finished(run) => {
-                    // `explore` and `mutate` notice missing results by comparing them with the plan.
-                    if self.first.command != Command::Run || run.join(SUMMARY).exists() {
-                        return None;
-                    }
-                    format!("has no {SUMMARY} in {}", run.display())
-                }
-                Some(run) => format!(
-                    "did not finish; continue it with `--resume {}`",
-                    run.display()
-                ),
+                Some(run) => find_gap(run)?,
             };
             let message = format!("the results are incomplete: shard {number}/{of} {gap}");
             Some(Evidence::new(Exit::Inconclusive, message))
@@ -310,10 +363,6 @@ mod tests {
         shard(Command::Run, "shop", "1/2", "w").write(&runs[0])?;
         ShardFile::finish(&runs[0])?;
         other.write(&runs[1])?;
-        assert_eq!(Shards::read(&runs[..1])?.gaps().len(), 2, "no summary");
-        for run in &runs {
-            fs::write(run.join(SUMMARY), "").unwrap();
-        }
         let with_absent = [runs[0].clone(), root.path().join("absent")];
         assert_eq!(Shards::read(&with_absent)?.gaps().len(), 1);
         assert_eq!(Shards::read(&runs[..1])?.gaps().len(), 1);
@@ -326,8 +375,27 @@ mod tests {
         assert_eq!(with_first_of_two(&unplanned).unwrap(), 1);
         let mut second = shard(Command::Run, "shop", "2/2", "w");
         assert_eq!(with_first_of_two(&second).unwrap(), 1);
-        second.finished = true;
+        second.results = Some(BTreeMap::new());
         assert_eq!(with_first_of_two(&second).unwrap(), 0);
+    }
+
+    #[test]
+    fn lost_or_changed_results_are_a_gap() {
+        for name in RESULT_FILES {
+            let run = tempfile::tempdir().unwrap();
+            let (run, path) = (run.path(), run.path().join(name));
+            shard(Command::Run, "shop", "1/1", "w").write(run).unwrap();
+            fs::write(&path, "results").unwrap();
+            ShardFile::finish(run).unwrap();
+            assert_eq!(find_gap(run), None);
+            let resume = || shard(Command::Run, "shop", "1/1", "w").resuming(run);
+            assert!(resume().is_ok());
+            fs::write(&path, "").unwrap();
+            assert!(resume().is_err());
+            assert!(find_gap(run).is_some_and(|gap| gap.contains(name)));
+            fs::remove_file(&path).unwrap();
+            assert!(find_gap(run).is_some_and(|gap| gap.contains(name)));
+        }
     }
 
     #[test]
@@ -344,5 +412,16 @@ mod tests {
             let result = with_first_of_two(&mismatched);
             assert!(matches!(result, Err(MergeError::Mismatch { .. })));
         }
+    }
+
+    #[test]
+    fn compares_commits_if_both_are_known() {
+        let at = |commit: Option<&str>| ShardFile {
+            commit: commit.map(str::to_owned),
+            ..shard(Command::Run, "shop", "1/2", "w")
+        };
+        assert!(at(Some("a")).difference(&at(Some("b"))).is_some());
+        assert_eq!(at(Some("a")).difference(&at(Some("a"))), None);
+        assert_eq!(at(Some("a")).difference(&at(None)), None);
     }
 }

@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 pub enum Exit {
     /// All selected scenarios passed.
     Passed,
-    /// The harness could not confirm that a fault took effect, or saw no calls from the system.
+    /// The harness could not confirm that a fault took effect, saw no calls from the system, or
+    /// has only some of the results.
     Inconclusive,
     /// The harness or its environment failed.
     #[serde(rename = "error")]
@@ -57,7 +58,7 @@ impl Exit {
             Self::Invalid => "the command line, a feature file or the manifest is invalid",
             Self::HarnessError => "the harness or its environment failed",
             Self::Inconclusive => {
-                "inconclusive: the harness could not confirm a fault, or saw no calls"
+                "inconclusive: a fault was not confirmed, no calls were seen, or results are missing"
             }
             Self::Interrupted => "interrupted",
         }

@@ -45,6 +45,13 @@ pub(super) fn merge(
     let system = &arguments.system;
     let runs = arguments.runs.iter().map(|run| system.run_directory(run));
     let shards = Shards::read(&runs.collect::<Vec<_>>()).map_err(CommandError::invalid)?;
+    // This is not an error, because the shards may have run in an image with other paths.
+    if let Some(difference) = shards.difference_from(&system.manifest.path()) {
+        console.eprint(&format!(
+            "warning: these results may be out of date: the shards and this project differ in \
+             {difference}\n"
+        ));
+    }
     let requests = arguments.report.requests(&system.reports())?;
     let (runs, results_page) = (shards.directories(), arguments.results_page.as_deref());
     let is_mutate = shards.command() == Command::Mutate;

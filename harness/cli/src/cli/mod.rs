@@ -34,6 +34,7 @@ mod serve_database;
 mod show;
 mod steps;
 
+use std::cell::RefCell;
 use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -48,7 +49,9 @@ pub use application::DefaultApplication;
 use rehearsal::internal::suite::Suite;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_engine::rehearsal::Environment;
-use rehearsal_gherkin::{Evidence, Exit, Interrupt, Project, RunInfo, StepError, with_shared};
+use rehearsal_gherkin::{
+    Evidence, Exit, Interrupt, Project, RunEvent, RunInfo, StepError, with_shared,
+};
 use rehearsal_manifest::Manifest;
 use rehearsal_postgres::provider::Search;
 use rehearsal_process::{RunError, RunGuard};
@@ -360,10 +363,21 @@ impl CommandError {
 fn with_environment<T>(
     suite: &Arc<Suite>,
     run: &Arc<RunInfo>,
-    interrupt: &Interrupt,
-    work: impl FnOnce(&Arc<Environment>) -> Result<T, CommandError>,
+    console: &mut Console,
+    work: impl FnOnce(&Arc<Environment>, &mut Console) -> Result<T, CommandError>,
 ) -> Result<Option<T>, CommandError> {
-    let (result, failure) = with_shared(suite, run, interrupt, work);
+    let interrupt = &console.interrupt.clone();
+    let console = RefCell::new(console);
+    // A manifest declares `inputs` to cache a slow `prepare`, so only then is the progress of use.
+    let mut prepare = suite.manifest().prepare.iter();
+    let is_slow = prepare.any(|command| command.inputs.is_some());
+    let mut print_progress = |event: &RunEvent| match event {
+        RunEvent::RunNote { text } if is_slow => console.borrow_mut().print(&format!("{text}\n")),
+        _ => {}
+    };
+    let (result, failure) = with_shared(suite, run, interrupt, &mut print_progress, |it| {
+        work(it, &mut console.borrow_mut())
+    });
     match (result.transpose()?, failure) {
         (None, _) if interrupt.is_raised() => Ok(None),
         (_, Some(failure)) => Err(CommandError::from_evidence(failure)),

@@ -123,6 +123,26 @@ fn explore_resumes_and_merges() {
 }
 
 #[test]
+fn explore_resumes_after_a_kill_during_the_control_runs() {
+    let project = Project::new("broken");
+    let mut child = project.command("explore");
+    let mut child = child.stdout(Stdio::null()).spawn().unwrap();
+    while !project.path("reports/latest/shard.json").exists() {
+        assert_eq!(child.try_wait().unwrap(), None);
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    child.kill().unwrap();
+    child.wait().unwrap();
+    assert!(!project.path("reports/latest/plan.json").exists());
+    project.rehearse("explore --resume reports/latest", &[1]);
+
+    let mut manifest = fs::read_to_string(project.path("rehearsal.yaml")).unwrap();
+    manifest.push_str("# changed\n");
+    fs::write(project.path("rehearsal.yaml"), manifest).unwrap();
+    assert_mentions(&project.rehearse("merge latest", &[1]), &["out of date"]);
+}
+
+#[test]
 fn run_resumes_and_merges() {
     assert_resumes("run", "fixed", 0);
     assert_resumes("run", "broken", 1);

@@ -19,7 +19,7 @@ const VERSIONS: [(&str, &str); 3] = [
 ];
 
 /// The types that appear in the stable JSON formats.
-const JSON_TYPES: [(&str, &str); 24] = [
+const JSON_TYPES: [(&str, &str); 25] = [
     ("gherkin/src/report/summary.rs", "struct SummaryFile"),
     ("gherkin/src/report/summary.rs", "struct SummaryEntry"),
     ("gherkin/src/runner/world.rs", "struct ScenarioInfo"),
@@ -35,6 +35,7 @@ const JSON_TYPES: [(&str, &str); 24] = [
     ("cli/src/explore/results.rs", "struct Outcome"),
     ("cli/src/explore/point.rs", "struct TestCase"),
     ("cli/src/explore/fault_kind.rs", "enum FaultKind"),
+    ("cli/src/explore/results.rs", "enum FollowUp"),
     ("cli/src/explore/mark.rs", "enum Mark"),
     ("cli/src/mutate/results.rs", "struct Results"),
     ("cli/src/mutate/results.rs", "struct MutantResult"),

@@ -122,7 +122,7 @@ pub fn rehearse<P: Project>(
 }
 
 /// Starts the resources that the project's scenarios share, such as servers, and passes them to
-/// `work`. Shuts the resources down afterward.
+/// `work`. Shuts the resources down afterward. `listener` receives the progress of the setup.
 ///
 /// Returns the result of `work` and the first error from setup or teardown. The result is `None` if
 /// setup failed or was interrupted.
@@ -130,11 +130,11 @@ pub fn with_shared<P: Project, T>(
     project: &Arc<P>,
     run: &Arc<RunInfo>,
     interrupt: &Interrupt,
+    listener: &mut dyn Listener,
     work: impl FnOnce(&Shared<P>) -> T,
 ) -> (Option<T>, Option<Evidence>) {
-    let mut silent = |_: &RunEvent| {};
     let options = RunOptions::new(None, project.limits());
-    let mut dispatcher = Dispatcher::new(options, interrupt, &mut silent);
+    let mut dispatcher = Dispatcher::new(options, interrupt, listener);
     let result = dispatcher.with_shared(project, run, |_, shared| work(shared));
     (result, dispatcher.evidence.into_iter().next())
 }
