@@ -14,5 +14,3 @@ processes:
     consumes: redis
 messages:
   submit: { process: api, request: POST /orders, body: { order: "${message.uuid}" } }
-stages: { charged: { process: worker, after: { dependency: service, request: POST /charges } } }
-terminal: { completed: { stage: charged } }

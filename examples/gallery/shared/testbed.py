@@ -3,12 +3,13 @@
 Every server listens on a free loopback port. Every process is killed when the script exits.
 """
 import atexit, contextlib, glob, json, os, pwd, random, secrets, shlex, shutil, signal, socket, subprocess
-import sys, tempfile, threading, time, urllib.request
+import socketserver, sys, tempfile, threading, time, urllib.request
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 HOST = "127.0.0.1"
 SETUP_TIMEOUT = 90
+MIGRATION_TIMEOUT = 900
 
 cleanup = contextlib.ExitStack()
 atexit.register(cleanup.close)
@@ -82,8 +83,8 @@ class Process:
         self.kill()
         self.start()
 
-    def finish(self):
-        if self.child.wait(SETUP_TIMEOUT):
+    def finish(self, within=SETUP_TIMEOUT):
+        if self.child.wait(within):
             sys.exit(f"`{shlex.join(self.command)}` failed")
 
 
@@ -155,10 +156,11 @@ def rabbitmq():
 
 
 class Relay:
-    """Forwards connections to a server, and can intercept one request. Later processes connect to it."""
+    """Forwards connections to a server, and can intercept one call. Later processes connect to it."""
 
     def __init__(self, server):
         self.server, self.pattern, self.disconnect = server, None, False
+        self.reply_pattern, self.reply_action = None, None
         self.listener = socket.create_server((HOST, 0))
         os.environ[server.variable] = server.url.format(f"{HOST}:{self.listener.getsockname()[1]}")
         in_background(self.accept)
@@ -166,6 +168,10 @@ class Relay:
     def intercept(self, pattern, disconnect):
         """Discards the next request that contains `pattern`, and optionally closes its connection."""
         self.disconnect, self.pattern = disconnect, pattern
+
+    def before_reply(self, pattern, action):
+        """Holds the next reply that contains `pattern` until `action` has returned."""
+        self.reply_action, self.reply_pattern = action, pattern
 
     def wait_until_intercepted(self):
         wait_for(f"a request with {self.pattern}", lambda: self.pattern is None)
@@ -179,6 +185,9 @@ class Relay:
     def forward(self, source, sink, is_request):
         with contextlib.suppress(OSError):
             while data := source.recv(65536):
+                if not is_request and self.reply_pattern and self.reply_pattern in data:
+                    self.reply_pattern = None
+                    self.reply_action()
                 if is_request and self.pattern and self.pattern in data:
                     self.pattern = None
                     if self.disconnect:
@@ -188,6 +197,65 @@ class Relay:
         for connection in source, sink:
             with contextlib.suppress(OSError):
                 connection.shutdown(socket.SHUT_RDWR)
+
+
+def gunicorn(application):
+    """Serves a WSGI application, and returns its URL."""
+    port = free_port()
+    Process(f"gunicorn {application} --preload --bind {HOST}:{port}")
+    wait_for_port(port)
+    return f"http://{HOST}:{port}"
+
+
+def query(statement):
+    """Returns the first column of each row."""
+    import psycopg2  # Only the applications install it.
+
+    with contextlib.closing(psycopg2.connect(os.environ["DATABASE_URL"])) as connection:
+        cursor = connection.cursor()
+        cursor.execute(statement)
+        return [row[0] for row in cursor]
+
+
+class Mailbox:
+    """An SMTP server that records each mail. With `stall`, it never greets its first client."""
+
+    def __init__(self, stall=False):
+        self.mails, self.stalled = [], threading.Event()
+        mailbox = self
+
+        class Session(socketserver.StreamRequestHandler):
+            def handle(self):
+                if stall and not mailbox.stalled.is_set():
+                    mailbox.stalled.set()
+                    self.rfile.read()  # Returns when the worker disconnects.
+                    return
+                self.wfile.write(b"220 ready\r\n")
+                for line in self.rfile:
+                    command = line.strip().upper()
+                    if command == b"DATA":
+                        self.wfile.write(b"354 continue\r\n")
+                        self.receive_mail()
+                    self.wfile.write(b"221 bye\r\n" if command == b"QUIT" else b"250 ok\r\n")
+
+            def receive_mail(self):
+                mail = b""
+                for line in self.rfile:
+                    if line == b".\r\n":
+                        mailbox.mails.append(mail.decode())
+                        return
+                    mail += line
+
+        server = socketserver.ThreadingTCPServer((HOST, 0), Session)
+        server.daemon_threads = True
+        self.port = server.server_address[1]
+        in_background(server.serve_forever)
+
+    def receives(self, text, within=15):
+        return happens(lambda: any(text in mail for mail in self.mails), within)
+
+    def wait_for_mail(self, text):
+        wait_for(f"a mail with `{text}`", lambda: self.receives(text, within=0))
 
 
 class Shop:

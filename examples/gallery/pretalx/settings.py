@@ -1,0 +1,12 @@
+"""pretalx's own settings, with the database's address and a short recovery time."""
+import os
+from urllib.parse import urlsplit
+
+os.environ.update(PRETALX_DATA_DIR="data", PRETALX_DB_TYPE="postgresql", PRETALX_SITE_URL="http://127.0.0.1")
+
+from pretalx.settings import *
+
+DATABASES["default"]["NAME"] = urlsplit(os.environ["DATABASE_URL"]).path[1:]
+DATABASES["default"]["OPTIONS"] = {"dsn": os.environ["DATABASE_URL"]}
+CELERY_BROKER_TRANSPORT_OPTIONS = {"visibility_timeout": 1, "unacked_mutex_expire": 1}
+CELERY_RESULT_BACKEND = os.environ.get("PRETALX_CELERY_BROKER")
