@@ -1,11 +1,15 @@
 //! Tests the HTML report in a real browser: message selection, keyboard navigation and search.
 
 use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
 use rehearsal_checker::check::Evidence;
 use rehearsal_checker::history;
 use rehearsal_checker::timeline::Record;
@@ -81,7 +85,7 @@ const SCRIPT: &str = r##"
   document.querySelector("#s0 [data-message='all messages']").click();
   observed.locations = Object.fromEntries([...document.querySelectorAll("#s0 .locations li")].map((item) => [item.querySelector(".label").textContent, [...item.querySelectorAll(".message-tag")].map((tag) => tag.textContent)]));
   location.hash = "#s0/e63";
-  await new Promise((done) => setTimeout(done, 50));
+  await until(() => document.querySelector("#s0 .entry-detail").textContent.startsWith("63"));
   observed.linked = document.querySelector("#s0 .entry-detail").textContent;
   const query = document.getElementById("query");
   query.value = "no such scenario";
@@ -94,51 +98,47 @@ const SCRIPT: &str = r##"
   observed.fits = document.documentElement.scrollWidth <= innerWidth;
 "##;
 
-/// Runs `script` on the loaded page, and returns what it stored in the object `observed`.
+/// Runs `script` on the loaded page, and returns what it stored in the object `observed`. The script
+/// can wait for a condition with `until`.
+///
+/// The page logs its result. `--dump-dom` would need virtual time, which can stop forever.
 pub(crate) fn run_script(browser: &str, page: &str, script: &str, width: u32) -> Value {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("report.html");
     let script = format!(
         r#"<script>addEventListener("load", async () => {{
+  const until = async (holds) => {{ while (!holds()) await new Promise((done) => setTimeout(done, 10)); }};
   const observed = {{}};
   {script}
-  document.documentElement.dataset.observed = btoa(String.fromCharCode(...new TextEncoder().encode(JSON.stringify(observed))));
+  console.log(`observed:${{btoa(String.fromCharCode(...new TextEncoder().encode(JSON.stringify(observed))))}};`);
 }});</script></body>"#
     );
-    let with_script = page.replace("</body>", &script);
-    fs::write(&path, with_script).unwrap();
-    // Kill the browser after two minutes in case it hangs.
-    let output = Command::new("timeout")
-        .arg("120")
-        .arg(browser)
-        .args([
-            "--headless=new",
-            "--no-sandbox",
-            "--disable-gpu",
-            "--dump-dom",
-        ])
-        .arg("--virtual-time-budget=10000")
+    fs::write(&path, page.replace("</body>", &script)).unwrap();
+    let profile = directory.path().join("profile");
+    let mut child = Command::new("timeout")
+        .args(["--signal=KILL", "120", browser])
+        .args(["--headless=new", "--no-sandbox", "--disable-gpu"])
+        .args(["--disable-background-networking", "--enable-logging=stderr"])
         .arg(format!("--window-size={width},900"))
-        .arg(format!(
-            "--user-data-dir={}",
-            directory.path().join("profile").display()
-        ))
+        .arg(format!("--user-data-dir={}", profile.display()))
         .arg(format!("file://{}", path.display()))
-        .output()
+        .env("TMPDIR", directory.path())
+        .stderr(Stdio::piped())
+        .process_group(0)
+        .spawn()
         .unwrap();
-    let dom = String::from_utf8_lossy(&output.stdout);
-    let observed = dom
-        .split_once("data-observed=\"")
-        .and_then(|(_, rest)| rest.split_once('"'))
-        .unwrap_or_else(|| {
-            let stderr = String::from_utf8_lossy(&output.stderr);
-            panic!(
-                "{}: the script did not finish\n{stderr}\n{dom}",
-                output.status
-            )
-        })
-        .0;
-    let observed = STANDARD.decode(observed).unwrap();
+    let mut log = Vec::new();
+    let lines = BufReader::new(child.stderr.take().unwrap()).lines();
+    let observed = lines.map_while(Result::ok).find_map(|line| {
+        log.push(line.clone());
+        let (encoded, _) = line.split_once("observed:")?.1.split_once(';')?;
+        STANDARD.decode(encoded).ok()
+    });
+    let group = Pid::from_raw(child.id().try_into().unwrap());
+    killpg(group, Signal::SIGKILL).unwrap();
+    child.wait().unwrap();
+    let observed =
+        observed.unwrap_or_else(|| panic!("the script did not finish\n{}", log.join("\n")));
     serde_json::from_slice(&observed).unwrap()
 }
 
