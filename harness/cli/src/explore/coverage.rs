@@ -110,7 +110,7 @@ impl Coverage {
             });
             self.idle_writes = writes.map(|(_, call)| format!("\"{call}\"")).collect();
         }
-        // Each caller has its own proxy, so a URL in a job leads the worker to the submitter's.
+        // In containers, a URL in a job leads the worker to the proxy of the submit command.
         let manifest = context.manifest();
         let points = trace.steps.iter().map(|step| &step.point);
         let services: BTreeSet<&DependencyName> = points
@@ -121,12 +121,12 @@ impl Coverage {
                     .dependencies
                     .get(*name)
                     .is_some_and(|it| it.protocol.is_service())
-                    && !manifest.has_stable_address(name)
+                    && !context.environment.has_stable_address(name)
             })
             .collect();
         self.not_tried.extend(services.iter().map(|name| format!(
             "faults at the requests to `{name}` that used the submit command's URL; if a process \
-             sends them, set `dependencies.{name}.address` to a free port"
+             sends them, use `--driver processes`"
         )));
         let irregular = trace.irregular.iter();
         let irregular = irregular.filter(|point| context.request.selects(&point.process));

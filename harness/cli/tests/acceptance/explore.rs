@@ -522,6 +522,28 @@ sys.exit(before == 0 and count("starts") > 1)
 }
 
 #[test]
+fn submit_command_can_put_stub_url_in_job() {
+    for (variant, code) in [("fixed", 0), ("broken", 1)] {
+        let Some(system) = System::new("calls-without-a-key", variant) else {
+            return;
+        };
+        let submit = r#"
+import sys
+sys.path.insert(0, "..")
+from kit import Queue
+Queue(sys.argv[1]).send({"id": sys.argv[2], "url": sys.argv[3]})
+"#;
+        fs::write(system.project().join("submit.py"), submit).unwrap();
+        system.edit("worker.py", r#"os.environ["PARTNER"]"#, r#"order["url"]"#);
+        let queue = r#"queue: queue/orders, body: { id: "${message.key}" }"#;
+        let command = r#"command: [python3, submit.py, "${queue.orders.url}", "${message.key}", "${partner.url}"]"#;
+        system.edit("rehearsal.yaml", queue, command);
+        let printed = system.expect(code, &["explore"]);
+        assert!(has_full_coverage(&printed), "{printed}");
+    }
+}
+
+#[test]
 fn harness_error_in_follow_up_control_is_an_error() {
     let Some(system) = System::new("needs-a-login", "fixed") else {
         return;

@@ -56,8 +56,16 @@ impl StableAddresses {
         driver: DriverKind,
     ) -> Result<Self, AddressError> {
         let mut listeners = BTreeMap::new();
-        let all = manifest.dependencies.iter();
-        for (name, declared) in all.filter(|(name, _)| manifest.has_stable_address(name)) {
+        for (name, declared) in &manifest.dependencies {
+            // A submit command often shares a worker's environment without storing any address, so
+            // it must not rule out containers.
+            let submit = manifest.messages.submit.command();
+            let submit = submit.filter(|_| driver != DriverKind::CONTAINERS);
+            let mut commands = manifest.prepare.iter().chain(submit);
+            let may_be_stored = commands.any(|it| manifest.passes_service_to(it, name));
+            if declared.address.is_none() && !may_be_stored {
+                continue;
+            }
             let (dependency, path) = (name.clone(), manifest.path.display().to_string());
             if driver == DriverKind::CONTAINERS {
                 return Err(AddressError::Containers {

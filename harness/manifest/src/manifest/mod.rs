@@ -187,14 +187,12 @@ impl Manifest {
         }
     }
 
-    /// Returns whether all processes of a run reach a dependency at the same address. That is the
-    /// case if it has an `address`, or if it is a service whose address `prepare` uses.
-    pub fn has_stable_address(&self, name: &DependencyName) -> bool {
-        let dependency = &self.dependencies[name];
-        let mut placeholders = self.prepare.iter().flat_map(Command::placeholders);
-        dependency.address.is_some()
-            || dependency.protocol.is_service()
-                && placeholders.any(|it| it.split('.').next() == Some(name.as_str()))
+    /// Returns whether `name` is a service whose address `command` gets. The command can store that
+    /// address, for example in a job, so that another process connects to it.
+    pub fn passes_service_to(&self, command: &Command, name: &DependencyName) -> bool {
+        let mut placeholders = command.placeholders();
+        self.protocol_of(name).is_service()
+            && placeholders.any(|it| it.split('.').next() == Some(name.as_str()))
     }
 
     /// Returns whether only one rehearsal can run at a time, because a process has a fixed port.

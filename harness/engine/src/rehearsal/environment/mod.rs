@@ -312,6 +312,11 @@ impl Environment {
         Ok(())
     }
 
+    /// Returns whether all processes reach the dependency `name` at the same address.
+    pub fn has_stable_address(&self, name: &DependencyName) -> bool {
+        self.addresses.get(name).is_some()
+    }
+
     /// Returns the placeholders of the services that have a stable address.
     fn service_placeholders(&self) -> Vec<(String, String)> {
         let mut values = Vec::new();
