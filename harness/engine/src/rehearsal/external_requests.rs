@@ -1,13 +1,11 @@
 //! Collects the requests that make up the state of the external services.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Read as _;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use flate2::read::MultiGzDecoder;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::state::{Record, Store, StoreKind, digest};
-use rehearsal_manifest::{Manifest, Provide};
+use rehearsal_manifest::{Manifest, Provide, lookup};
 use rehearsal_proxy::dependency::stub::HandledRequest;
 use rehearsal_proxy::http::HttpRequest;
 use serde_json::{Value, json};
@@ -121,12 +119,8 @@ fn split_parts(body: &[u8], boundary: &str) -> Option<Value> {
 
 /// Returns the text of `bytes`, or a digest if it is binary or too long.
 fn content(bytes: &[u8]) -> Value {
-    let mut unpacked = Vec::new();
-    let mut decoder = MultiGzDecoder::new(bytes).take(MAX_BODY_LEN as u64 + 1);
-    let bytes = match decoder.read_to_end(&mut unpacked) {
-        Ok(..=MAX_BODY_LEN) => &unpacked,
-        _ => bytes,
-    };
+    let unpacked = lookup::decompress(bytes).map(|(_, unpacked)| unpacked);
+    let bytes = unpacked.as_deref().unwrap_or(bytes);
     match str::from_utf8(bytes) {
         Ok(text) if text.len() <= MAX_BODY_LEN => text.into(),
         _ => digest(bytes).unwrap_or_default().into(),
@@ -135,6 +129,8 @@ fn content(bytes: &[u8]) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read as _;
+
     use super::*;
 
     #[test]

@@ -323,21 +323,10 @@ fn parse_form(text: &str) -> Option<Value> {
     if text.contains([' ', '\n', '"', '<']) || !text.trim_end_matches('=').contains('=') {
         return None;
     }
-    let decode = |part: &str| rehearsal_core::url::decode(&part.replace('+', " "));
-    let mut fields: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for field in text.split('&') {
-        let (name, value) = field.split_once('=')?;
-        // Decoding binary data would make different values equal.
-        let value = Some(decode(value)).filter(|it| !it.contains(char::REPLACEMENT_CHARACTER))?;
-        fields.entry(decode(name)).or_default().push(value);
-    }
-    let fields = fields
-        .into_iter()
-        .map(|(name, mut values)| match values.len() {
-            1 => (name, Value::from(values.remove(0))),
-            _ => (name, Value::from(values)),
-        });
-    Some(fields.collect())
+    // Decoding binary data or a field without a value would make different texts equal.
+    let is_lossless = text.split('&').all(|field| field.contains('='))
+        && !rehearsal_core::url::decode(text).contains(char::REPLACEMENT_CHARACTER);
+    is_lossless.then(|| rehearsal_manifest::lookup::parse_form(text.as_bytes()))
 }
 
 fn is_generated(name: &str) -> bool {
