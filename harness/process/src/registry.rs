@@ -119,6 +119,7 @@ impl Registry {
 
     /// Returns the directory of trusted TLS certificates, if it has been created. Containers mount
     /// the directory at the same path as on the host.
+    #[cfg(feature = "containers")]
     pub(crate) fn certificates(&self) -> Option<PathBuf> {
         let certificates = self.0.certificates.lock();
         certificates.unwrap_or_else(PoisonError::into_inner).clone()
