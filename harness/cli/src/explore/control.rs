@@ -251,6 +251,10 @@ impl Serial {
                 restart_all(deployment, false).await?;
             }
             let first = deployment.calls().answered.len();
+            if let Some(rejection) = deployment.submit(*number).await? {
+                findings.add_rejection(&rejection);
+                break;
+            }
             leaves_delayed |= finish_message(deployment, *number, pause, &mut findings).await?;
             let calls = calls.get_or_insert_with(|| deployment.calls().answered[first..].to_vec());
             pause = pause.min(2 * longest_pause(calls, &deployment.routine()) + MESSAGE_PAUSE);
@@ -260,13 +264,16 @@ impl Serial {
         }
         let state = deployment.state().await?;
         let mut later = None;
-        // The extra message only improves the masking, so the fixtures need not cover it.
-        let mut of_extra = Findings::default();
+        let mut is_extra_rejected = false;
         if self.has_extra && findings.is_empty() {
-            finish_message(deployment, self.count() + 1, pause, &mut of_extra).await?;
-            later = Some(deployment.state().await?).filter(|_| of_extra.is_empty());
+            // The user did not ask for this message, so the fixtures may not allow its submission.
+            is_extra_rejected = deployment.submit(self.count() + 1).await?.is_some();
+            if !is_extra_rejected {
+                finish_message(deployment, self.count() + 1, pause, &mut findings).await?;
+                later = Some(deployment.state().await?);
+            }
         }
-        if findings.is_empty() && of_extra.is_empty() {
+        if findings.is_empty() && !is_extra_rejected {
             deployment.rehearsal().record_idle().await?;
         }
         Ok(FaultFree {
@@ -287,7 +294,7 @@ pub(super) fn longest_pause(calls: &[AnsweredCall], routine: &Routine) -> Durati
     pauses.max().unwrap_or_default()
 }
 
-/// Submits a message and waits until no work has been done for `pause`. Returns whether a delayed
+/// Waits after a submission until no work has been done for `pause`. Returns whether a delayed
 /// message stayed in a queue.
 async fn finish_message(
     deployment: &Deployment,
@@ -295,10 +302,6 @@ async fn finish_message(
     pause: Duration,
     findings: &mut Findings,
 ) -> Result<bool, RehearsalError> {
-    if let Some(rejection) = deployment.submit(number).await? {
-        findings.add_rejection(&rejection);
-        return Ok(false);
-    }
     let is_done = async |pending: &[Reason], quiet| {
         let may_be_slow = || number == 1 && has_silent_process(deployment);
         Ok(pending.is_empty() && quiet >= pause && !may_be_slow())
