@@ -239,7 +239,11 @@ pub fn merge(runs: &[&Path], directory: &Path) -> Result<Merged, FileError> {
             outcome.copy_to(run, directory)?;
             found.insert(key, outcome);
         }
-        if let Some(plan) = read_plan(run)? {
+        if let Some(mut plan) = read_plan(run)? {
+            // A system that does not always make the same calls gives some shards further tests.
+            let keys: BTreeSet<String> = plan.tests.iter().map(TestCase::key).collect();
+            merged.plan.tests.retain(|it| !keys.contains(&it.key()));
+            plan.tests.append(&mut merged.plan.tests);
             // Each shard tests the pairs that start with its own faults.
             pairs += plan.pairs;
             merged.plan = plan;
@@ -254,7 +258,7 @@ pub fn merge(runs: &[&Path], directory: &Path) -> Result<Merged, FileError> {
             merged.outcomes.push(Outcome { test, ..outcome });
         }
     }
-    // A system that does not always make the same calls gives some shards further tests.
+    // A resumed shard can also have outcomes from an earlier plan.
     let (pairs, singles): (Vec<_>, Vec<_>) =
         found.into_values().partition(|it| it.test.then.is_some());
     merged

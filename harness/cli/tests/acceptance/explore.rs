@@ -378,6 +378,15 @@ fn merges_and_resumes_shards() {
     assert_eq!(resumed.status.code(), Some(0), "{}", output_text(&resumed));
     assert!(!ran_tests(&resumed), "{}", output_text(&resumed));
 
+    // A test that only the second shard planned is missing from the results.
+    let path = system.project().join(second).join("plan.json");
+    let mut plan: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+    let mut extra = plan["tests"][0].clone();
+    extra["location"] = "before an irregular call".into();
+    plan["tests"].as_array_mut().unwrap().push(extra);
+    fs::write(path, plan.to_string()).unwrap();
+    system.expect(4, &["merge", first, second]);
+
     // A finding counts even if the first shard did not plan its test.
     let points = system.project().join(second).join("points.jsonl");
     let lines = fs::read_to_string(&points).unwrap();
