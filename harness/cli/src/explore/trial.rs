@@ -182,6 +182,7 @@ impl<'a> Trial<'a> {
                 let calls = &ended.calls[..ended.calls.partition_point(is_tested)];
                 result.trace = Trace::new(calls, &routine, phase, self.messages);
                 self.assess(&observed, &mut result);
+                result.notes.extend(self.late_kill(&observed, calls));
             }
             Err(error) => result.findings.add_error(&error),
         }
@@ -461,6 +462,26 @@ impl<'a> Trial<'a> {
         result.notes.extend(excuse);
         result.notes.extend_from_slice(&observed.injected.notes);
         result.comparison = comparison;
+    }
+
+    /// Describes a kill that came after further work, because the process did not wait for a reply
+    /// at the crash point.
+    fn late_kill(&self, observed: &Observed<'_>, calls: &[AnsweredCall]) -> Option<String> {
+        let test = self.test.filter(|test| test.fault == FaultKind::Kill)?;
+        let point = test.site.crash_point().filter(|it| it.reply.is_some())?;
+        let hit = observed.hits.first()?.as_ref()?;
+        let mut own = calls
+            .iter()
+            .filter(|it| it.call.incarnation == hit.incarnation);
+        let target = own.clone().rfind(|it| *it.call.normalized == point.call);
+        let target = target.filter(|it| !it.is_awaited)?;
+        let routine = self.context.routine.borrow();
+        let later =
+            own.find(|it| it.call.id > target.call.id && it.is_durable && routine.is_work(it))?;
+        Some(format!(
+            "the kill came after \"{}\", because the process did not wait for a reply",
+            later.call.normalized
+        ))
     }
 
     /// Adds the failed submissions that can explain a wrong state.
