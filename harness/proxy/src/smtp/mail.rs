@@ -21,6 +21,8 @@ use crate::call::{
 /// the MIME encoding, are left out because they differ each time the mail is sent.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Mail {
+    /// The address in the `From` header.
+    from: String,
     /// The recipients from `RCPT TO`, sorted. Unlike the headers, they include blind copies.
     to: Vec<String>,
     subject: String,
@@ -55,6 +57,8 @@ impl Mail {
             let text = text.filter(|_| part.is_text_html() == is_html);
             text.map(|text| text.replace("\r\n", "\n"))
         };
+        mail.from
+            .extend(message.from().and_then(|it| it.first()?.address()));
         mail.subject.push_str(message.subject().unwrap_or_default());
         let (texts, pages) = (message.text_bodies(), message.html_bodies());
         mail.text.extend(texts.filter_map(|it| content(false, it)));
@@ -231,6 +235,7 @@ mod tests {
         let mail = invoice("one", "pdf");
         assert_eq!((&*mail.subject, &*mail.text), ("Grüße", "order M1"));
         assert_eq!(mail.to, ["a@example.com", "b@example.com"]);
+        assert_eq!(parse("From: Shop <a@shop>\n\nHi\n").from, "a@shop");
         assert_eq!(mail, invoice("two", "pdf"));
         assert_ne!(mail, invoice("one", "another pdf"));
         assert_eq!(parse("order M1\nis paid\n").text, "order M1\nis paid\n");
