@@ -239,6 +239,13 @@ impl Expected {
                 Some(_) if has_right_form => {
                     "the generated value that other records have".to_owned()
                 }
+                Some(pattern) if pattern.is_time() => {
+                    format!(
+                        "{}, such as {}",
+                        pattern.describe(),
+                        template.example.leaves[&path]
+                    )
+                }
                 Some(pattern) => pattern.describe(),
                 None => "nothing".to_owned(),
             },

@@ -55,9 +55,13 @@ pub(super) enum Pattern {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Part {
     Literal(String),
-    /// A time at this offset from the run's clock, in seconds. The offset is a range, because the
-    /// value may have been written at any moment of the run.
-    Time(Period),
+    Time {
+        /// The offset from the run's clock, in seconds. It is a range, because the value may have
+        /// been written at any moment of the run.
+        offset: Period,
+        /// The result of [`epoch_unit`].
+        unit: Option<u32>,
+    },
     /// A generated value.
     Variable(Variable),
 }
@@ -154,8 +158,10 @@ impl Pattern {
         let describe = |part: &Part| match part {
             Part::Literal(text) => text.clone(),
             Part::Variable(_) => "<generated>".to_owned(),
-            Part::Time(offset) if offset.contains(&0.0) => "<now>".to_owned(),
-            Part::Time(offset) => format!("<now {:+.0} s>", offset.start().midpoint(*offset.end())),
+            Part::Time { offset, .. } if offset.contains(&0.0) => "<now>".to_owned(),
+            Part::Time { offset, .. } => {
+                format!("<now {:+.0} s>", offset.start().midpoint(*offset.end()))
+            }
         };
         match self {
             Self::Exact(value) => value.to_string(),
@@ -176,7 +182,8 @@ impl Part {
         let offsets: Option<Vec<Period>> = offsets.map(|(text, run)| offset(text, run)).collect();
         let common = offsets.and_then(|offsets| offsets.into_iter().reduce(intersect));
         if let Some(offset) = common.filter(|offset| !offset.is_empty()) {
-            return Self::Time(offset);
+            let unit = epoch_unit(&column[0], *periods[0].end());
+            return Self::Time { offset, unit };
         }
         let name = match bare_id(&column[0]) {
             id if id.len() >= MIN_DISTINCTIVE_LEN => id.to_owned(),
@@ -194,10 +201,14 @@ impl Part {
     fn lengths(&self, text: &str, period: &Period) -> Option<RangeInclusive<usize>> {
         let len = match self {
             Self::Literal(literal) => text.starts_with(literal).then_some(literal.len())?,
-            Self::Time(expected) => {
+            Self::Time {
+                offset: expected,
+                unit,
+            } => {
                 let word = WORD.find(text)?;
                 let common = intersect(offset(word.as_str(), period)?, expected.clone());
-                (!common.is_empty()).then_some(word.end())?
+                let has_unit = epoch_unit(word.as_str(), *period.end()) == *unit;
+                (has_unit && !common.is_empty()).then_some(word.end())?
             }
             Self::Variable(variable) => {
                 let longest = text.find(|c| !variable.alphabet.contains(c));
@@ -219,7 +230,7 @@ impl Part {
         match self {
             Self::Literal(_) => {}
             Self::Variable(variable) => (variable.name, variable.min_len) = (None, 1),
-            Self::Time(_) => *self = Self::Time(f64::NEG_INFINITY..=f64::INFINITY),
+            Self::Time { offset, .. } => *offset = f64::NEG_INFINITY..=f64::INFINITY,
         }
     }
 }
@@ -387,14 +398,20 @@ fn offset(word: &str, run: &Period) -> Option<Period> {
     Some(time - run.end() - ROUNDING..=time - run.start() + ROUNDING)
 }
 
+/// If `word` is a Unix timestamp, returns the number of its units in a second.
+fn epoch_unit(word: &str, now: f64) -> Option<u32> {
+    let number = word.parse::<f64>().ok()?;
+    let mut units = [1, 1_000, 1_000_000, 1_000_000_000].into_iter();
+    units.find(|unit| (number / f64::from(*unit) - now).abs() < MAX_EPOCH_DISTANCE)
+}
+
 /// Parses a date with a time of day, or a Unix timestamp in any unit. Returns Unix seconds.
 pub(super) fn parse_time(word: &str, now: f64) -> Option<f64> {
     if COMPACT_TIME.is_match(word) {
         return parse_time(&COMPACT_TIME.replace(word, "$1-$2-$3 $4:$5:$6"), now);
     }
     if let Ok(number) = word.parse::<f64>() {
-        let mut times = [1.0, 1e3, 1e6, 1e9].into_iter().map(|unit| number / unit);
-        return times.find(|time| (time - now).abs() < MAX_EPOCH_DISTANCE);
+        return Some(number / f64::from(epoch_unit(word, now)?));
     }
     let decoded = word
         .contains('%')

@@ -329,3 +329,10 @@ fn zeros_are_not_a_generated_id() {
     assert!(accepts("7f3a91c2", "c91e52d0", "000000a1"));
     assert!(!accepts("7f3a91c2", "c91e52d0", "00000000"));
 }
+
+#[test]
+fn a_timestamp_keeps_its_unit() {
+    let at = now() * 1000;
+    assert!(accepts(at + 901, at + 902, at + 903));
+    assert!(!accepts(at + 901, at + 902, (at + 903) * 1000));
+}
