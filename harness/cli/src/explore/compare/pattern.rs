@@ -18,12 +18,14 @@ const URL_TIME: &str =
     r"\d{4}-\d\d-\d\d(?:T|\+|%20)\d\d(?:%3[Aa]\d\d){2}(?:\.\d+)?(?:Z|(?:%2[Bb]|-)\d\d%3[Aa]\d\d)?";
 const HTTP_TIME: &str = r"\w{3}, \d\d? \w{3} \d{4} \d\d:\d\d:\d\d (?:GMT|[+-]\d{4})";
 const UUID: &str = r"[[:xdigit:]]{8}(?:-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}";
+/// One character as a URL or a string literal escapes it. It is not part of the word after it.
+const ESCAPE: &str = r"%[[:xdigit:]]{2}|\\u[[:xdigit:]]{4}|\\[nrt]";
 
-/// Matches the word at the start of a text: a time, a UUID, a number or a run of letters and
-/// digits.
+/// Matches the word at the start of a text: an escape, a time, a UUID, a number or a run of letters
+/// and digits.
 static WORD: LazyLock<Regex> = LazyLock::new(|| {
     let word = format!(
-        r"(?-u)^(?:{ISO_TIME}|{URL_TIME}|{HTTP_TIME}|{UUID}|\d\d:\d\d:\d\d(?:\.\d+)?|\d+\.\d+\b|[[:alnum:]]+)"
+        r"(?-u)^(?:{ESCAPE}|{ISO_TIME}|{URL_TIME}|{HTTP_TIME}|{UUID}|\d\d:\d\d:\d\d(?:\.\d+)?|\d+\.\d+\b|[[:alnum:]]+)"
     );
     Regex::new(&word).expect("the regex is valid")
 });
@@ -367,7 +369,8 @@ pub(super) fn bare_id(word: &str) -> &str {
 pub(super) fn words(mut text: &str) -> Vec<&str> {
     let mut words = Vec::new();
     while let Some(first) = text.chars().next() {
-        let word = first.is_ascii_alphanumeric().then(|| WORD.find(text));
+        let may_be_word = first.is_ascii_alphanumeric() || matches!(first, '%' | '\\');
+        let word = may_be_word.then(|| WORD.find(text));
         let len = word.flatten().map_or(first.len_utf8(), |word| word.end());
         words.push(&text[..len]);
         text = &text[len..];

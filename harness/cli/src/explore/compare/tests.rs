@@ -336,3 +336,21 @@ fn a_timestamp_keeps_its_unit() {
     assert!(accepts(at + 901, at + 902, at + 903));
     assert!(!accepts(at + 901, at + 902, (at + 903) * 1000));
 }
+
+#[test]
+fn links_a_value_that_follows_an_escape() {
+    for escape in ["%3D", r"\u003d", r"\n"] {
+        let value = |stored, sent| json!([stored, format!("token{escape}{sent}")]);
+        let same = |token| value(token, token);
+        assert!(accepts(
+            same("7f3a91c2"),
+            same("c91e52d0"),
+            same("5b0e77ad")
+        ));
+        assert!(!accepts(
+            same("7f3a91c2"),
+            same("c91e52d0"),
+            value("5b0e77ad", "e4d2a619")
+        ));
+    }
+}
