@@ -105,8 +105,7 @@ impl Coverage {
             let routine = context.routine.borrow();
             let only_kills = context.request.fault_kinds == [FaultKind::Kill];
             let writes = writes.filter(|(role, call)| {
-                context.request.selects(role)
-                    && !(only_kills && routine.is_periodic_lock(role, call))
+                context.request.selects(role) && !(only_kills && routine.is_idle_lock(role, call))
             });
             self.idle_writes = writes.map(|(_, call)| format!("\"{call}\"")).collect();
         }

@@ -167,7 +167,7 @@ fn idle_points(context: &Context) -> Vec<CrashPoint> {
     points.retain(|point| {
         context.request.idle_points
             || point.reply == Some(ReplyKind::Data)
-                && routine.is_periodic_lock(&point.process, &point.call)
+                && routine.is_idle_lock(&point.process, &point.call)
     });
     points
 }

@@ -127,6 +127,8 @@ struct RoleRoutine {
     /// carries work.
     idle_values: BTreeMap<Call, [Option<BTreeSet<u64>>; 2]>,
     periodic: BTreeMap<Call, Periodic>,
+    /// The idle calls that take a lock which a crash does not release.
+    locks: BTreeSet<Call>,
     until_first_call: Duration,
     /// The longest time between two calls that the process had not made before.
     longest_pause: Duration,
@@ -136,7 +138,6 @@ struct RoleRoutine {
 struct Periodic {
     interval: Duration,
     blocks: bool,
-    takes_permanent_lock: bool,
 }
 
 impl Routine {
@@ -160,6 +161,9 @@ impl Routine {
                 continue;
             }
             routine.idle.insert(Arc::clone(call), replies);
+            if seen.takes_permanent_lock {
+                routine.locks.insert(Arc::clone(call));
+            }
             let limit = MAX_CONSTANT_VALUES.min(seen.count / 2);
             let values = seen.values.clone();
             let constant = values.map(|digests| (digests.len() <= limit).then_some(digests));
@@ -167,11 +171,7 @@ impl Routine {
             let interval = seen.longest_gap;
             let recurs = !interval.is_zero() && seen.latest[1].elapsed() < 2 * interval + SLACK;
             if recurs || seen.is_open {
-                let periodic = Periodic {
-                    interval,
-                    blocks,
-                    takes_permanent_lock: seen.takes_permanent_lock,
-                };
+                let periodic = Periodic { interval, blocks };
                 routine.periodic.insert(Arc::clone(call), periodic);
             }
         }
@@ -268,10 +268,9 @@ impl Routine {
         })
     }
 
-    /// Returns whether `call` periodically takes a lock that a crash does not release.
-    pub(super) fn is_periodic_lock(&self, role: &RoleName, call: &NormalizedCall) -> bool {
-        let periodic = self.0.get(role).and_then(|it| it.periodic.get(call));
-        periodic.is_some_and(|it| it.takes_permanent_lock)
+    /// Returns whether an idle process uses `call` to take a lock that a crash does not release.
+    pub(super) fn is_idle_lock(&self, role: &RoleName, call: &NormalizedCall) -> bool {
+        self.0.get(role).is_some_and(|it| it.locks.contains(call))
     }
 
     pub(super) fn has_periodic_calls(&self, role: &RoleName) -> bool {
@@ -334,7 +333,8 @@ impl Routine {
         }
     }
 
-    /// Returns the startup calls of `role`, and its periodic calls with their kinds of reply.
+    /// Returns the startup calls of `role`, and its idle calls with their kinds of reply. A call with
+    /// a long period may have been seen only once.
     pub(super) fn replies(&self, role: &RoleName) -> [Vec<(Call, ReplyKind)>; 2] {
         let Some(routine) = self.0.get(role) else {
             return Default::default();
@@ -342,10 +342,10 @@ impl Routine {
         let startup = routine.startup_replies.iter();
         let startup = startup
             .filter(|(call, _)| routine.startup.contains(call) && !routine.idle.contains_key(call));
-        let periodic = routine.periodic.keys().flat_map(|call| {
-            let replies = routine.idle[call].iter();
-            replies.map(|kind| (Arc::clone(call), *kind))
-        });
-        [startup.cloned().collect(), periodic.collect()]
+        let idle = routine
+            .idle
+            .iter()
+            .flat_map(|(call, replies)| replies.iter().map(|kind| (Arc::clone(call), *kind)));
+        [startup.cloned().collect(), idle.collect()]
     }
 }
