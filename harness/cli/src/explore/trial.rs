@@ -311,6 +311,7 @@ impl<'a> Trial<'a> {
         let observe = deployment.manifest().limits.observe;
         // Work that takes this long in a fault-free run can also be repeated this late.
         let pause = workload.longest_pause.mul_f64(1.5).min(observe);
+        let mut final_state = None;
         let is_final = async |pending: &[Reason], quiet: Duration| {
             if quiet > WAITING {
                 slot.release();
@@ -338,15 +339,21 @@ impl<'a> Trial<'a> {
             }
             let is_forgotten = !state.has_files() && is_forgotten();
             let wait = remaining_wait(deployment, &comparison, is_forgotten);
-            Ok(wait.is_some_and(|wait| quiet >= wait))
+            final_state = wait.is_some_and(|wait| quiet >= wait).then_some(state);
+            Ok(final_state.is_some())
         };
         let mut unfinished = deployment.watch(is_final).await?;
         if let Some(unfinished) = &mut unfinished {
             unfinished.reasons.retain(|reason| self.is_work(reason));
         }
+        // Another read could catch a periodic task in the middle of its writes.
+        let state = match final_state {
+            Some(state) => state,
+            None => deployment.state().await?.since(initial),
+        };
         Ok(Settled {
             workload,
-            state: deployment.state().await?.since(initial),
+            state,
             unfinished,
             excuse: self.excuse(deployment).await?,
         })
