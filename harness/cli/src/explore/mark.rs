@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::compare::{Comparison, Difference, DifferenceKind, Direction};
 use super::deployment::{Rejection, Unfinished};
 use super::fault_kind::FaultKind;
+use super::point::TestCase;
 
 /// The result of injecting a fault at a crash point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -179,16 +180,19 @@ impl Findings {
     }
 
     /// Adds an error that ended a test. A process that can no longer start is the system's failure.
-    pub(super) fn add_error(&mut self, error: &RehearsalError) {
-        let is_crash_loop = matches!(
-            error,
-            RehearsalError::Process(ProcessError::Failed(cause))
-                if matches!(**cause, ProcessError::CrashLoop { .. })
-        );
-        let mark = if is_crash_loop {
-            Mark::Stuck
-        } else {
-            Mark::Error
+    pub(super) fn add_error(&mut self, error: &RehearsalError, test: Option<&TestCase>) {
+        let RehearsalError::Process(ProcessError::Failed(cause)) = error else {
+            return self.add(Mark::Error, error.to_string());
+        };
+        // After other faults, the process may be waiting for a server or a call that is held.
+        let only_stops =
+            test.is_some_and(|it| it.parts().iter().all(|it| it.fault.stops_process()));
+        let mark = match &**cause {
+            ProcessError::CrashLoop { .. } => Mark::Stuck,
+            ProcessError::NotReady(process) if only_stops && process.cause.is_idle_timeout() => {
+                Mark::Stuck
+            }
+            _ => Mark::Error,
         };
         self.add(mark, error.to_string());
     }

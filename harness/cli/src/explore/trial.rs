@@ -184,7 +184,7 @@ impl<'a> Trial<'a> {
                 self.assess(&observed, &mut result);
                 result.notes.extend(self.late_kill(&observed, calls));
             }
-            Err(error) => result.findings.add_error(&error),
+            Err(error) => result.findings.add_error(&error, self.test),
         }
         result.findings.add_check(&ended.check, self.test.is_some());
         if let Some(Err(error)) = with_follow_up.filter(|_| result.findings.is_empty()) {
@@ -219,7 +219,7 @@ impl<'a> Trial<'a> {
                 findings.add_state(&comparison, settled.unfinished.as_ref(), manifest);
                 differences = comparison.differences;
             }
-            Err(error) => findings.add_error(error),
+            Err(error) => findings.add_error(error, self.test),
         }
         let mut problems = findings.reasons();
         problems.extend(differences.iter().map(ToString::to_string));

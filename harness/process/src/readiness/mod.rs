@@ -67,6 +67,13 @@ pub enum Cause {
     },
 }
 
+impl Cause {
+    /// Returns whether the timeout passed while the process was waiting, rather than computing.
+    pub fn is_idle_timeout(&self) -> bool {
+        matches!(self, Self::TimedOut { timeout, waited } if waited.as_secs() <= timeout.as_secs())
+    }
+}
+
 /// The error for a process that did not become ready.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotReady {
@@ -99,8 +106,8 @@ impl std::fmt::Display for NotReady {
             self.expected,
             self.observed.as_deref().unwrap_or("nothing")
         )?;
-        if let Cause::TimedOut { timeout, waited } = self.cause
-            && waited.as_secs() > timeout.as_secs()
+        if let Cause::TimedOut { waited, .. } = self.cause
+            && !self.cause.is_idle_timeout()
         {
             write!(
                 f,
