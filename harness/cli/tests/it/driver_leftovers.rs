@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use nix::sys::signal::{Signal, kill};
 use rehearsal_process::{Child, Leftover, Pid, RegistryError, procfs, sweep};
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::driver_support::{
     TIMEOUT, begin_run, shell, start_and_read_pid, wait_for_exit, with_timeout,
@@ -35,8 +36,11 @@ async fn fake_harness() {
         .iter()
         .map(ToString::to_string)
         .collect();
+    // A shell starts its background jobs with SIGINT ignored, so the default action is not enough.
+    let mut interrupt = signal(SignalKind::interrupt()).unwrap();
     println!("\nharness ready {escaped} {}", all.join(" "));
-    std::future::pending::<()>().await;
+    interrupt.recv().await;
+    std::process::exit(130);
 }
 
 struct FakeHarness {
