@@ -62,7 +62,7 @@ pub enum Cause {
     Exited(ExitOutcome),
     TimedOut {
         timeout: Duration,
-        /// The time actually waited. It is longer than `timeout` if the timeout was extended.
+        /// The time actually waited. It is exactly `timeout` unless the process was busy.
         waited: Duration,
     },
 }
@@ -70,7 +70,7 @@ pub enum Cause {
 impl Cause {
     /// Returns whether the timeout passed while the process was waiting, rather than computing.
     pub fn is_idle_timeout(&self) -> bool {
-        matches!(self, Self::TimedOut { timeout, waited } if waited.as_secs() <= timeout.as_secs())
+        matches!(self, Self::TimedOut { timeout, waited } if waited == timeout)
     }
 }
 
@@ -106,8 +106,8 @@ impl std::fmt::Display for NotReady {
             self.expected,
             self.observed.as_deref().unwrap_or("nothing")
         )?;
-        if let Cause::TimedOut { waited, .. } = self.cause
-            && !self.cause.is_idle_timeout()
+        if let Cause::TimedOut { timeout, waited } = self.cause
+            && waited.as_secs() > timeout.as_secs()
         {
             write!(
                 f,
