@@ -590,6 +590,10 @@ fn direction(
 
 /// Describes the first leaf of `item` that holds a time in the near future.
 fn timer(item: &Item, period: &Period) -> Option<String> {
+    // The system cannot read a request back, so a time in it does not schedule anything.
+    if item.store.kind == StoreKind::Requests {
+        return None;
+    }
     let now = *period.end();
     item.leaves.iter().find_map(|(path, value)| {
         let remaining = parse_time(&text(value), now)? - now;

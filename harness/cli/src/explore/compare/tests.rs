@@ -283,6 +283,11 @@ fn a_leftover_with_a_future_time_is_a_timer() {
     let timer = |at: u64| expected.compare(&state(&row(&json!(at)))).timer;
     assert!(timer(now() + 60).is_some());
     assert!(timer(now() - 60).is_none());
+
+    let records = vec![Record::new([("body", (now() + 60).into())])];
+    let store = Store::new(StoreKind::Requests, "api".to_owned(), records);
+    let sent = State::new(vec![store], SystemTime::now());
+    assert!(expected.compare(&sent).timer.is_none());
 }
 
 #[test]
