@@ -54,8 +54,7 @@ fn verdict(steps: &str) -> (Exit, u8) {
 
 /// Returns the number of scenarios per verdict in the latest run.
 fn counts(sandbox: &Sandbox) -> Value {
-    let summary = std::fs::read(sandbox.path("reports/latest/summary.json")).unwrap();
-    serde_json::from_slice::<Value>(&summary).unwrap()["counts"].take()
+    serde_json::from_str::<Value>(&sandbox.report("summary.json")).unwrap()["counts"].take()
 }
 
 #[test]

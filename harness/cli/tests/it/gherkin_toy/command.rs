@@ -142,13 +142,9 @@ impl Sandbox {
         self.rehearse(&argv)
     }
 
-    /// Reads the report `name`. Assumes that there has been exactly one run.
+    /// Reads the report `name` of the latest run.
     pub fn report(&self, name: &str) -> String {
-        let runs = std::fs::read_dir(self.path("reports")).unwrap();
-        let mut runs = runs
-            .map(|entry| entry.unwrap().path())
-            .filter(|path| path.is_dir());
-        let text = std::fs::read_to_string(runs.next().unwrap().join(name)).unwrap();
+        let text = std::fs::read_to_string(self.path("reports/latest").join(name)).unwrap();
         text.replace(self.directory.path().to_str().unwrap(), "DIR")
     }
 }

@@ -18,6 +18,12 @@ fn poll(address: std::net::SocketAddr, url: &str) -> TcpStream {
     stream
 }
 
+/// Dropping the stream is not enough: a process that another test just forked may still hold the
+/// socket.
+fn abort(poll: &TcpStream) {
+    poll.shutdown(Shutdown::Both).unwrap();
+}
+
 /// A disconnected long poll must not get a message, even one sent microseconds after the
 /// disconnect.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -30,10 +36,7 @@ async fn send_after_aborted_poll_stays_visible() {
         let stream = poll(server.address(), &url);
         let pause = Duration::from_micros(random.random_range(0..1_500));
         tokio::time::sleep(pause).await;
-        // Dropping the stream is not enough: a process that another test just forked may still hold
-        // the socket.
-        stream.shutdown(Shutdown::Both).unwrap();
-        drop(stream);
+        abort(&stream);
         let send = json!({ "QueueUrl": url, "MessageBody": round.to_string() });
         let (status, _) = call(server.address(), "SendMessage", &send).await;
         assert_eq!(status, 200);
@@ -132,7 +135,7 @@ async fn aborted_poll_passes_message_to_next_poll() {
             .send();
         let waiting = tokio::spawn(waiting);
         tokio::time::sleep(Duration::from_millis(2)).await;
-        drop(aborted);
+        abort(&aborted);
         let send = client.send_message().queue_url(&url).message_body("x");
         send.send().await.unwrap();
         let reply = tokio::time::timeout(TIMEOUT, waiting)
