@@ -86,7 +86,8 @@ impl Outcome {
 
     /// Returns the manifest lines that accept the differences, unless they are unfinished work.
     pub(super) fn ignore_hint(&self) -> Option<String> {
-        ignore_hint(&self.differences).filter(|_| self.mark != Mark::Stuck)
+        let is_unfinished = matches!(self.mark, Mark::Stuck | Mark::Inconclusive);
+        ignore_hint(&self.differences).filter(|_| !is_unfinished)
     }
 
     /// Returns the pairs that start with this test's fault. See `second_faults` for the flag.

@@ -111,8 +111,8 @@ impl std::fmt::Display for NotReady {
         {
             write!(
                 f,
-                "; the timeout was extended to {:.0} s because the process was still busy; lower \
-                 `--jobs`, or increase `ready_within` and `limits.step`",
+                "; the timeout was extended to {:.0} s because the process was still busy; \
+                 increase its `ready_within`, or run fewer jobs at once",
                 waited.as_secs_f64()
             )?;
         }

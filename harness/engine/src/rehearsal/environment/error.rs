@@ -30,7 +30,7 @@ pub enum EnvironmentError {
     #[error(
         "the `{section}` command `{command}` in {manifest} {outcome}\n{output}\nsee {log} for \
          the full output; fix the command, and set every variable that it needs under its \
-         `environment`"
+         `environment`; it cannot connect to brokers or stubs"
     )]
     CommandFailed {
         section: &'static str,
