@@ -18,7 +18,7 @@ use super::coverage::Coverage;
 use super::deployment::Context;
 use super::mark::Mark;
 use super::plan::{Plan, Traces, order_pairs, second_faults};
-use super::point::{Phase, TestCase};
+use super::point::{Phase, Site, TestCase};
 use super::request::{ExploreError, Request};
 use super::results::{Journal, Outcome};
 use super::trace::Trace;
@@ -360,7 +360,8 @@ impl Explorer {
         result.unwrap_or_else(|error| Outcome::error(test, &error))
     }
 
-    /// Runs one test, and repeats it if its fault did not take effect.
+    /// Runs one test, and repeats it if its fault did not take effect. A run that misses its crash
+    /// point has no fault, so its calls show which of the equivalent points to try next.
     fn test(
         &self,
         test: &TestCase,
@@ -368,22 +369,38 @@ impl Explorer {
         slot: &Slot,
     ) -> Result<Outcome, RehearsalError> {
         let (started, request) = (Instant::now(), &self.context.request);
+        let planned = &self.traces[&test.messages].all_messages;
+        let mut is_optional = test.points().all(|point| planned.is_optional(point));
+        let mut attempted = test.clone();
         for attempt in 1.. {
             let name = format!("{}-{attempt}", test.id());
-            let mut trial = self.trial(test.messages, Some(test), name.clone());
+            let mut trial = self.trial(test.messages, Some(&attempted), name.clone());
             trial.inspect = inspect.map(|sender| (sender.clone(), self.interrupt.clone()));
             let result = trial.run(slot)?;
             let mark = result.findings.mark();
             let is_missed = mark == Mark::Unreached && !result.is_reached;
             let is_last = attempt == MAX_ATTEMPTS || inspect.is_some() || test.then.is_some();
+            let passed_point = test.points().find(|point| result.trace.contains(point));
+            is_optional &= passed_point.is_none();
             if !is_missed || is_last {
                 let mut outcome = self.outcome(test, result);
                 (outcome.attempts, outcome.duration) = (attempt, started.elapsed());
-                // With one message, every run must make the same calls.
-                if is_missed && test.messages == 1 && test.then.is_none() {
+                // With one message, every run must make the same writes.
+                if is_missed && !is_optional && test.messages == 1 && test.then.is_none() {
                     outcome.mark = Mark::Inconclusive;
                 }
+                let mut equivalents = test.equivalents.iter().zip(&test.merged);
+                let used = equivalents.find(|(it, _)| attempted.site.crash_point() == Some(it));
+                outcome.notes.extend(used.map(|(_, location)| {
+                    format!("the call was not made, so the equivalent point {location} was used")
+                }));
                 return Ok(outcome);
+            }
+            let mut skipped = test.points().take_while(|it| Some(*it) != passed_point);
+            if let Some(point) = passed_point
+                && skipped.all(|it| planned.is_optional(it))
+            {
+                attempted.site = Site::Call(point.clone());
             }
             if request.keep != Keep::All {
                 let _ = fs::remove_dir_all(request.directory.join(name));

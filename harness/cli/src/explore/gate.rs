@@ -113,6 +113,7 @@ mod tests {
             location: crash_point.location(&[]),
             site: Site::Call(crash_point),
             merged: Vec::new(),
+            equivalents: Vec::new(),
             messages: 1,
             every: false,
             then: None,

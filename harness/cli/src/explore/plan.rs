@@ -329,6 +329,7 @@ impl Planner<'_> {
         let location = |point: &&CrashPoint| point.location(self.known);
         TestCase {
             merged: group[1..].iter().map(location).collect(),
+            equivalents: group[1..].iter().copied().cloned().collect(),
             ..self.at(Site::Call(group[0].clone()), location(&group[0]))
         }
     }
@@ -339,6 +340,7 @@ impl Planner<'_> {
             site,
             location,
             merged: Vec::new(),
+            equivalents: Vec::new(),
             messages: self.messages,
             every: self.context.request.every,
             then: None,

@@ -59,6 +59,9 @@ pub struct TestCase {
     /// The locations of the equivalent crash points that this test covers too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub merged: Vec<String>,
+    /// The crash points that `merged` describes. Saved results do not have them.
+    #[serde(skip)]
+    pub equivalents: Vec<CrashPoint>,
     /// The number of messages to submit.
     pub messages: u32,
     /// Whether to inject the fault every time the crash point is reached.
@@ -154,6 +157,11 @@ impl TestCase {
         };
         let parts = std::iter::once(self).chain(self.then.as_deref());
         parts.map(single).collect()
+    }
+
+    /// Returns the crash point of this test, followed by the equivalent ones.
+    pub(super) fn points(&self) -> impl Iterator<Item = &CrashPoint> {
+        self.site.crash_point().into_iter().chain(&self.equivalents)
     }
 
     /// Returns whether the system may respond to the fault by giving up on a message.

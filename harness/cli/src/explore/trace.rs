@@ -33,6 +33,8 @@ pub(super) struct Step {
     pub(super) point: CrashPoint,
     /// Whether the point's call made a durable change.
     pub(super) is_durable: bool,
+    /// Whether an idle process makes the point's call too.
+    is_idle_call: bool,
     /// Whether the process had a queue message that it had not deleted or released.
     pub(super) holds_message: bool,
     /// Whether the reply also occurs at every start of the process.
@@ -152,6 +154,17 @@ impl Trace {
         self.steps.iter().map(|step| step.point.clone()).collect()
     }
 
+    pub(super) fn contains(&self, point: &CrashPoint) -> bool {
+        self.steps.iter().any(|step| step.point == *point)
+    }
+
+    /// Returns whether the work can be done without reaching `point`, because its call is a read or
+    /// is periodic. For example, a sweeper reads a job only if it runs while the job is in flight.
+    pub(super) fn is_optional(&self, point: &CrashPoint) -> bool {
+        let step = self.steps.iter().find(|step| step.point == *point);
+        step.is_some_and(|step| !step.is_durable || step.is_idle_call)
+    }
+
     /// Returns the groups of equivalent points of `role`. The first point of a group is tested.
     pub(super) fn groups(&self, role: &RoleName, merge: Merge) -> Vec<Vec<&CrashPoint>> {
         let mut groups: Vec<Vec<&CrashPoint>> = Vec::new();
@@ -203,6 +216,7 @@ impl Progress {
         Step {
             point,
             is_durable,
+            is_idle_call: routine.is_idle_call(&answered.call),
             holds_message: self.held_messages > 0,
             is_startup_reply: routine.is_startup_reply(answered),
             follows,

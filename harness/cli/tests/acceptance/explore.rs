@@ -138,6 +138,57 @@ fn idempotent_call_survives() {
     assert_survives("calls-without-a-key");
 }
 
+const READ: &str = "select count(*) from labels";
+const WRITE: &str = "insert into labels values ('x'); delete from labels where order_id = 'x'";
+
+/// Returns a system that runs `statement` first, but only in the two fault-free runs.
+fn with_statement_in_controls(statement: &str) -> Option<System> {
+    let system = System::new("calls-without-a-key", "fixed")?;
+    let code = format!(
+        r#"    jobs = os.open("jobs.txt", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
+    os.write(jobs, b"x")
+    number = os.lseek(jobs, 0, os.SEEK_CUR)
+    if number <= 2: labels.execute("{statement}")
+    known = "#
+    );
+    system.edit("worker.py", "    known = ", &code);
+    Some(system)
+}
+
+#[test]
+fn missing_read_is_reported_but_passes() {
+    let Some(system) = with_statement_in_controls(READ) else {
+        return;
+    };
+    let printed = system.expect(0, &["explore", "--unmerged"]);
+    let outcomes = outcomes(&system.project());
+    let unreached = outcomes.iter().filter(|it| it["mark"] == "unreached");
+    assert_eq!(unreached.count(), 2, "{printed}");
+    assert!(!has_full_coverage(&printed), "{printed}");
+}
+
+#[test]
+fn missing_write_is_inconclusive() {
+    let Some(system) = with_statement_in_controls(WRITE) else {
+        return;
+    };
+    system.expect(4, &["explore"]);
+}
+
+#[test]
+fn missing_read_is_replaced_by_an_equivalent_point() {
+    // The write occurs in only one run, so the read is the first of its equivalent points.
+    let Some(system) = with_statement_in_controls(READ) else {
+        return;
+    };
+    let write = format!("if number == 1: labels.execute(\"{WRITE}\")\n    if number");
+    system.edit("worker.py", "if number", &write);
+    let printed = system.expect(0, &["explore"]);
+    let outcomes = outcomes(&system.project());
+    let retried = outcomes.iter().find(|it| it["attempts"] == 2);
+    assert_eq!(retried.expect(&printed)["mark"], "survived");
+}
+
 #[test]
 fn finds_outbox_marked_before_send() {
     assert_finds_bug(
