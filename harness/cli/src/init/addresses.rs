@@ -31,6 +31,14 @@ static HOST_OPTION: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"([ \x00])(-h|--[\w-]*host|nc(?:[ \x00]-\w+)*)([ =\x00])([\w.-]+)")
         .expect("the pattern is valid")
 });
+/// Matches a variable that turns on TLS, without its prefix, as in `USE_TLS=true`.
+static TLS_SWITCH: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(concat!(
+        r"(?i)^((use|enable|require)_)?(starttls|tls|ssl|secure|security|encryption)",
+        r"(_?mode|_enabled?)?=(true|1|yes|on|starttls|tls|ssl|required?|verify.*)$"
+    ))
+    .expect("the pattern is valid")
+});
 const LOCAL_HOSTS: &[&str] = &["localhost", "127.0.0.1", "0.0.0.0"];
 
 /// The server behind a host name.
@@ -105,11 +113,9 @@ impl Addresses<'_> {
     fn convert_text(&mut self, variable: &str, text: &str) -> String {
         let mut settings = SETTING.captures_iter(text);
         let host = settings.find(|it| ["host", "server"].contains(&it[1].to_lowercase().as_str()));
-        if let Some(Target::Dependency(index)) = host.and_then(|it| self.hosts.get(&it[2]))
-            && !text.contains("://")
-            && !text.starts_with('-')
-        {
-            let one = &self.draft.dependencies[*index];
+        let host = host.filter(|_| !text.contains("://") && !text.starts_with('-'));
+        if let Some(index) = host.and_then(|it| self.connection_target(variable, text, &it[2])) {
+            let one = &self.draft.dependencies[index];
             let mut text = convert_settings(text, one);
             if !text.to_lowercase().contains("port=") {
                 let separator = if text.contains(';') { ';' } else { ' ' };
@@ -122,6 +128,27 @@ impl Addresses<'_> {
             converted.unwrap_or_else(|| found[0].to_owned())
         };
         ADDRESS.replace_all(text, convert).into_owned()
+    }
+
+    /// Returns the dependency for the `host` of a connection string such as `host=db dbname=shop`.
+    fn connection_target(&mut self, variable: &str, text: &str, host: &str) -> Option<usize> {
+        if let Some(Target::Dependency(index)) = self.hosts.get(host) {
+            return Some(*index);
+        }
+        let mut settings = SETTING.captures_iter(text);
+        let port = settings.find(|it| it[1].eq_ignore_ascii_case("port"));
+        let protocol = port.and_then(|it| protocol_of_port(&it[2]));
+        if protocol.is_none() && !variable.is_empty() {
+            self.add_check(kept_host(variable));
+        }
+        Some(self.replace_server(protocol?, host))
+    }
+
+    fn add_check(&mut self, text: String) {
+        let todo = Todo::Check(text);
+        if !self.draft.todos.contains(&todo) {
+            self.draft.todos.push(todo);
+        }
     }
 
     fn convert_address(&mut self, variable: &str, url: &Address<'_>) -> Option<String> {
@@ -159,12 +186,9 @@ impl Addresses<'_> {
         let protocol = match url.protocol()? {
             "http" if url.host.starts_with("sqs.") => "sqs",
             "http" if is_local && !variable.is_empty() && url.port.is_some() => {
-                let todo = Todo::Check(format!(
+                self.add_check(format!(
                     "{variable} has a local address; if a process calls it, use the address of a process or a stub"
                 ));
-                if !self.draft.todos.contains(&todo) {
-                    self.draft.todos.push(todo);
-                }
                 return None;
             }
             "http" if is_local || variable.is_empty() || url.host.ends_with("amazonaws.com") => {
@@ -306,7 +330,7 @@ impl Addresses<'_> {
                 is_certain.then(|| Target::Dependency(self.replace_server(protocol, value)))
             });
             if target.is_none() && is_host && value != "0.0.0.0" && name.ends_with("HOST") {
-                process.todos.push(Todo::Check(format!("kept the host in {name}; if a process connects to it, use the address of a dependency")));
+                process.todos.push(Todo::Check(kept_host(name)));
             }
             groups.extend(target.map(|target| (prefix, target)));
         }
@@ -316,7 +340,11 @@ impl Addresses<'_> {
             }
         }
         for (prefix, target) in groups {
-            self.complete_group(process, prefix, &target);
+            if let Target::Dependency(index) = target {
+                let one = &mut self.draft.dependencies[index];
+                complete_group(process, prefix, one);
+                apply_tls_switches(process, prefix, one);
+            }
         }
     }
 
@@ -356,40 +384,55 @@ impl Addresses<'_> {
             },
         }
     }
+}
 
-    /// Adds the parts that an application must be told, because the harness does not use the
-    /// default port or login.
-    fn complete_group(&self, process: &mut Process, prefix: &str, target: &Target) {
-        let Target::Dependency(index) = target else {
-            return;
-        };
-        let one = &self.draft.dependencies[*index];
-        let mut added = Vec::new();
-        for (part, suffix) in [
-            (Part::Port, "PORT"),
-            (Part::Name, "NAME"),
-            (Part::User, "USER"),
-            (Part::Password, "PASSWORD"),
-        ] {
-            let value = part_value(one, part).filter(|it| !it.is_empty());
-            let Some(value) = value else { continue };
-            if !process.environment.values().any(|it| *it == value) {
-                let suffix = match part {
-                    Part::Name if prefix == "PG" => "DATABASE",
-                    Part::Password if prefix.ends_with("DB") => "PASS",
-                    _ => suffix,
-                };
-                added.push(format!("{prefix}{suffix}"));
-                process
-                    .environment
-                    .insert(format!("{prefix}{suffix}"), value);
-            }
+/// Adds the parts that an application must be told, because the harness does not use the
+/// default port or login.
+fn complete_group(process: &mut Process, prefix: &str, one: &Dependency) {
+    let mut added = Vec::new();
+    for (part, suffix) in [
+        (Part::Port, "PORT"),
+        (Part::Name, "NAME"),
+        (Part::User, "USER"),
+        (Part::Password, "PASSWORD"),
+    ] {
+        let value = part_value(one, part).filter(|it| !it.is_empty());
+        let Some(value) = value else { continue };
+        // Variables with another prefix may be meant for the server, in a shared `env_file`.
+        let mut all = process.environment.iter();
+        if !all.any(|(name, it)| name.starts_with(prefix) && *it == value) {
+            let suffix = match part {
+                Part::Name if prefix == "PG" => "DATABASE",
+                Part::Password if prefix.ends_with("DB") => "PASS",
+                _ => suffix,
+            };
+            added.push(format!("{prefix}{suffix}"));
+            process
+                .environment
+                .insert(format!("{prefix}{suffix}"), value);
         }
-        if !added.is_empty() {
-            process.todos.push(Todo::Check(format!(
-                "added {}, because the harness chooses the port and login of `{}`; rename any \
+    }
+    if !added.is_empty() {
+        process.todos.push(Todo::Check(format!(
+            "added {}, because the harness chooses the port and login of `{}`; rename any \
                  that your application reads under another name",
-                added.join(", "),
+            added.join(", "),
+            one.name
+        )));
+    }
+}
+
+/// Enables TLS for `one` if a variable such as `EMAIL_USE_TLS` makes the client require it.
+fn apply_tls_switches(process: &mut Process, prefix: &str, one: &mut Dependency) {
+    for (name, value) in &process.environment {
+        let setting = format!("{}={value}", name.strip_prefix(prefix).unwrap_or_default());
+        if !TLS_SWITCH.is_match(&setting) {
+            continue;
+        }
+        one.tls = true;
+        if one.protocol == "smtp" {
+            process.todos.push(Todo::Check(format!(
+                "`{}` offers STARTTLS; if {name} selects implicit TLS, turn it off",
                 one.name
             )));
         }
@@ -405,6 +448,12 @@ pub(super) fn server_protocol(text: &str, host: &str) -> Option<&'static str> {
         .filter(|url| url.host == host)
         .filter_map(|url| url.protocol());
     protocols.find(|protocol| *protocol != "http")
+}
+
+fn kept_host(variable: &str) -> String {
+    format!(
+        "kept the host in {variable}; if a process connects to it, use the address of a dependency"
+    )
 }
 
 fn protocol_of_port(port: &str) -> Option<&'static str> {

@@ -201,7 +201,7 @@ impl Compose {
             match &keys[key] {
                 Value::Null => {}
                 Value::String(line) => {
-                    let split = split_words(line);
+                    let split = split_words(&remove_quoted_escapes(line));
                     *words = Some(
                         split.ok_or_else(|| error(&format!("`{key}` has an unclosed quote")))?,
                     );
@@ -373,6 +373,29 @@ fn substitute_all(value: &mut Value, variables: &Variables, place: &str) -> Resu
         _ => {}
     }
     Ok(())
+}
+
+/// Inside double quotes, Compose removes most backslashes, whereas a shell keeps them.
+fn remove_quoted_escapes(line: &str) -> String {
+    let (mut text, mut quote, mut chars) = (String::new(), None, line.chars());
+    while let Some(c) = chars.next() {
+        match (c, quote) {
+            ('\\', None | Some('"')) => {
+                let escaped = chars.next();
+                text.extend(
+                    (quote.is_none() || matches!(escaped, Some('"' | '\\' | 'n' | 't')))
+                        .then_some(c),
+                );
+                text.extend(escaped);
+                continue;
+            }
+            ('"' | '\'', None) => quote = Some(c),
+            _ if quote == Some(c) => quote = None,
+            _ => {}
+        }
+        text.push(c);
+    }
+    text
 }
 
 /// Splits a command into words. A command with shell operators is given to a shell.

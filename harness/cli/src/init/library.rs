@@ -110,6 +110,14 @@ pub(super) fn assign(draft: &mut Draft, uses: Option<&str>) -> Result<(), InitEr
             .library_for(one.protocol)
             .expect("the broker has a supported protocol");
         if library.has_one_queue() || (queues.is_empty() && declared.get(broker) != Some(&true)) {
+            if !library.has_one_queue() && !library.queues.is_empty() {
+                draft.processes[index].todos.push(Todo::Check(format!(
+                    "the command names no queue; if the worker's settings name any besides {}, \
+                     list them all under `dependencies.{}.queues`",
+                    library.queues.join(", "),
+                    one.name
+                )));
+            }
             queues = library.queues;
         }
         one.queues.extend(queues.iter().cloned());

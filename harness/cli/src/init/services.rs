@@ -500,7 +500,7 @@ pub(super) fn unproxied_message(server: &str) -> String {
 fn has_word(name: &str, words: &str) -> bool {
     let name = name.to_lowercase();
     let mut parts = name.split(['-', '_', '.', '/']);
-    parts.any(|part| words.split(' ').any(|word| word == part))
+    parts.any(|part| words.split_whitespace().any(|word| word == part))
 }
 
 fn role(compose: &Compose, name: &str) -> Role {
@@ -548,8 +548,37 @@ fn role(compose: &Compose, name: &str) -> Role {
         values.find_map(|it| server_protocol(it, name)),
     ) {
         (Role::Process, Some(protocol)) => Role::Replaced(protocol),
+        (Role::Dependency(protocol), None) if !is_needed && is_client(compose, name, protocol) => {
+            Role::Skipped("it has the image of a server, but no service connects to it")
+        }
         (role, _) => role,
     }
+}
+
+/// Returns whether a service uses a server's image only for its tools, as a backup job does.
+fn is_client(compose: &Compose, name: &str, protocol: &'static str) -> bool {
+    let service = &compose.services[name];
+    let built = service.build.as_ref().and_then(from_dockerfile);
+    let has_command = service.command.is_some()
+        || service.entrypoint.is_some()
+        || built.is_some_and(|it| !it.command.is_empty() || !it.entrypoint.is_empty());
+    let is_used = |name: &str| {
+        let aliases = &compose.services[name].aliases;
+        let mut others = compose.services.iter().filter(|(other, _)| *other != name);
+        others.any(|(_, it)| {
+            let texts = it.environment.values().chain(it.command.iter().flatten());
+            let mut words = texts.flat_map(|it| it.split([' ', '=', '/', '@', ':', ';', ',']));
+            it.depends_on.contains_key(name)
+                || words.any(|word| word == name || aliases.iter().any(|it| it == word))
+        })
+    };
+    let is_server = |(other, it): (&String, &Service)| {
+        role_by_image(other, it) == Role::Dependency(protocol) && is_used(other)
+    };
+    has_command
+        && service.ports.is_empty()
+        && !is_used(name)
+        && compose.services.iter().any(is_server)
 }
 
 fn role_by_image(name: &str, service: &Service) -> Role {

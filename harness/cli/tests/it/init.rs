@@ -442,3 +442,52 @@ fn invalid_input_names_the_place_and_the_fix() {
         assert_eq!(outcome.manifest, "");
     }
 }
+
+#[test]
+fn only_servers_become_dependencies() {
+    let compose = "services:
+  db: { image: postgres, command: postgres -c fsync=off }
+  nightly: { build: nightly }
+  app: { build: app, command: shop, ports: [80], environment: { DB_HOST: db } }
+";
+    let files = [
+        ("compose.yaml", compose),
+        ("nightly/Dockerfile", "FROM postgres\nCMD cron"),
+        ("app/Dockerfile", "ARG BASE\nFROM ${BASE}"),
+    ];
+    let manifest = complete(&files, &[SUBMIT]);
+    assert_eq!(manifest.matches("protocol:").count(), 1, "{manifest}");
+    assert_contains(&manifest, &["db: { protocol: postgres", "command: [shop]"]);
+}
+
+#[test]
+fn connection_settings_are_converted_or_marked() {
+    let compose = r#"services:
+  db: { image: postgres }
+  redis: { image: redis }
+  worker:
+    build: .
+    command: sh -c "sidekiq \
+      --verbose"
+    environment:
+      SHOP_DB_HOST: db
+      POSTGRES_USER: shop
+      EMAIL_HOST: mail.example.com
+      EMAIL_USE_TLS: "true"
+      REDIS_HOST: redis
+      REDIS_SSL: "false"
+      REPLICA: host=db.example.com port=5432
+      ARCHIVE: HOST=localhost:PORT=5432
+"#;
+    let manifest = init(&[("compose.yaml", compose)], &["--no-record"]).manifest;
+    let expected = [
+        r#"SHOP_DB_USER: "${db.user}""#,
+        "protocol: smtp, provide: stub, tls: true",
+        "host=${db.host} port=${db.port}",
+        "the host in ARCHIVE",
+        "sidekiq  --verbose",
+        "`dependencies.redis.queues`",
+    ];
+    assert_contains(&manifest, &expected);
+    assert_eq!(manifest.matches("tls: true").count(), 1, "{manifest}");
+}
