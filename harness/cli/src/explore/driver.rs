@@ -381,7 +381,9 @@ impl Explorer {
             let is_missed = mark == Mark::Unreached && !result.is_reached;
             let is_last = attempt == MAX_ATTEMPTS || inspect.is_some() || test.then.is_some();
             let passed_point = test.points().find(|point| result.trace.contains(point));
-            is_optional &= passed_point.is_none();
+            // A run that makes other calls has crash points that the plan lacks.
+            let is_usual = planned.covers(&result.trace);
+            is_optional &= is_usual && passed_point.is_none();
             if !is_missed || is_last {
                 let mut outcome = self.outcome(test, result);
                 (outcome.attempts, outcome.duration) = (attempt, started.elapsed());
@@ -398,6 +400,7 @@ impl Explorer {
             }
             let mut skipped = test.points().take_while(|it| Some(*it) != passed_point);
             if let Some(point) = passed_point
+                && is_usual
                 && skipped.all(|it| planned.is_optional(it))
             {
                 attempted.site = Site::Call(point.clone());

@@ -268,13 +268,20 @@ impl Planner<'_> {
         }
     }
 
+    /// Returns whether `role` can write temporary files, which the final state does not show.
+    fn has_scratch(&self, role: &RoleName) -> bool {
+        let command = &self.manifest().processes[role].command;
+        let mut templates = command.words.iter().chain(command.environment.values());
+        templates.any(|it| it.placeholders().any(|name| name == "scratch"))
+    }
+
     fn at_calls(&self, role: &RoleName, trace: &Trace, has_files: bool) -> Vec<TestCase> {
         if self.fault.stops_process() {
             let merge = match self.fault {
                 _ if self.context.request.unmerged => Merge::Never,
                 // The process keeps running, and its reaction depends on the call in flight.
                 FaultKind::Terminate => Merge::Never,
-                _ if has_files => Merge::WithinCalls,
+                _ if has_files || self.has_scratch(role) => Merge::WithinCalls,
                 _ if self.manifest().processes[role].listens => Merge::ExceptLast,
                 _ => Merge::Fully,
             };

@@ -33,8 +33,6 @@ pub(super) struct Step {
     pub(super) point: CrashPoint,
     /// Whether the point's call made a durable change.
     pub(super) is_durable: bool,
-    /// Whether an idle process makes the point's call too.
-    is_idle_call: bool,
     /// Whether the process had a queue message that it had not deleted or released.
     pub(super) holds_message: bool,
     /// Whether the reply also occurs at every start of the process.
@@ -158,11 +156,18 @@ impl Trace {
         self.steps.iter().any(|step| step.point == *point)
     }
 
-    /// Returns whether the work can be done without reaching `point`, because its call is a read or
-    /// is periodic. For example, a sweeper reads a job only if it runs while the job is in flight.
+    /// Returns whether the work can be done without reaching `point`, because its call is a read.
+    /// For example, a sweeper reads a job only if it runs while the job is in flight.
     pub(super) fn is_optional(&self, point: &CrashPoint) -> bool {
         let step = self.steps.iter().find(|step| step.point == *point);
-        step.is_some_and(|step| !step.is_durable || step.is_idle_call)
+        step.is_some_and(|step| !step.is_durable)
+    }
+
+    /// Returns whether the runs behind this trace made every call of `other`.
+    pub(super) fn covers(&self, other: &Self) -> bool {
+        let known = || self.steps.iter().map(|it| &it.point).chain(&self.irregular);
+        let mut points = other.steps.iter().map(|it| &it.point);
+        points.all(|new| known().any(|it| it.process == new.process && it.call == new.call))
     }
 
     /// Returns the groups of equivalent points of `role`. The first point of a group is tested.
@@ -216,7 +221,6 @@ impl Progress {
         Step {
             point,
             is_durable,
-            is_idle_call: routine.is_idle_call(&answered.call),
             holds_message: self.held_messages > 0,
             is_startup_reply: routine.is_startup_reply(answered),
             follows,

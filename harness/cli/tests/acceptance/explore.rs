@@ -176,6 +176,16 @@ fn missing_write_is_inconclusive() {
 }
 
 #[test]
+fn missing_read_is_inconclusive_if_the_test_makes_another() {
+    let Some(system) = with_statement_in_controls(READ) else {
+        return;
+    };
+    let other = "    else: labels.execute('select max(at) from labels')\n    known = ";
+    system.edit("worker.py", "    known = ", other);
+    system.expect(4, &["explore", "--unmerged"]);
+}
+
+#[test]
 fn missing_read_is_replaced_by_an_equivalent_point() {
     // The write occurs in only one run, so the read is the first of its equivalent points.
     let Some(system) = with_statement_in_controls(READ) else {

@@ -65,6 +65,9 @@ fn json_names(file: &str, declaration: &str) -> Vec<String> {
     let rename = Regex::new(r#"rename = "([\w-]+)""#).unwrap();
     let mut names = Vec::new();
     for member in members(file, declaration) {
+        if member.attributes.contains("serde(skip)") {
+            continue;
+        }
         let mut name = match rename.captures(&member.attributes) {
             Some(found) => found[1].to_owned(),
             None => kebab_case(&member.name),
