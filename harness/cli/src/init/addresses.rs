@@ -31,7 +31,7 @@ static HOST_OPTION: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"([ \x00])(-h|--[\w-]*host|nc(?:[ \x00]-\w+)*)([ =\x00])([\w.-]+)")
         .expect("the pattern is valid")
 });
-/// Matches a variable that turns on TLS, without its prefix, as in `USE_TLS=true`.
+/// Matches a setting that turns on TLS, such as `USE_TLS=true` or `sslmode=require`.
 static TLS_SWITCH: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(concat!(
         r"(?i)^((use|enable|require)_)?(starttls|tls|ssl|secure|security|encryption)",
@@ -73,7 +73,7 @@ impl Addresses<'_> {
     }
 
     /// Converts options such as `-h db` and `--db-host=db`, and sets the option for the port.
-    fn convert_options(&self, line: &str) -> String {
+    fn convert_options(&mut self, line: &str) -> String {
         let mut line = line.to_owned();
         let mut start = 0;
         while let Some(found) = HOST_OPTION.captures_at(&line, start) {
@@ -105,6 +105,15 @@ impl Addresses<'_> {
             };
             start = before.len();
             line = format!("{before}{}{after}", one.placeholder("host"));
+            if one.protocol == "postgres" && !option.is_empty() {
+                let parts = ["user", "password", "name"].map(|it| one.placeholder(it));
+                let text = format!(
+                    "a command has the host of `{}` as an option; if it logs in, give it {}",
+                    one.name,
+                    parts.join(", ")
+                );
+                self.add_check(text);
+            }
         }
         line
     }
@@ -183,6 +192,10 @@ impl Addresses<'_> {
             self.draft.notes.insert(format!(
                 "kept the address of {server} at {}, which has no proxy; to run it as a process, see {OTHER_BROKERS}", url.host));
         }
+        let is_address = matches!(split_name(variable), Some((_, Part::Url | Part::Host)));
+        if url.scheme.is_empty() && is_address && !is_local {
+            self.add_check(kept_host(variable));
+        }
         let protocol = match url.protocol()? {
             "http" if url.host.starts_with("sqs.") => "sqs",
             "http" if is_local && !variable.is_empty() && url.port.is_some() => {
@@ -226,10 +239,7 @@ impl Addresses<'_> {
         if url.scheme.is_empty() {
             return address;
         }
-        let secure = ["rediss", "amqps", "sslmode=require", "sslmode=verify"];
-        one.tls |= secure
-            .iter()
-            .any(|it| url.scheme.contains(it) || url.query.contains(it));
+        one.tls |= url.requires_tls();
         let own_login = format!(
             "{}:{}@",
             one.placeholder("user"),
@@ -425,8 +435,8 @@ fn complete_group(process: &mut Process, prefix: &str, one: &Dependency) {
 /// Enables TLS for `one` if a variable such as `EMAIL_USE_TLS` makes the client require it.
 fn apply_tls_switches(process: &mut Process, prefix: &str, one: &mut Dependency) {
     for (name, value) in &process.environment {
-        let setting = format!("{}={value}", name.strip_prefix(prefix).unwrap_or_default());
-        if !TLS_SWITCH.is_match(&setting) {
+        let (_, setting) = name.split_once(prefix).unwrap_or_default();
+        if !TLS_SWITCH.is_match(&format!("{setting}={value}")) {
             continue;
         }
         one.tls = true;
@@ -519,6 +529,12 @@ impl<'t> Address<'t> {
             "http" | "https" => Some("http"),
             _ => None,
         })
+    }
+
+    fn requires_tls(&self) -> bool {
+        let is_secure = |word| ["rediss", "amqps", "submission", "tls"].contains(&word);
+        let mut settings = self.query.split(['?', '&', ';']);
+        self.scheme.split('+').any(is_secure) || settings.any(|it| TLS_SWITCH.is_match(it))
     }
 
     /// Returns a URL with the same scheme and the given parts.

@@ -69,15 +69,18 @@ pub(super) struct Build {
     pub(super) arguments: Environment,
 }
 
-/// Returns the Compose file in the current directory.
-pub(super) fn find_default() -> Option<PathBuf> {
+/// Returns the Compose file in the current directory, and its override file if there is one.
+pub(super) fn find_default() -> Option<Vec<PathBuf>> {
     let names = [
         "compose.yaml",
         "compose.yml",
         "docker-compose.yaml",
         "docker-compose.yml",
     ];
-    names.into_iter().map(PathBuf::from).find(|it| it.is_file())
+    let find = |names: [String; 4]| names.into_iter().map(PathBuf::from).find(|it| it.is_file());
+    let mut files = vec![find(names.map(str::to_owned))?];
+    files.extend(find(names.map(|it| it.replace('.', ".override."))));
+    Some(files)
 }
 
 impl Compose {
@@ -260,16 +263,10 @@ impl Compose {
 
     /// Reads an environment file. A fresh clone often has only an example of it.
     fn read_env_file(&mut self, path: &Path) -> Option<Variables> {
-        let suffixes = [
-            "",
-            ".example",
-            ".sample",
-            ".template",
-            ".dist",
-            "-example",
-            "-sample",
-        ];
-        suffixes.into_iter().find_map(|suffix| {
+        let words = ["example", "sample", "template", "dist"];
+        let examples = words.map(|word| ['.', '-', '_'].map(|it| format!("{it}{word}")));
+        let mut suffixes = std::iter::once(String::new()).chain(examples.concat());
+        suffixes.find_map(|suffix| {
             let file = format!("{}{suffix}", path.display());
             let text = fs::read_to_string(&file).ok()?;
             if !suffix.is_empty() {

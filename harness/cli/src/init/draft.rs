@@ -231,6 +231,13 @@ impl Draft {
             );
         }
         for one in &self.dependencies {
+            if !one.occurs_in(&text) {
+                self.todos.push(Todo::Check(format!(
+                    "no process has the address of `{}`; pass `{}` to those that connect to it",
+                    one.name,
+                    one.placeholder("url")
+                )));
+            }
             if one.protocol == "sqs" && one.queues.is_empty() && one.uses.is_none() {
                 gaps.push(format!("list the `queues` of `{}`", one.name));
             }

@@ -138,7 +138,30 @@ pub(super) fn assign(draft: &mut Draft, uses: Option<&str>) -> Result<(), InitEr
         }
     }
     assign_plain_queues(draft);
+    mark_unrecognized_workers(draft);
     Ok(())
+}
+
+/// Marks the workers whose library is hidden in a script, if other workers were recognized.
+fn mark_unrecognized_workers(draft: &mut Draft) {
+    let has_library = draft.dependencies.iter().any(|it| it.uses.is_some());
+    for process in draft.processes.iter_mut().filter(|_| has_library) {
+        let program = process.args.iter().take_while(|it| !it.starts_with('-'));
+        let is_worker = program
+            .chain([&process.name])
+            .any(|it| suggests_consumer(it));
+        if is_worker && process.consumes.is_empty() && process.listens.is_none() {
+            process.todos.push(Todo::Check(
+                "found no worker library in the command; if the process receives jobs, add \
+                 `consumes`, and list its `queues` on the broker"
+                    .to_owned(),
+            ));
+        }
+    }
+}
+
+fn suggests_consumer(name: &str) -> bool {
+    name.contains("worker") || name.contains("consumer")
 }
 
 fn find_preset(name: &str) -> Result<&'static Preset, InitError> {
@@ -200,7 +223,7 @@ fn likely_consumers(draft: &Draft) -> Vec<usize> {
         .filter(|(_, it)| !it.is_unproxied);
     let mut own: Vec<(usize, &Process)> = own.collect();
     if own.len() > 1 {
-        own.retain(|(_, it)| it.name.contains("worker") || it.name.contains("consumer"));
+        own.retain(|(_, it)| suggests_consumer(&it.name));
     }
     own.into_iter().map(|(index, _)| index).collect()
 }

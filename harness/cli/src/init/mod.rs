@@ -86,7 +86,7 @@ pub fn generate(
     let mut draft = Draft::default();
     let mut files = options.from.clone();
     if files.is_empty() && options.process.is_empty() {
-        files.push(compose::find_default().ok_or_else(|| {
+        files.extend(compose::find_default().ok_or_else(|| {
             InitError::new(
                 "found no Compose file, and no processes were given",
                 "add `--process 'worker=python3 worker.py'` for each program, or use `--from FILE`",

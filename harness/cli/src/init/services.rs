@@ -19,7 +19,7 @@ const POOLERS: &str = "pgbouncer pgpool pgcat";
 const REVERSE_PROXIES: &str = "traefik haproxy envoy httpd varnish openresty portal";
 const TOOLS: &str = "adminer pgadmin pgadmin4 phpmyadmin pgweb commander redisinsight flower \
     exporter express kibana kafdrop grafana prometheus jaeger jaegertracing zipkin opentelemetry \
-    portainer watchtower autoheal certbot companion ofelia selenium backup pgbackups";
+    portainer watchtower autoheal certbot companion ofelia selenium backup pgbackups mc";
 /// Servers without a proxy: their name, their port and the words in their image names.
 const UNPROXIED: &[(&str, u16, &str)] = &[
     ("Kafka", 9092, "kafka redpanda"),
@@ -216,7 +216,16 @@ pub(super) fn add_preparation(draft: &mut Draft, mut command: Process, original:
         draft.notes.insert(note);
         return;
     }
-    if command.args.iter().any(|it| is_unavailable(it)) {
+    // A command can store the address of a stub, but containers cannot reach that address.
+    let is_stored = |text: &str| {
+        !draft.in_containers
+            && others().any(|it| ["http", "smtp"].contains(&it.protocol) && it.occurs_in(text))
+    };
+    if command
+        .args
+        .iter()
+        .any(|it| is_unavailable(it) && !is_stored(it))
+    {
         command.todos.push(Todo::Gap(
             "only databases run during `prepare`; remove the other addresses from the command"
                 .to_owned(),
@@ -284,6 +293,12 @@ impl Converter<'_> {
             _ => (Some(image), None),
         };
         let url = dependency.placeholder("url");
+        if dependency.image.is_some() && (has_own_command(service) || service.build.is_some()) {
+            self.draft.todos.push(Todo::Check(format!(
+                "`{name}` runs as a {protocol} server with the harness's settings, so its own \
+                 command and variables are ignored; remove it if it is not a server"
+            )));
+        }
         let mounts = service
             .volumes
             .iter()
@@ -555,13 +570,16 @@ fn role(compose: &Compose, name: &str) -> Role {
     }
 }
 
+fn has_own_command(service: &Service) -> bool {
+    let built = service.build.as_ref().and_then(from_dockerfile);
+    service.command.is_some()
+        || service.entrypoint.is_some()
+        || built.is_some_and(|it| !it.command.is_empty() || !it.entrypoint.is_empty())
+}
+
 /// Returns whether a service uses a server's image only for its tools, as a backup job does.
 fn is_client(compose: &Compose, name: &str, protocol: &'static str) -> bool {
     let service = &compose.services[name];
-    let built = service.build.as_ref().and_then(from_dockerfile);
-    let has_command = service.command.is_some()
-        || service.entrypoint.is_some()
-        || built.is_some_and(|it| !it.command.is_empty() || !it.entrypoint.is_empty());
     let is_used = |name: &str| {
         let aliases = &compose.services[name].aliases;
         let mut others = compose.services.iter().filter(|(other, _)| *other != name);
@@ -575,7 +593,7 @@ fn is_client(compose: &Compose, name: &str, protocol: &'static str) -> bool {
     let is_server = |(other, it): (&String, &Service)| {
         role_by_image(other, it) == Role::Dependency(protocol) && is_used(other)
     };
-    has_command
+    has_own_command(service)
         && service.ports.is_empty()
         && !is_used(name)
         && compose.services.iter().any(is_server)

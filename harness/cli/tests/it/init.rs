@@ -491,3 +491,24 @@ fn connection_settings_are_converted_or_marked() {
     assert_contains(&manifest, &expected);
     assert_eq!(manifest.matches("tls: true").count(), 1, "{manifest}");
 }
+
+#[test]
+fn parts_that_are_not_converted_are_marked() {
+    let compose = "services:
+  broker: { image: rabbitmq }
+  cache: { image: redis, command: redis-server --appendonly yes }
+  first:
+    build: .
+    environment:
+      BROKER_URL: amqp://broker
+      EMAIL_URL: smtp+tls://mail.example.com
+      FILES_ENDPOINT: files:9000
+  second: { build: ., command: ./start-worker.sh }
+";
+    let changes = "services: { first: { command: celery worker -Q reports } }";
+    let files = [("compose.yaml", compose), ("compose.override.yml", changes)];
+    let outcome = init(&files, &["--no-record"]);
+    assert_contains(&outcome.manifest, &["queues: { reports", "tls: true"]);
+    let marked = ["${cache.url}", "`cache` runs", "FILES_ENDPOINT", "`second`"];
+    assert_contains(&outcome.printed, &marked);
+}
