@@ -175,7 +175,7 @@ pub(crate) struct Journal {
     directory: PathBuf,
     file: File,
     /// The lock file that keeps other servers from opening this journal.
-    _lock: File,
+    lock: File,
     line: Vec<u8>,
     /// The number of bytes appended since the snapshot.
     appended_len: u64,
@@ -194,6 +194,13 @@ pub(crate) enum JournalError {
     Damaged { line: usize, reason: String },
     #[error(transparent)]
     Io(#[from] io::Error),
+}
+
+impl Drop for Journal {
+    fn drop(&mut self) {
+        // Closing the file is not enough, because a process that was just forked shares the lock.
+        let _ = self.lock.unlock();
+    }
 }
 
 impl Journal {
@@ -222,7 +229,7 @@ impl Journal {
         let journal = Self {
             directory: directory.to_owned(),
             file,
-            _lock: lock,
+            lock,
             line: Vec::new(),
             appended_len: 0,
             snapshot_len,
