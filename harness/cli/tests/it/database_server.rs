@@ -93,7 +93,7 @@ async fn removes_unused_template_and_recreates_it() {
     reader.lock_shared().unwrap();
     assert_eq!(remove_templates(&base).unwrap().len(), 0);
     assert_eq!(entries().count(), 3);
-    drop(reader);
+    reader.unlock().unwrap();
 
     let mut removed = remove_templates(&base).unwrap();
     removed.sort();

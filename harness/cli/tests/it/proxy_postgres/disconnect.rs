@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use rehearsal_proxy::intercept::{Gate, ProxyEvent, Reply, ReplyAction};
 use sqlx::Connection;
-use tokio::net::TcpListener;
+use tokio::net::TcpSocket;
 
 use super::fixture::{Fixture, open_proxy};
 use super::raw::{self, RawClient};
@@ -146,9 +146,10 @@ async fn forwards_fatal_error_before_closing() {
 
 #[tokio::test]
 async fn unreachable_server_closes_client() {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let closed_address = listener.local_addr().unwrap();
-    drop(listener);
+    // A socket that never listens refuses connections, and keeps other tests off its port.
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+    let closed_address = socket.local_addr().unwrap();
     let (recorder, gate) = (PgRecorder::new(), Arc::new(Gate::new()));
     let proxy = open_proxy(closed_address, &recorder, &gate).await;
     let mut raw = RawClient::open(proxy.address()).await;
