@@ -19,7 +19,7 @@ const POOLERS: &str = "pgbouncer pgpool pgcat";
 const REVERSE_PROXIES: &str = "traefik haproxy envoy httpd varnish openresty portal";
 const TOOLS: &str = "adminer pgadmin pgadmin4 phpmyadmin pgweb commander redisinsight flower \
     exporter express kibana kafdrop grafana prometheus jaeger jaegertracing zipkin opentelemetry \
-    portainer watchtower autoheal certbot companion ofelia selenium backup pgbackups mc";
+    portainer watchtower autoheal certbot companion ofelia selenium backup pgbackups";
 /// Servers without a proxy: their name, their port and the words in their image names.
 const UNPROXIED: &[(&str, u16, &str)] = &[
     ("Kafka", 9092, "kafka redpanda"),
@@ -295,7 +295,7 @@ impl Converter<'_> {
         let url = dependency.placeholder("url");
         if dependency.image.is_some() && (has_own_command(service) || service.build.is_some()) {
             self.draft.todos.push(Todo::Check(format!(
-                "`{name}` runs as a {protocol} server with the harness's settings, so its own \
+                "`{name}` runs as a server with the harness's settings, so its own \
                  command and variables are ignored; remove it if it is not a server"
             )));
         }
