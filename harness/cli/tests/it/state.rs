@@ -173,6 +173,21 @@ async fn tables_hold_differences_from_template() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn json_null_and_column_grants_are_differences() {
+    let seed = "create table a (id int, n jsonb); insert into a values (1, null), (2, 'null')";
+    let system = System::with_database("embedded", seed).await;
+    let rehearsal = system.start().await;
+    let workload = "update a set n = 'null'; grant select (n) on a to public";
+    let url = address(&rehearsal, "db.url");
+    execute(&url, workload).await.unwrap();
+    let expected = json!([[[1, "<JSON null>"]], [[1, null]]]);
+    assert_eq!(changes(&rehearsal, "a").await, expected);
+    let schema = store(&rehearsal, "pg_catalog").await;
+    assert_eq!(values(&schema.records, &["name"]), json!([["a"]]));
+    system.close(rehearsal).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn schema_holds_differences_from_template() {
     let seed =
         "create table a (id serial); create table b (id serial); create view v as select 1 n";

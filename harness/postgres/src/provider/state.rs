@@ -64,7 +64,10 @@ const RELATIONS_SQL: &str = "select c.oid::int8, c.relfilenode::int8, c.relpersi
         where attrelid = c.oid and attnum > 0 and not attisdropped order by attnum), \
     array(select a.attname::text from pg_constraint k, unnest(k.conkey) with ordinality u(num, i), \
         pg_attribute a where k.conrelid = c.oid and k.contype = 'p' and a.attrelid = c.oid \
-        and a.attnum = u.num order by u.i) \
+        and a.attnum = u.num order by u.i), \
+    array(select format('case r.%I::text when ''null'' then %L end', attname, \
+            format(',%s:\"<JSON null>\"', to_json(attname))) from pg_attribute \
+        where attrelid = c.oid and atttypid in ('json'::regtype, 'jsonb'::regtype) order by attnum) \
     from pg_class c join pg_namespace n on n.oid = c.relnamespace \
     join pg_class r on r.oid = coalesce(pg_partition_root(c.oid), c.oid) \
     join pg_namespace rn on rn.oid = r.relnamespace \
@@ -95,6 +98,9 @@ struct Relation {
     columns: Vec<String>,
     column_numbers: Vec<i32>,
     key: Vec<String>,
+    /// For each JSON column, an SQL expression that repeats its member with a marker if it holds
+    /// JSON `null`. `row_to_json` alone does not tell that value from SQL `NULL`.
+    null_markers: Vec<String>,
 }
 
 /// A row as the text of a JSON object.
@@ -120,6 +126,7 @@ impl Relation {
                 columns: row.try_get(7)?,
                 column_numbers: row.try_get(8)?,
                 key: row.try_get(9)?,
+                null_markers: row.try_get(10)?,
             })
         });
         relations.collect()
@@ -141,10 +148,16 @@ impl Relation {
         if pages.is_empty() {
             return Ok(Vec::new());
         }
+        let json = match self.null_markers.join(", ").as_str() {
+            "" => "row_to_json(r.*)::text".to_owned(),
+            markers => format!(
+                "left(row_to_json(r.*)::text, -1) || array_to_string(array[{markers}], '') || '}}'"
+            ),
+        };
         // `offset 0` keeps the subquery from becoming a join, which would scan the whole table.
         let query = format!(
             "select g.p, s.* from unnest($1) g(p), lateral (select -age(r.xmin), r.cmin::text::int8, \
-             row_to_json(r.*)::text from only {} r where {ON_PAGE} offset 0) s",
+             {json} from only {} r where {ON_PAGE} offset 0) s",
             self.sql_name
         );
         let query = sqlx::query_as(AssertSqlSafe(query)).bind(pages);

@@ -23,7 +23,7 @@ with spaces as (
     select case relkind when 'S' then 'sequence' when 'v' then 'view' when 'c' then 'type'
         else 'table' end, name, concat_ws('; ',
         (select string_agg(concat_ws(' ', attname, format_type(atttypid, atttypmod),
-                case when attnotnull then 'not null' end,
+                case when attnotnull then 'not null' end, attacl::text,
                 (select 'default ' || regexp_replace(pg_get_expr(adbin, adrelid), '_seq\d+', '_seq')
                     from pg_attrdef where adrelid = attrelid and adnum = attnum)), ', ' order by attname)
             from pg_attribute
@@ -51,8 +51,14 @@ with spaces as (
         pg_get_expr(polqual, polrelid), pg_get_expr(polwithcheck, polrelid))
     from relations r join pg_policy on polrelid = r.oid
     union all
-    select 'function', oid::regprocedure::text, 'md5:' || md5(prosrc)
+    select 'function', oid::regprocedure::text, concat_ws('; ', 'md5:' || md5(prosrc), proacl::text)
     from pg_proc where oid >= 16384 and pronamespace in (select oid from spaces)
+    union all
+    select 'type privileges', oid::regtype::text, typacl::text from pg_type where typacl is not null
+    union all
+    select 'default privileges', defaclnamespace::regnamespace::text,
+        concat_ws('; ', defaclobjtype, defaclacl::text)
+    from pg_default_acl
     union all
     select 'enum value', enumtypid::regtype::text, enumlabel::text from pg_enum
     union all
