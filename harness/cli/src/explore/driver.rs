@@ -370,7 +370,6 @@ impl Explorer {
     ) -> Result<Outcome, RehearsalError> {
         let (started, request) = (Instant::now(), &self.context.request);
         let planned = &self.traces[&test.messages].all_messages;
-        let mut is_optional = test.points().all(|point| planned.is_optional(point));
         let mut attempted = test.clone();
         for attempt in 1.. {
             let name = format!("{}-{attempt}", test.id());
@@ -380,15 +379,11 @@ impl Explorer {
             let mark = result.findings.mark();
             let is_missed = mark == Mark::Unreached && !result.is_reached;
             let is_last = attempt == MAX_ATTEMPTS || inspect.is_some() || test.then.is_some();
-            let passed_point = test.points().find(|point| result.trace.contains(point));
-            // A run that makes other calls has crash points that the plan lacks.
-            let is_usual = planned.covers(&result.trace);
-            is_optional &= is_usual && passed_point.is_none();
             if !is_missed || is_last {
                 let mut outcome = self.outcome(test, result);
                 (outcome.attempts, outcome.duration) = (attempt, started.elapsed());
-                // With one message, every run must make the same writes.
-                if is_missed && !is_optional && test.messages == 1 && test.then.is_none() {
+                // With one message, every run must make the same calls.
+                if is_missed && test.messages == 1 && test.then.is_none() {
                     outcome.mark = Mark::Inconclusive;
                 }
                 let mut equivalents = test.equivalents.iter().zip(&test.merged);
@@ -398,9 +393,11 @@ impl Explorer {
                 }));
                 return Ok(outcome);
             }
-            let mut skipped = test.points().take_while(|it| Some(*it) != passed_point);
-            if let Some(point) = passed_point
-                && is_usual
+            let reached = test.points().find(|point| result.trace.contains(point));
+            let mut skipped = test.points().take_while(|it| Some(*it) != reached);
+            // A run that makes other calls has crash points that the plan lacks.
+            if let Some(point) = reached
+                && planned.covers(&result.trace)
                 && skipped.all(|it| planned.is_optional(it))
             {
                 attempted.site = Site::Call(point.clone());

@@ -156,15 +156,11 @@ fn with_statement_in_controls(statement: &str) -> Option<System> {
 }
 
 #[test]
-fn missing_read_is_reported_but_passes() {
+fn missing_read_without_an_equivalent_is_inconclusive() {
     let Some(system) = with_statement_in_controls(READ) else {
         return;
     };
-    let printed = system.expect(0, &["explore", "--unmerged"]);
-    let outcomes = outcomes(&system.project());
-    let unreached = outcomes.iter().filter(|it| it["mark"] == "unreached");
-    assert_eq!(unreached.count(), 2, "{printed}");
-    assert!(!has_full_coverage(&printed), "{printed}");
+    system.expect(4, &["explore", "--unmerged"]);
 }
 
 #[test]
@@ -173,16 +169,6 @@ fn missing_write_is_inconclusive() {
         return;
     };
     system.expect(4, &["explore"]);
-}
-
-#[test]
-fn missing_read_is_inconclusive_if_the_test_makes_another() {
-    let Some(system) = with_statement_in_controls(READ) else {
-        return;
-    };
-    let other = "    else: labels.execute('select max(at) from labels')\n    known = ";
-    system.edit("worker.py", "    known = ", other);
-    system.expect(4, &["explore", "--unmerged"]);
 }
 
 #[test]
