@@ -306,7 +306,7 @@ async fn unreachable_dependency_resets_client() {
         dependency,
         ..
     } = fixture;
-    drop(dependency);
+    dependency.stop();
     let mut client = crate::proxy_http::support::Peer::connect(proxy.address()).await;
     client.send(GET).await;
     client.assert_reset().await;

@@ -2,9 +2,11 @@
 //! that return HTTP data.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::fd::AsRawFd as _;
 use std::sync::Arc;
 use std::time::Duration;
 
+use nix::sys::socket::{Shutdown, shutdown};
 use rehearsal_core::call::Side;
 use rehearsal_core::ids::{Caller, Incarnation};
 use rehearsal_proxy::http::HttpRequest;
@@ -92,6 +94,12 @@ impl Dependency {
         Peer {
             stream: with_timeout(self.listener.accept()).await.unwrap().0,
         }
+    }
+
+    /// Refuses new connections. Closing the socket is not enough, because a process that another
+    /// test has just forked can hold a copy.
+    pub(crate) fn stop(self) {
+        shutdown(self.listener.as_raw_fd(), Shutdown::Both).unwrap();
     }
 
     /// Returns whether no new connection is waiting to be accepted.
