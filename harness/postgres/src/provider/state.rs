@@ -67,7 +67,8 @@ const RELATIONS_SQL: &str = "select c.oid::int8, c.relfilenode::int8, c.relpersi
         and a.attnum = u.num order by u.i), \
     array(select format('case r.%I::text when ''null'' then %L end', attname, \
             format(',%s:\"<JSON null>\"', to_json(attname))) from pg_attribute \
-        where attrelid = c.oid and atttypid in ('json'::regtype, 'jsonb'::regtype) order by attnum) \
+        join pg_type t on t.oid = atttypid where attrelid = c.oid \
+        and typoutput in ('json_out'::regproc, 'jsonb_out'::regproc) order by attnum) \
     from pg_class c join pg_namespace n on n.oid = c.relnamespace \
     join pg_class r on r.oid = coalesce(pg_partition_root(c.oid), c.oid) \
     join pg_namespace rn on rn.oid = r.relnamespace \
