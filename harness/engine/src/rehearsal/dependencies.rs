@@ -383,7 +383,7 @@ impl Dependencies {
         Ok(tables)
     }
 
-    /// Advances all sequences in all databases by at least `offset`.
+    /// Advances all sequences in all databases by about `offset`, if their range allows.
     pub(super) async fn advance_sequences(&self, offset: i64) -> Result<(), DependencyError> {
         for dependency in self.databases() {
             let advanced = self.database(dependency).advance_sequences(offset).await;

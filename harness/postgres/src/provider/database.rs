@@ -41,9 +41,21 @@ const TABLES_SQL: &str = "select format('%I.%I', n.nspname, c.relname) from pg_c
     where c.relkind in ('r', 'p') and not c.relispartition \
     and n.nspname <> 'information_schema' and n.nspname not like 'pg\\_%' order by 1";
 
-const SEQUENCES_SQL: &str = "select format('%I.%I', schemaname, sequencename)::regclass as name, \
-    max_value - 1000 as ceiling, coalesce(last_value, start_value) as last \
-    from pg_sequences where increment_by > 0";
+/// Moves each sequence by `$1`, plus an offset that keeps two tables from generating the same IDs.
+///
+/// The distance is a multiple of the increment, and is scaled down if the sequence has little room.
+/// A sequence with very few values is more likely a rotation or a quota, so it is not moved.
+const ADVANCE_SEQUENCES_SQL: &str = r"
+with sequences as (
+    select format('%I.%I', schemaname, sequencename)::regclass as name, increment_by as step, last,
+        abs(case when increment_by > 0 then max_value else min_value end - last) as room
+    from pg_sequences, lateral (select coalesce(last_value, start_value)::numeric) l(last)
+), moves as (
+    select *, least(0.9 * room, least(1, room / 2e6)
+        * ($1::int8 + 1000 * row_number() over (order by name::text))) as distance
+    from sequences where room / abs(step) >= 100
+)
+select setval(name, (last + step * ceil(distance / abs(step)))::int8)::text from moves";
 
 pub(super) struct Database {
     template: TemplateDatabase,
@@ -116,11 +128,11 @@ impl Database {
     async fn query_strings(
         &self,
         query: String,
-        job: Option<&str>,
+        parameter: Option<&str>,
     ) -> Result<Vec<String>, QueryFailure> {
         let mut statement = sqlx::query_scalar(sqlx::AssertSqlSafe(query.clone()));
-        if let Some(job) = job {
-            statement = statement.bind(job.to_owned());
+        if let Some(parameter) = parameter {
+            statement = statement.bind(parameter.to_owned());
         }
         let rows = statement.fetch_all(&self.pool).await;
         rows.map_err(|error| QueryFailure {
@@ -277,13 +289,10 @@ impl SqlDatabase for Database {
     }
 
     fn advance_sequences(&self, amount: i64) -> BoxFuture<'_, Result<(), QueryFailure>> {
-        // Give each sequence a different offset, so that two tables do not generate the same IDs.
-        let offset = "1000 * row_number() over (order by name::text)";
-        let query = format!(
-            "select setval(name, least(ceiling, last + {amount} + {offset}))::text from ({SEQUENCES_SQL}) s"
-        );
-        Box::pin(async {
-            self.query_strings(query.clone(), None).await?;
+        Box::pin(async move {
+            let query = ADVANCE_SEQUENCES_SQL.to_owned();
+            self.query_strings(query.clone(), Some(&amount.to_string()))
+                .await?;
             let reset = self.state.reset_counters().await;
             reset.map_err(|error| QueryFailure {
                 query,

@@ -224,8 +224,8 @@ pub trait SqlDatabase: Send + Sync {
     /// Reads all tables of the system under test.
     fn tables(&self) -> BoxFuture<'_, Result<Vec<TableContents>, QueryFailure>>;
 
-    /// Advances every sequence by at least `amount`. Each sequence is advanced by a different
-    /// amount, so that two tables do not generate the same IDs.
+    /// Advances every sequence by about `amount`, or by less if its range is small. Each sequence
+    /// is advanced by a different amount, so that two tables do not generate the same IDs.
     fn advance_sequences(&self, amount: i64) -> BoxFuture<'_, Result<(), QueryFailure>>;
 }
 

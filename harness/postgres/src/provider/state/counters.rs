@@ -5,6 +5,8 @@
 //! Any other sequence is data in itself, and a rollback does not undo its changes.
 //!
 //! The position of an ID generator matters only if it can produce an ID that is already in use.
+//!
+//! The values of a descending sequence are negated, so that a later value is always greater.
 
 use std::collections::HashMap;
 
@@ -15,29 +17,31 @@ use super::catalog::Object;
 
 const SEQUENCES_SQL: &str = "select \
     case schemaname when 'public' then '' else schemaname || '.' end || sequencename, \
-    coalesce(last_value, start_value - 1), start_value - 1 from pg_sequences, \
+    coalesce(last_value * increment_by, unused), unused from pg_sequences, \
+    lateral (select start_value * increment_by - 1) u(unused), \
     lateral (select format('%I.%I', schemaname, sequencename)::regclass::oid) s(oid) \
-    where increment_by = 1 and cache_size = 1 and schemaname not like 'pg\\_%' \
+    where abs(increment_by) = 1 and cache_size = 1 and schemaname not like 'pg\\_%' \
     and not exists (select from pg_depend where \
         classid = 'pg_class'::regclass and objid = s.oid and deptype in ('a', 'i') \
         or classid = 'pg_attrdef'::regclass and refobjid = s.oid)";
 
-/// Selects the table, the column and the last value of each ascending sequence that has a column.
+/// Selects the table, column, last value and direction (1 or -1) of each sequence of a column.
 const GENERATORS_SQL: &str = "select \
     case nspname when 'public' then '' else nspname || '.' end || relname, attname::text, \
-    coalesce(last_value, start_value - 1) from pg_sequences join pg_depend \
+    coalesce(last_value * sign, start_value * sign - 1), sign from pg_sequences \
+    cross join lateral (select sign(increment_by)::int8) s(sign) join pg_depend \
     on classid = 'pg_class'::regclass and refclassid = classid and deptype in ('a', 'i') \
     and objid = to_regclass(format('%I.%I', schemaname, sequencename)) \
     join pg_attribute on attrelid = refobjid and attnum = refobjsubid \
     join pg_class c on c.oid = refobjid join pg_namespace n on n.oid = relnamespace \
-    where increment_by > 0 and schemaname not like 'pg\\_%'";
+    where schemaname not like 'pg\\_%'";
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Counters {
     /// The last value of each sequence that may be a counter, and its value before its first use.
     values: HashMap<String, (i64, i64)>,
-    /// The last ID that was generated for each table and column.
-    generators: HashMap<(String, String), i64>,
+    /// The last ID that was generated for each table and column, and the sequence's direction.
+    generators: HashMap<(String, String), (i64, i64)>,
 }
 
 impl Counters {
@@ -45,7 +49,7 @@ impl Counters {
         let rows: Vec<(String, i64, i64)> = sqlx::query_as(SEQUENCES_SQL)
             .fetch_all(&mut *connection)
             .await?;
-        let generators: Vec<(String, String, i64)> =
+        let generators: Vec<(String, String, i64, i64)> =
             sqlx::query_as(GENERATORS_SQL).fetch_all(connection).await?;
         let (rows, generators) = (rows.into_iter(), generators.into_iter());
         Ok(Self {
@@ -53,7 +57,7 @@ impl Counters {
                 .map(|(name, last, unused)| (name, (last, unused)))
                 .collect(),
             generators: generators
-                .map(|(table, column, last)| ((table, column), last))
+                .map(|(table, column, last, sign)| ((table, column), (last, sign)))
                 .collect(),
         })
     }
@@ -62,15 +66,15 @@ impl Counters {
     /// back since `start`. The harness moves sequences forward, so a `setval` that follows an
     /// import usually sets them back.
     pub(super) fn unusual_positions(&self, start: &Self, tables: &[Store]) -> Vec<Object> {
-        let positions = self.generators.iter().filter_map(|(key, last)| {
+        let positions = self.generators.iter().filter_map(|(key, &(last, sign))| {
             let (table, column) = key;
             let rows = &tables.iter().find(|it| it.name == *table)?.records;
             let mut ids = rows
                 .iter()
                 .filter_map(|row| row.fields.get(column)?.as_i64());
-            let position = if ids.any(|id| id > *last) {
-                "behind the highest ID"
-            } else if start.generators.get(key)? > last {
+            let position = if ids.any(|id| id.saturating_mul(sign) > last) {
+                "behind the IDs in its column"
+            } else if start.generators.get(key)?.0 > last {
                 "changed by setval or restart"
             } else {
                 return None;
@@ -89,7 +93,8 @@ impl Counters {
             let words = rows
                 .iter()
                 .flat_map(|it| it.split(|c: char| !c.is_ascii_digit()));
-            let mut numbers = words.filter_map(|word| word.parse::<i64>().ok());
+            let numbers = words.filter_map(|word| word.parse::<i64>().ok());
+            let mut numbers = numbers.flat_map(|number| [number, -number]);
             if last == first || numbers.any(|number| first < number && number <= last) {
                 return None;
             }
