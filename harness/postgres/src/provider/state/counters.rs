@@ -1,7 +1,7 @@
 //! Finds the sequences that serve as counters.
 //!
 //! Most sequences generate IDs, and a gap in them is harmless. A sequence counts as an ID generator
-//! if it belongs to a column, hands out blocks of values, or has a value that was stored in a row.
+//! if it belongs to a column, caches values in each session, or has a value that was stored in a row.
 //! Any other sequence is data in itself, and a rollback does not undo its changes.
 //!
 //! The position of an ID generator matters only if it can produce an ID that is already in use.
@@ -17,10 +17,11 @@ use super::catalog::Object;
 
 const SEQUENCES_SQL: &str = "select \
     case schemaname when 'public' then '' else schemaname || '.' end || sequencename, \
-    coalesce(last_value * increment_by, unused), unused from pg_sequences, \
-    lateral (select start_value * increment_by - 1) u(unused), \
+    coalesce(last_value * sign, unused), unused, step from pg_sequences, \
+    lateral (select sign(increment_by)::int8, abs(increment_by)) i(sign, step), \
+    lateral (select start_value * sign - step) u(unused), \
     lateral (select format('%I.%I', schemaname, sequencename)::regclass::oid) s(oid) \
-    where abs(increment_by) = 1 and cache_size = 1 and schemaname not like 'pg\\_%' \
+    where cache_size = 1 and schemaname not like 'pg\\_%' \
     and not exists (select from pg_depend where \
         classid = 'pg_class'::regclass and objid = s.oid and deptype in ('a', 'i') \
         or classid = 'pg_attrdef'::regclass and refobjid = s.oid)";
@@ -38,15 +39,16 @@ const GENERATORS_SQL: &str = "select \
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Counters {
-    /// The last value of each sequence that may be a counter, and its value before its first use.
-    values: HashMap<String, (i64, i64)>,
+    /// For each sequence that may be a counter: its last value, its value before its first use, and
+    /// its step.
+    values: HashMap<String, (i64, i64, i64)>,
     /// The last ID that was generated for each table and column, and the sequence's direction.
     generators: HashMap<(String, String), (i64, i64)>,
 }
 
 impl Counters {
     pub(super) async fn read(connection: &mut PgConnection) -> sqlx::Result<Self> {
-        let rows: Vec<(String, i64, i64)> = sqlx::query_as(SEQUENCES_SQL)
+        let rows: Vec<(String, i64, i64, i64)> = sqlx::query_as(SEQUENCES_SQL)
             .fetch_all(&mut *connection)
             .await?;
         let generators: Vec<(String, String, i64, i64)> =
@@ -54,7 +56,7 @@ impl Counters {
         let (rows, generators) = (rows.into_iter(), generators.into_iter());
         Ok(Self {
             values: rows
-                .map(|(name, last, unused)| (name, (last, unused)))
+                .map(|(name, last, unused, step)| (name, (last, unused, step)))
                 .collect(),
             generators: generators
                 .map(|(table, column, last, sign)| ((table, column), (last, sign)))
@@ -88,19 +90,25 @@ impl Counters {
     /// Returns a store for each counter that has changed since `start`. `rows` are the rows that
     /// were written in that time, as text.
     pub(super) fn stores(&self, start: &Self, rows: &[&str]) -> Vec<Store> {
-        let counters = self.values.iter().filter_map(|(name, &(last, unused))| {
-            let first = start.values.get(name).map_or(unused, |(last, _)| *last);
-            let words = rows
-                .iter()
-                .flat_map(|it| it.split(|c: char| !c.is_ascii_digit()));
-            let numbers = words.filter_map(|word| word.parse::<i64>().ok());
-            let mut numbers = numbers.flat_map(|number| [number, -number]);
-            if last == first || numbers.any(|number| first < number && number <= last) {
-                return None;
-            }
-            let record = Record::new([("values_used", last.saturating_sub(first).into())]);
-            Some(Store::new(StoreKind::Table, name.clone(), vec![record]))
-        });
+        let counters = self
+            .values
+            .iter()
+            .filter_map(|(name, &(last, unused, step))| {
+                let first = start.values.get(name).map_or(unused, |(last, ..)| *last);
+                let words = rows
+                    .iter()
+                    .flat_map(|it| it.split(|c: char| !c.is_ascii_digit()));
+                let numbers = words.filter_map(|word| word.parse::<i64>().ok());
+                let mut numbers = numbers.flat_map(|number| [number, -number]);
+                // A client may take the numbers on either side of a value as a block of IDs.
+                let end = last.saturating_add(step);
+                if last == first || numbers.any(|number| first < number && number < end) {
+                    return None;
+                }
+                let record =
+                    Record::new([("values_used", (last.saturating_sub(first) / step).into())]);
+                Some(Store::new(StoreKind::Table, name.clone(), vec![record]))
+            });
         let mut counters: Vec<Store> = counters.collect();
         counters.sort_by(|one, other| one.name.cmp(&other.name));
         counters
