@@ -15,6 +15,7 @@ use super::compare::{Comparison, DifferenceKind, Expected, Filter, State};
 use super::control::{Controls, FaultFree, Serial, longest_pause, run_serial};
 use super::deployment::Context;
 use super::request::ExploreError;
+use super::trace::GeneratedNames;
 
 /// With more messages than this, only some of their orders are run.
 const MAX_PERMUTED: u32 = 3;
@@ -23,6 +24,7 @@ pub(super) struct Baseline {
     pub(super) filter: Arc<Filter>,
     /// The parts of queue tables and queue libraries that are not compared.
     pub(super) queue_bookkeeping: BTreeSet<String>,
+    pub(super) generated_names: GeneratedNames,
     /// The workloads, keyed by their number of messages.
     pub(super) workloads: BTreeMap<u32, Workload>,
 }
@@ -69,7 +71,9 @@ impl Baseline {
         let filter = Filter::new(&ignore, &controls.idle, &controls.restarted, &first.state);
         let filter = Arc::new(filter);
         let mut workloads = BTreeMap::new();
+        let mut generated_names = GeneratedNames::default();
         for (messages, runs) in controls.fault_free {
+            generated_names.learn([&runs[0].calls, &runs[1].calls], &context.routine.borrow());
             let workload = Workload::new(context, &filter, (messages, orders(messages)), runs)?;
             if !workload.expected.has_effect() && manifest.terminal.is_empty() {
                 return Err(ExploreError::NothingToCompare);
@@ -79,6 +83,7 @@ impl Baseline {
         Ok(Self {
             filter,
             queue_bookkeeping,
+            generated_names,
             workloads,
         })
     }

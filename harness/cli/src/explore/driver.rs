@@ -253,7 +253,9 @@ impl Explorer {
         let mut all = BTreeMap::new();
         for (messages, workload) in &self.baseline.workloads {
             let trace = |run: usize| {
-                Trace::new(&workload.runs[run].calls, &routine, (Phase::Work, None), 1)
+                let (calls, generated) =
+                    (&workload.runs[run].calls, &self.baseline.generated_names);
+                Trace::new(calls, &routine, generated, (Phase::Work, None), 1)
             };
             let first_message = trace(0).intersect(&trace(1));
             let all_messages = match messages {

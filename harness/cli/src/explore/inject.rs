@@ -322,7 +322,7 @@ impl Injector<'_> {
                 || later.any(|it| {
                     it.received + it.settled > 0
                         && it.call.incarnation == first.incarnation
-                        && Some(&*it.call.normalized) != failing
+                        && !failing.is_some_and(|call| call.covers(&it.call.normalized))
                 })
         };
         if !wait_until(self.pause(), has_given_up).await {

@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use rehearsal_core::call::ReplyKind;
 use rehearsal_core::ids::{Incarnation, RoleName};
-use rehearsal_core::normalized::Signature;
+use rehearsal_core::normalized::{NormalizedCall, Signature};
 use rehearsal_engine::rehearsal::AnsweredCall;
 
 use super::point::{CrashPoint, Phase};
@@ -57,11 +57,42 @@ pub(super) enum Merge {
     Never,
 }
 
+/// The generalized calls whose SQL identifiers differ between fault-free runs. An example is a write
+/// to a partition that is named after a serial ID.
+#[derive(Default)]
+pub(super) struct GeneratedNames(BTreeSet<NormalizedCall>);
+
+impl GeneratedNames {
+    pub(super) fn learn(&mut self, runs: [&[AnsweredCall]; 2], routine: &Routine) {
+        let distinct = runs.map(|run| {
+            run.iter()
+                .map(|it| &it.call.normalized)
+                .collect::<BTreeSet<_>>()
+        });
+        let only_in = |run: usize| -> BTreeSet<NormalizedCall> {
+            let calls = distinct[run].difference(&distinct[1 - run]);
+            calls.map(|it| it.generalized()).collect()
+        };
+        self.0.extend(&only_in(0) & &only_in(1));
+        // An idle call must not trigger a fault that is meant for work.
+        let calls = runs.into_iter().flatten().map(|it| &it.call);
+        for idle in calls.filter(|it| routine.is_idle_call(it)) {
+            self.0.retain(|it| !it.covers(&idle.normalized));
+        }
+    }
+
+    /// Returns the form of `call` that is the same in every run.
+    fn resolve<'a>(&'a self, call: &'a NormalizedCall) -> &'a NormalizedCall {
+        self.0.iter().find(|it| it.covers(call)).unwrap_or(call)
+    }
+}
+
 impl Trace {
     /// Returns the points of one run. `since` is the start of the phase.
     pub(super) fn new(
         calls: &[AnsweredCall],
         routine: &Routine,
+        generated: &GeneratedNames,
         (phase, since): (Phase, Option<Instant>),
         messages: u32,
     ) -> Self {
@@ -79,7 +110,8 @@ impl Trace {
             let idle_values = routine.idle_values(&process.role, call, reply);
             let digests = &answered.call.values;
             let is_usual = idle_values.map(|idle| digests.iter().any(|it| idle.contains(it)));
-            let nth = counts.entry((&process.role, call, reply)).or_insert(0);
+            let stable = generated.resolve(call);
+            let nth = counts.entry((&process.role, stable, reply)).or_insert(0);
             *nth += u32::from(is_usual != Some(true));
             let similar = counts_by_digest.entry((&process.role, call, reply, digests[1]));
             let similar = similar.or_insert(0);
@@ -107,7 +139,7 @@ impl Trace {
             }
             let point = CrashPoint {
                 process: process.role.clone(),
-                call: (**call).clone(),
+                call: stable.clone(),
                 reply,
                 nth: *nth,
                 phase,
@@ -234,13 +266,12 @@ mod tests {
     use std::time::Duration;
 
     use rehearsal_core::ids::CallId;
-    use rehearsal_core::normalized::NormalizedCall;
     use rehearsal_engine::rehearsal::SurveyedCall;
 
     use super::*;
 
-    /// Builds the trace of consecutive calls. A call whose name is in upper case is durable.
-    fn trace(names: &[&str]) -> Trace {
+    /// Builds consecutive calls. A call whose name is in upper case is durable.
+    fn calls(names: &[&str]) -> Vec<AnsweredCall> {
         let start = Instant::now();
         let calls = (0..).zip(names).map(|(index, name)| AnsweredCall {
             call: SurveyedCall {
@@ -265,8 +296,31 @@ mod tests {
             received: 0,
             settled: 0,
         });
-        let calls: Vec<_> = calls.collect();
-        Trace::new(&calls, &Routine::default(), (Phase::Work, None), 1)
+        calls.collect()
+    }
+
+    fn trace(names: &[&str]) -> Trace {
+        let (routine, generated) = Default::default();
+        Trace::new(&calls(names), &routine, &generated, (Phase::Work, None), 1)
+    }
+
+    #[test]
+    fn generalizes_only_the_names_that_vary() {
+        let one = calls(&[
+            "ledger_2025",
+            "ledger_2026",
+            "events_353",
+            "tmp_9f3a_ab",
+            "log_1",
+        ]);
+        let other = calls(&["ledger_2025", "ledger_2026", "events_408", "tmp_deadbeef_7"]);
+        let mut generated = GeneratedNames::default();
+        generated.learn([&one, &other], &Routine::default());
+        let resolved = one.iter().map(|it| generated.resolve(&it.call.normalized));
+        assert_eq!(
+            resolved.map(ToString::to_string).collect::<Vec<_>>(),
+            ["ledger_2025", "ledger_2026", "events_$", "tmp_$", "log_1"]
+        );
     }
 
     fn tested(trace: &Trace, merge: Merge) -> String {

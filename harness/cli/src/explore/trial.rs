@@ -180,7 +180,8 @@ impl<'a> Trial<'a> {
                 let followed_up = observed.follow_up.as_ref().map(|(at, _)| *at);
                 let is_tested = |it: &AnsweredCall| followed_up.is_none_or(|at| it.answered < at);
                 let calls = &ended.calls[..ended.calls.partition_point(is_tested)];
-                result.trace = Trace::new(calls, &routine, phase, self.messages);
+                let generated = &self.baseline.generated_names;
+                result.trace = Trace::new(calls, &routine, generated, phase, self.messages);
                 self.assess(&observed, &mut result);
                 result.notes.extend(self.late_kill(&observed, calls));
             }
@@ -480,7 +481,9 @@ impl<'a> Trial<'a> {
         let mut own = calls
             .iter()
             .filter(|it| it.call.incarnation == hit.incarnation);
-        let target = own.clone().rfind(|it| *it.call.normalized == point.call);
+        let target = own
+            .clone()
+            .rfind(|it| point.call.covers(&it.call.normalized));
         let target = target.filter(|it| !it.is_awaited)?;
         let routine = self.context.routine.borrow();
         let later =

@@ -40,7 +40,7 @@ fn without_ids(key: &str, host: &str) -> String {
 }
 
 /// Returns whether `part` is an address, binary data, or a random token that has no digits.
-fn is_data(part: &str) -> bool {
+pub(super) fn is_data(part: &str) -> bool {
     let is_binary = |c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER;
     let is_hex = part.len() >= 8 && part.chars().all(|c| c.is_ascii_hexdigit());
     let upper = part.chars().filter(char::is_ascii_uppercase).count();

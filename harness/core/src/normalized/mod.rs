@@ -63,6 +63,26 @@ pub enum Signature {
 }
 
 impl NormalizedCall {
+    /// Returns the call without the IDs in its SQL identifiers, such as `insert into events_$`.
+    ///
+    /// Normalizing keeps those IDs, because one call does not show whether a name like
+    /// `ledger_2025` is generated or fixed.
+    #[must_use]
+    pub fn generalized(&self) -> Self {
+        let mut call = self.clone();
+        if let Signature::Statements(sql) | Signature::Commit(sql) = &mut call.signature {
+            *sql = statement::without_name_ids(sql);
+        }
+        call
+    }
+
+    /// Returns whether this is `call` or its [generalized](Self::generalized) form.
+    pub fn covers(&self, call: &Self) -> bool {
+        let is_general = matches!(&self.signature,
+            Signature::Statements(sql) | Signature::Commit(sql) if sql.contains('$'));
+        self == call || is_general && *self == call.generalized()
+    }
+
     /// Returns the names by which a user can refer to this call, shortest first. The last name is
     /// the call's full text.
     pub fn names(&self) -> Vec<String> {

@@ -1,11 +1,26 @@
 //! Normalizes one SQL statement: replaces its values with `?`, sorts its columns, and keeps only
 //! the first row of a `values` list.
 
+use super::commands::is_data;
+use super::path::is_id;
 use super::tokenize::{VALUE, join_tokens, tokens};
 
 /// Normalizes a statement. Normalizing the result again does not change it.
 pub fn normalize(statement: &str) -> String {
     join_tokens(&canonical(tokens(statement)))
+}
+
+/// Cuts off each identifier at its first part that could be an ID. For example, `events_702002`
+/// becomes `events_$`.
+pub(super) fn without_name_ids(normalized: &str) -> String {
+    let mask = |name: String| {
+        let parts: Vec<&str> = name.split('_').collect();
+        match parts.iter().position(|it| is_id(it) || is_data(it)) {
+            Some(at) if name.contains(char::is_alphanumeric) => parts[..at].join("_") + "_$",
+            _ => name,
+        }
+    };
+    join_tokens(&tokens(normalized).into_iter().map(mask).collect::<Vec<_>>())
 }
 
 /// Returns whether a normalized statement commits a transaction.

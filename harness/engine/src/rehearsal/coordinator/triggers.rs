@@ -400,7 +400,7 @@ impl HitPoint<'_> {
                 },
             ) => is_role(role) && is_instance(instance) && expected.matches(normalized),
             (Self::Exact(normalized, _), Point::Exact { role, call, .. }) => {
-                is_role(role) && normalized == call
+                is_role(role) && call.covers(normalized)
             }
             (Self::Submission, Point::Submission) => true,
             _ => false,
