@@ -90,13 +90,14 @@ async fn restarts_keep_durable_data_and_leases_expire() {
 
     check_restarts(&mut rehearsal, url, address).await;
     check_expiry(&rehearsal, url, address).await;
+    check_restart_before_scan(&mut rehearsal, url).await;
 
     rehearsal.history().read(|entries| {
         let events = || entries.iter().map(|entry| &entry.event);
         let error = events().find(|event| matches!(event, Event::HarnessError { .. }));
         assert!(error.is_none(), "{error:?}");
         let confirmed = events().filter(|event| matches!(event, Event::Confirmed { .. }));
-        assert_eq!(confirmed.count(), 3);
+        assert_eq!(confirmed.count(), 5);
     });
     rehearsal.end().await;
     environment.close().await;
@@ -141,4 +142,38 @@ async fn check_expiry(rehearsal: &Rehearsal, url: &str, address: &str) {
     assert_eq!(rehearsal.visible_count("jobs").await.unwrap(), 1);
     let claimed = redis(address, "XAUTOCLAIM events g two 60000 0").await;
     assert!(claimed.contains("body"), "{claimed}");
+}
+
+/// Crashes the database between the end of a transaction and the harness's next read of the queue
+/// table. A table lock keeps the harness from reading earlier.
+async fn check_restart_before_scan(rehearsal: &mut Rehearsal, url: &str) {
+    let cases = [
+        (
+            "delete from jobs where false; commit; begin; lock jobs",
+            1,
+            "released",
+        ),
+        ("delete from jobs; commit; begin; lock jobs", 0, "deleted"),
+    ];
+    for (end, remaining, outcome) in cases {
+        let start = rehearsal.history().read(<[_]>::len);
+        let mut connection = PgConnection::connect(url).await.unwrap();
+        let claim = "begin; select id from jobs for update";
+        connection.execute(claim).await.unwrap();
+        connection.execute(end).await.unwrap();
+        rehearsal
+            .restart_dependency(&"database".into())
+            .await
+            .unwrap();
+        assert_eq!(rehearsal.visible_count("jobs").await.unwrap(), remaining);
+        rehearsal.history().read(|entries| {
+            let events = entries[start..].iter().filter_map(|it| match it.event {
+                Event::Delivered { .. } => Some("delivered"),
+                Event::VisibilityChanged { .. } => Some("released"),
+                Event::Deleted { .. } => Some("deleted"),
+                _ => None,
+            });
+            assert_eq!(events.collect::<Vec<_>>(), ["delivered", outcome]);
+        });
+    }
 }

@@ -1072,7 +1072,10 @@ impl PgConnection {
                 () = drain_client(&mut client) => client = None,
             }
         }
-        for (call, effects) in watcher.on_close(context.id, last.as_ref()).await {
+        for (call, effects) in watcher
+            .on_close(context.id, last.as_ref(), interceptor)
+            .await
+        {
             interceptor.on_queue_effects(&call, &effects);
         }
         reason(&end)
@@ -1131,17 +1134,15 @@ pub(super) async fn table_effects(
         return Vec::new();
     }
     let mut call_effects = Vec::new();
-    for (other_call, effects) in watcher.on_reply(call, round_trip.take_summary()).await {
+    let (summary, interceptor) = (round_trip.take_summary(), &context.proxy.interceptor);
+    for (other_call, effects) in watcher.on_reply(call, summary, interceptor).await {
         if other_call.id == call.id {
             call_effects.extend(effects);
         } else {
-            context
-                .proxy
-                .interceptor
-                .on_queue_effects(&other_call, &effects);
+            interceptor.on_queue_effects(&other_call, &effects);
         }
     }
-    watcher.report_unrelated_rows(context.proxy.interceptor.as_ref());
+    watcher.report_unrelated_rows(interceptor.as_ref());
     call_effects
 }
 

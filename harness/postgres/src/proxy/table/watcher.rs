@@ -6,6 +6,7 @@
 //! statements and results of a call's transaction.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -60,8 +61,8 @@ struct WatcherState {
     /// The tracked rows and the latest scan of each queue.
     queues: HashMap<String, (TrackedRows, Mirror)>,
     open: HashMap<ConnectionId, Evidence>,
-    /// The calls whose changes are still unknown, because the scan after the call failed.
-    unscanned: Vec<(Arc<Call>, Evidence)>,
+    /// The transactions that have ended since the last successful scan.
+    unscanned: Vec<EndedTransaction>,
     /// The changes that have not been attributed to a call yet, keyed by queue name and row ID.
     unattributed: BTreeMap<(String, String), UnattributedChange>,
     short_lived: ShortLivedRows,
@@ -70,6 +71,23 @@ struct WatcherState {
 impl WatcherState {
     fn queue_mut(&mut self, queue: &str) -> &mut (TrackedRows, Mirror) {
         self.queues.entry(queue.to_owned()).or_default()
+    }
+}
+
+/// A transaction whose changes the next successful scan will show. A scan fails while the server is
+/// down or a table is locked.
+struct EndedTransaction {
+    last_call: Arc<Call>,
+    evidence: Evidence,
+    /// Receives the changes if they are found by a scan that follows no call.
+    interceptor: Arc<dyn Interceptor>,
+}
+
+impl fmt::Debug for EndedTransaction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("EndedTransaction")
+            .field("last_call", &self.last_call)
+            .finish_non_exhaustive()
     }
 }
 
@@ -161,7 +179,12 @@ impl TableWatcher {
 
     /// Scans the tables after the server has replied to `call`, and returns the queue effects of
     /// `call`. The result may also include newly attributed effects of earlier calls.
-    pub(crate) async fn on_reply(&self, call: &Arc<Call>, summary: ReplySummary) -> CallEffects {
+    pub(crate) async fn on_reply(
+        &self,
+        call: &Arc<Call>,
+        summary: ReplySummary,
+        interceptor: &Arc<dyn Interceptor>,
+    ) -> CallEffects {
         let Some(request) = pg_request(call).filter(|_| self.has_queues()) else {
             return Vec::new();
         };
@@ -174,10 +197,19 @@ impl TableWatcher {
         let mut evidence = self.take_evidence(&mut state, call.connection);
         evidence.add(&request.statements, &summary.returned);
         if scanned.is_err() {
-            state.unscanned.push((Arc::clone(call), evidence));
+            if summary.ended {
+                state.unscanned.push(EndedTransaction {
+                    last_call: Arc::clone(call),
+                    evidence,
+                    interceptor: Arc::clone(interceptor),
+                });
+            } else {
+                state.open.insert(call.connection, evidence);
+            }
             return Vec::new();
         }
-        let mut changes = self.attribute_changes(&mut state, call, &evidence, summary.ended);
+        let ended = summary.ended.then_some((call, &evidence));
+        let mut changes = self.attribute_changes(&mut state, ended);
         self.refresh_finished(&mut changes).await;
         if summary.open {
             let locked = self.deliver_locked_rows(&mut state, call, &evidence);
@@ -195,6 +227,7 @@ impl TableWatcher {
         &self,
         connection: ConnectionId,
         last: Option<&Arc<Call>>,
+        interceptor: &Arc<dyn Interceptor>,
     ) -> CallEffects {
         if !self.has_queues() {
             return Vec::new();
@@ -207,15 +240,22 @@ impl TableWatcher {
             if let Some(request) = pg_request(call) {
                 evidence.add(&request.statements, &ReturnedValues::default());
             }
-            match self.scan(&mut state).await {
-                Ok(()) => {
-                    changes = self.attribute_changes(&mut state, call, &evidence, true);
-                    self.refresh_finished(&mut changes).await;
-                }
-                Err(_) => state.unscanned.push((Arc::clone(call), evidence)),
+            state.unscanned.push(EndedTransaction {
+                last_call: Arc::clone(call),
+                evidence,
+                interceptor: Arc::clone(interceptor),
+            });
+            if self.scan(&mut state).await.is_ok() {
+                changes = self.attribute_changes(&mut state, None);
+                self.refresh_finished(&mut changes).await;
             }
         }
         state.open.remove(&connection);
+        // Only a scan can tell whether an ended transaction released its rows or finished them.
+        let mut unscanned = state.unscanned.iter();
+        if unscanned.any(|it| it.last_call.connection == connection) {
+            return changes;
+        }
         for (rows, mirror) in state.queues.values_mut() {
             for id in mirror.dirty() {
                 if let Some(tracked) = rows.tracked.get_mut(id)
@@ -270,19 +310,16 @@ impl TableWatcher {
     }
 
     /// Compares the latest scan with the last reported state of each row, and attributes each
-    /// change to a call. `ended` says whether `call` ended its transaction. If it did not, its
-    /// changes are not visible yet.
+    /// change to a call. The candidates are the unscanned transactions and `ended`, a call that has
+    /// just ended its transaction.
     fn attribute_changes(
         &self,
         state: &mut WatcherState,
-        call: &Arc<Call>,
-        evidence: &Evidence,
-        ended: bool,
+        ended: Option<Candidate<'_>>,
     ) -> CallEffects {
         let unscanned = std::mem::take(&mut state.unscanned);
-        let unscanned = unscanned.iter().map(|(call, evidence)| (call, evidence));
-        let candidates: Vec<Candidate<'_>> =
-            unscanned.chain(ended.then_some((call, evidence))).collect();
+        let unscanned = unscanned.iter().map(|it| (&it.last_call, &it.evidence));
+        let candidates: Vec<Candidate<'_>> = unscanned.chain(ended).collect();
         let in_flight = Arc::new(self.in_flight().clone());
         let mut changes: CallEffects = Vec::new();
         for (name, queue) in &self.queues {
@@ -481,8 +518,7 @@ impl TableWatcher {
     /// Returns the numbers of visible, in-flight and delayed rows in a queue.
     ///
     /// # Errors
-    /// Fails if the table cannot be read. Also fails if a row has changed but the harness cannot
-    /// tell which call changed it, because an earlier scan failed.
+    /// Fails if the table cannot be read.
     pub(crate) async fn counts(&self, queue: &str) -> Result<(i64, i64, i64), sqlx::Error> {
         retry_while_locked(|| self.try_counts(queue)).await
     }
@@ -497,33 +533,20 @@ impl TableWatcher {
             .await
     }
 
-    /// Scans the tables again if an earlier scan failed. Returns an error if a row changed in the
-    /// meantime, because that change can no longer be attributed to a call.
+    /// Scans the tables again if an earlier scan failed, and reports the changes that it missed.
     async fn rescan(&self) -> Result<(), sqlx::Error> {
         let mut state = self.state.lock().await;
-        if state.unscanned.is_empty() {
+        let Some(transaction) = state.unscanned.first() else {
             return Ok(());
-        }
+        };
+        let interceptor = Arc::clone(&transaction.interceptor);
         self.scan(&mut state).await?;
-        let unscanned = &state.unscanned;
-        let unknown = self.queues.iter().find(|(name, queue)| {
-            state.queues.get(*name).is_some_and(|(rows, mirror)| {
-                mirror.dirty().any(|id| {
-                    let (tracked, row) = (rows.tracked.get(id), mirror.get(id));
-                    unscanned.iter().any(|(call, evidence)| {
-                        change::is_changed(queue, tracked, row, &actor(call, evidence))
-                    })
-                })
-            })
-        });
-        if let Some((name, _)) = unknown {
-            return Err(sqlx::Error::Protocol(format!(
-                "cannot determine which call changed queue `{name}`: reading its table failed \
-                 {} times",
-                unscanned.len()
-            )));
+        let mut changes = self.attribute_changes(&mut state, None);
+        self.refresh_finished(&mut changes).await;
+        for (call, effects) in changes {
+            interceptor.on_queue_effects(&call, &effects);
         }
-        state.unscanned.clear();
+        self.report_unrelated_rows(interceptor.as_ref());
         Ok(())
     }
 
