@@ -39,11 +39,25 @@ const GENERATORS_SQL: &str = "select \
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Counters {
-    /// For each sequence that may be a counter: its last value, its value before its first use, and
-    /// its step.
-    values: HashMap<String, (i64, i64, i64)>,
-    /// The last ID that was generated for each table and column, and the sequence's direction.
-    generators: HashMap<(String, String), (i64, i64)>,
+    /// The sequences that may be counters, by name.
+    values: HashMap<String, Counter>,
+    /// The sequences that belong to a column, by table and column.
+    generators: HashMap<(String, String), Generator>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Counter {
+    last: i64,
+    /// The value of `last` before the sequence is first used.
+    unused: i64,
+    step: i64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Generator {
+    last: i64,
+    /// 1 for an ascending sequence, and -1 for a descending one.
+    sign: i64,
 }
 
 impl Counters {
@@ -56,10 +70,10 @@ impl Counters {
         let (rows, generators) = (rows.into_iter(), generators.into_iter());
         Ok(Self {
             values: rows
-                .map(|(name, last, unused, step)| (name, (last, unused, step)))
+                .map(|(name, last, unused, step)| (name, Counter { last, unused, step }))
                 .collect(),
             generators: generators
-                .map(|(table, column, last, sign)| ((table, column), (last, sign)))
+                .map(|(table, column, last, sign)| ((table, column), Generator { last, sign }))
                 .collect(),
         })
     }
@@ -68,7 +82,8 @@ impl Counters {
     /// back since `start`. The harness moves sequences forward, so a `setval` that follows an
     /// import usually sets them back.
     pub(super) fn unusual_positions(&self, start: &Self, tables: &[Store]) -> Vec<Object> {
-        let positions = self.generators.iter().filter_map(|(key, &(last, sign))| {
+        let positions = self.generators.iter().filter_map(|(key, generator)| {
+            let Generator { last, sign } = *generator;
             let (table, column) = key;
             let rows = &tables.iter().find(|it| it.name == *table)?.records;
             let mut ids = rows
@@ -76,7 +91,7 @@ impl Counters {
                 .filter_map(|row| row.fields.get(column)?.as_i64());
             let position = if ids.any(|id| id.saturating_mul(sign) > last) {
                 "behind the IDs in its column"
-            } else if start.generators.get(key)?.0 > last {
+            } else if start.generators.get(key)?.last > last {
                 "changed by setval or restart"
             } else {
                 return None;
@@ -90,25 +105,22 @@ impl Counters {
     /// Returns a store for each counter that has changed since `start`. `rows` are the rows that
     /// were written in that time, as text.
     pub(super) fn stores(&self, start: &Self, rows: &[&str]) -> Vec<Store> {
-        let counters = self
-            .values
-            .iter()
-            .filter_map(|(name, &(last, unused, step))| {
-                let first = start.values.get(name).map_or(unused, |(last, ..)| *last);
-                let words = rows
-                    .iter()
-                    .flat_map(|it| it.split(|c: char| !c.is_ascii_digit()));
-                let numbers = words.filter_map(|word| word.parse::<i64>().ok());
-                let mut numbers = numbers.flat_map(|number| [number, -number]);
-                // A client may take the numbers on either side of a value as a block of IDs.
-                let end = last.saturating_add(step);
-                if last == first || numbers.any(|number| first < number && number < end) {
-                    return None;
-                }
-                let record =
-                    Record::new([("values_used", (last.saturating_sub(first) / step).into())]);
-                Some(Store::new(StoreKind::Table, name.clone(), vec![record]))
-            });
+        let counters = self.values.iter().filter_map(|(name, counter)| {
+            let Counter { last, unused, step } = *counter;
+            let first = start.values.get(name).map_or(unused, |it| it.last);
+            let words = rows
+                .iter()
+                .flat_map(|it| it.split(|c: char| !c.is_ascii_digit()));
+            let numbers = words.filter_map(|word| word.parse::<i64>().ok());
+            let mut numbers = numbers.flat_map(|number| [number, -number]);
+            // A client may take the numbers on either side of a value as a block of IDs.
+            let end = last.saturating_add(step);
+            if last == first || numbers.any(|number| first < number && number < end) {
+                return None;
+            }
+            let record = Record::new([("values_used", (last.saturating_sub(first) / step).into())]);
+            Some(Store::new(StoreKind::Table, name.clone(), vec![record]))
+        });
         let mut counters: Vec<Store> = counters.collect();
         counters.sort_by(|one, other| one.name.cmp(&other.name));
         counters
