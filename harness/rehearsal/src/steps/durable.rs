@@ -15,8 +15,9 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         StepDefinition::given("database sequences start at a high offset")
             .doc(
-                "Starts all database sequences at 700,000, so that a small number in a row is not \
-             mistaken for an ID.",
+                "Advances database sequences by about 700,000, so that a small number in a row is \
+                 not mistaken for an ID. A sequence with a small range advances less, and one with \
+                 fewer than 100 values left does not change.",
             )
             .example("Given database sequences start at a high offset")
             .run(async |world: &mut ScenarioWorld| {
