@@ -6,7 +6,7 @@ use rehearsal_core::state::StoreKind;
 use serde::{Deserialize, Serialize};
 
 use super::filter::skeleton_address;
-use super::item::Item;
+use super::item::{Item, State};
 
 /// Longer values are shortened in a difference.
 const MAX_CHARS: usize = 300;
@@ -103,6 +103,19 @@ impl Difference {
             ignore,
             ..Self::new(DifferenceKind::Changed, item, &record)
         }
+    }
+
+    /// Suggests a wildcard if only some of `runs` have the store. Its name is then generated, so
+    /// the next run would not have it.
+    pub(super) fn with_stable_ignore(mut self, runs: &[&State]) -> Self {
+        let has_store = |run: &&State| run.stores.iter().any(|it| it.name == self.store);
+        if !runs.iter().all(has_store)
+            && let Some(digit @ 1..) = self.store.find(|c: char| c.is_ascii_digit())
+        {
+            let id = self.store[..digit].rfind('_').map_or(digit, |at| at + 1);
+            self.ignore = vec![format!("{}*", &self.store[..id])];
+        }
+        self
     }
 
     /// Returns whether the difference shows too little or too much work.

@@ -114,7 +114,12 @@ impl Expected {
                 items.extend(subtract(&lost, &consumed).into_iter().map(Item::tombstone));
                 (items, &run.period)
             });
-        let mut templates = derive(&items.collect::<Vec<_>>())?;
+        let mut templates = derive(&items.collect::<Vec<_>>()).map_err(|differences| {
+            let differences = differences.into_iter();
+            differences
+                .map(|it| it.with_stable_ignore(runs))
+                .collect::<Vec<_>>()
+        })?;
         if let Some(later) = later {
             unlink_shared_values(&mut templates, runs[0], later);
         }

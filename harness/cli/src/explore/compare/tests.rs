@@ -359,3 +359,19 @@ fn links_a_value_that_follows_an_escape() {
         ));
     }
 }
+
+#[test]
+fn suggests_a_wildcard_only_for_a_generated_table_name() {
+    let tables = [
+        json!({"events_ab12": [{"id": 1}], "log_v2": []}),
+        json!({"events_9f3c": [{"id": 1}], "log_v2": [{"id": 1}]}),
+    ];
+    let runs = tables.each_ref().map(state);
+    let filter = Arc::new(Filter::new(&[], &[state(&json!({}))], &[], &runs[0]));
+    let differences = Expected::new(&filter, &runs.each_ref(), None).unwrap_err();
+    let mut ignore: Vec<String> = differences.into_iter().flat_map(|it| it.ignore).collect();
+    ignore.sort();
+    ignore.dedup();
+    assert_eq!(ignore, ["events_*", "log_v2"]);
+    expect_with(&["events_*", "log_v2"], &[json!({})], &tables);
+}
