@@ -1072,10 +1072,8 @@ impl PgConnection {
                 () = drain_client(&mut client) => client = None,
             }
         }
-        for (call, effects) in watcher
-            .on_close(context.id, last.as_ref(), interceptor)
-            .await
-        {
+        let changes = watcher.on_close(context.id, last.as_ref(), interceptor);
+        for (call, effects) in changes.await {
             interceptor.on_queue_effects(&call, &effects);
         }
         reason(&end)

@@ -19,6 +19,7 @@ use rehearsal_proxy::intercept::{Call, Interceptor};
 use sqlx::error::DatabaseError;
 use sqlx::postgres::PgRow;
 use sqlx::{PgExecutor, PgPool, Row as _};
+use tokio::time::Instant;
 
 use super::change::{self, Actor};
 use super::evidence::{Evidence, ReturnedValues, may_write};
@@ -35,6 +36,9 @@ const SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 /// process that holds the lock could not release it in the meantime.
 pub(crate) const LIMIT_LOCK_WAITS: &str = "SET lock_timeout = '100ms'";
 
+/// How long the system may keep a queue table locked before the harness gives up.
+const MAX_LOCK_WAIT: Duration = Duration::from_secs(30);
+
 /// Queue effects, grouped by the call that caused them.
 pub(crate) type CallEffects = Vec<(Arc<Call>, Vec<QueueEffect>)>;
 
@@ -48,6 +52,8 @@ pub(crate) struct TableWatcher {
     /// The calls that may be changing the tables. A call is added when it is forwarded, and removed
     /// after the scan that follows its reply.
     in_flight: Mutex<HashSet<CallId>>,
+    /// The open transaction of each connection.
+    open: Mutex<HashMap<ConnectionId, Evidence>>,
     /// The PID of the server process for each connection.
     backend_pids: Mutex<HashMap<ConnectionId, i32>>,
     /// The IDs of rows that match no queue's `where` condition. `report_unrelated_rows` empties
@@ -60,7 +66,6 @@ pub(crate) struct TableWatcher {
 struct WatcherState {
     /// The tracked rows and the latest scan of each queue.
     queues: HashMap<String, (TrackedRows, Mirror)>,
-    open: HashMap<ConnectionId, Evidence>,
     /// The transactions that have ended since the last successful scan.
     unscanned: Vec<EndedTransaction>,
     /// The changes that have not been attributed to a call yet, keyed by queue name and row ID.
@@ -138,6 +143,10 @@ impl TableWatcher {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn open(&self) -> MutexGuard<'_, HashMap<ConnectionId, Evidence>> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn backend_pids(&self) -> MutexGuard<'_, HashMap<ConnectionId, i32>> {
         self.backend_pids
             .lock()
@@ -191,11 +200,18 @@ impl TableWatcher {
         if !may_affect_tables(request) {
             return Vec::new();
         }
+        let mut evidence = self.take_evidence(call.connection);
+        evidence.add(&request.statements, &summary.returned);
+        // An open transaction affects a queue only by returning a row. Until then, its replies must
+        // not wait for a scan, which may itself be waiting for the transaction's table lock.
+        if !summary.ended && !evidence.has_returned_values() {
+            self.forget(call.id);
+            self.open().insert(call.connection, evidence);
+            return Vec::new();
+        }
         let mut state = self.state.lock().await;
         let scanned = self.scan(&mut state).await;
         self.forget(call.id);
-        let mut evidence = self.take_evidence(&mut state, call.connection);
-        evidence.add(&request.statements, &summary.returned);
         if scanned.is_err() {
             if summary.ended {
                 state.unscanned.push(EndedTransaction {
@@ -204,7 +220,7 @@ impl TableWatcher {
                     interceptor: Arc::clone(interceptor),
                 });
             } else {
-                state.open.insert(call.connection, evidence);
+                self.open().insert(call.connection, evidence);
             }
             return Vec::new();
         }
@@ -214,7 +230,7 @@ impl TableWatcher {
         if summary.open {
             let locked = self.deliver_locked_rows(&mut state, call, &evidence);
             changes.push((Arc::clone(call), locked));
-            state.open.insert(call.connection, evidence);
+            self.open().insert(call.connection, evidence);
         }
         changes.retain(|(_, effects)| !effects.is_empty());
         changes
@@ -236,7 +252,7 @@ impl TableWatcher {
         let mut changes = Vec::new();
         let mut state = self.state.lock().await;
         if let Some(call) = last.filter(|call| self.in_flight().remove(&call.id)) {
-            let mut evidence = self.take_evidence(&mut state, connection);
+            let mut evidence = self.take_evidence(connection);
             if let Some(request) = pg_request(call) {
                 evidence.add(&request.statements, &ReturnedValues::default());
             }
@@ -250,7 +266,7 @@ impl TableWatcher {
                 self.refresh_finished(&mut changes).await;
             }
         }
-        state.open.remove(&connection);
+        self.open().remove(&connection);
         // Only a scan can tell whether an ended transaction released its rows or finished them.
         let mut unscanned = state.unscanned.iter();
         if unscanned.any(|it| it.last_call.connection == connection) {
@@ -271,8 +287,8 @@ impl TableWatcher {
     }
 
     /// Removes and returns the evidence of a connection's open transaction.
-    fn take_evidence(&self, state: &mut WatcherState, connection: ConnectionId) -> Evidence {
-        let open = state.open.remove(&connection);
+    fn take_evidence(&self, connection: ConnectionId) -> Evidence {
+        let open = self.open().remove(&connection);
         open.unwrap_or_else(|| Evidence::new(self.queues.values()))
     }
 
@@ -632,18 +648,23 @@ fn is_lock_timeout(error: &sqlx::Error) -> bool {
     code.is_some_and(|code| code == "55P03")
 }
 
-/// Repeats `attempt` until it no longer fails on a lock. Replies can be delivered between attempts,
-/// so the process that holds the lock can finish its transaction.
+/// Repeats `attempt` while it fails on a lock, for at most [`MAX_LOCK_WAIT`]. Replies can be
+/// delivered between attempts, so the process that holds the lock can finish its transaction.
 async fn retry_while_locked<T, F>(attempt: impl Fn() -> F) -> Result<T, sqlx::Error>
 where
     F: Future<Output = Result<T, sqlx::Error>>,
 {
-    loop {
+    let deadline = Instant::now() + MAX_LOCK_WAIT;
+    while Instant::now() < deadline {
         match attempt().await {
             Err(error) if is_lock_timeout(&error) => {}
             result => return result,
         }
     }
+    Err(sqlx::Error::InvalidArgument(format!(
+        "a table stayed locked for {MAX_LOCK_WAIT:?}; check the timeline for an open transaction \
+         that locks a whole table"
+    )))
 }
 
 /// Returns the index of the call that most likely changed a row.
