@@ -26,10 +26,11 @@ const SEQUENCES_SQL: &str = "select \
         classid = 'pg_class'::regclass and objid = s.oid and deptype in ('a', 'i') \
         or classid = 'pg_attrdef'::regclass and refobjid = s.oid)";
 
-/// Selects the table, column, last value and direction (1 or -1) of each sequence of a column.
+/// Selects the table, the column and the [`Generator`] of each sequence of a column.
 const GENERATORS_SQL: &str = "select \
     case nspname when 'public' then '' else nspname || '.' end || relname, attname::text, \
-    coalesce(last_value * sign, start_value * sign - 1), sign from pg_sequences \
+    coalesce(last_value * sign, start_value * sign - 1), sign, \
+    case relpersistence when 'u' then pg_postmaster_start_time()::text end from pg_sequences \
     cross join lateral (select sign(increment_by)::int8) s(sign) join pg_depend \
     on classid = 'pg_class'::regclass and refclassid = classid and deptype in ('a', 'i') \
     and objid = to_regclass(format('%I.%I', schemaname, sequencename)) \
@@ -53,11 +54,20 @@ struct Counter {
     step: i64,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct Generator {
     last: i64,
     /// 1 for an ascending sequence, and -1 for a descending one.
     sign: i64,
+    /// The server's start time if the table is unlogged. A crash resets such a table's sequence.
+    server_start: Option<String>,
+}
+
+impl Generator {
+    /// Returns whether the system has moved the sequence back since `start`.
+    fn is_set_back(&self, start: &Self) -> bool {
+        start.last > self.last && start.server_start == self.server_start
+    }
 }
 
 impl Counters {
@@ -65,7 +75,7 @@ impl Counters {
         let rows: Vec<(String, i64, i64, i64)> = sqlx::query_as(SEQUENCES_SQL)
             .fetch_all(&mut *connection)
             .await?;
-        let generators: Vec<(String, String, i64, i64)> =
+        let generators: Vec<(String, String, i64, i64, Option<String>)> =
             sqlx::query_as(GENERATORS_SQL).fetch_all(connection).await?;
         let (rows, generators) = (rows.into_iter(), generators.into_iter());
         Ok(Self {
@@ -73,7 +83,14 @@ impl Counters {
                 .map(|(name, last, unused, step)| (name, Counter { last, unused, step }))
                 .collect(),
             generators: generators
-                .map(|(table, column, last, sign)| ((table, column), Generator { last, sign }))
+                .map(|(table, column, last, sign, server_start)| {
+                    let generator = Generator {
+                        last,
+                        sign,
+                        server_start,
+                    };
+                    ((table, column), generator)
+                })
                 .collect(),
         })
     }
@@ -83,7 +100,7 @@ impl Counters {
     /// import usually sets them back.
     pub(super) fn unusual_positions(&self, start: &Self, tables: &[Store]) -> Vec<Object> {
         let positions = self.generators.iter().filter_map(|(key, generator)| {
-            let Generator { last, sign } = *generator;
+            let Generator { last, sign, .. } = *generator;
             let (table, column) = key;
             let rows = &tables.iter().find(|it| it.name == *table)?.records;
             let mut ids = rows
@@ -91,7 +108,7 @@ impl Counters {
                 .filter_map(|row| row.fields.get(column)?.as_i64());
             let position = if ids.any(|id| id.saturating_mul(sign) > last) {
                 "behind the IDs in its column"
-            } else if start.generators.get(key)?.last > last {
+            } else if generator.is_set_back(start.generators.get(key)?) {
                 "changed by setval or restart"
             } else {
                 return None;
