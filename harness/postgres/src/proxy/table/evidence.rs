@@ -115,11 +115,6 @@ impl Evidence {
         self.queues.iter().find(|it| it.matches(queue))
     }
 
-    /// Returns whether any reply in the transaction contained a value that could be a row ID.
-    pub(super) fn has_returned_values(&self) -> bool {
-        self.queues.iter().any(|it| !it.ids.is_empty())
-    }
-
     /// Returns whether any reply in the transaction contained the row ID `row`.
     pub(super) fn returned_row(&self, queue: &TableQueue, row: &str) -> bool {
         self.for_queue(queue).is_some_and(|it| it.ids.contains(row))

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -36,6 +37,10 @@ const SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 /// process that holds the lock could not release it in the meantime.
 pub(crate) const LIMIT_LOCK_WAITS: &str = "SET lock_timeout = '100ms'";
 
+/// Selects whether the server process `$1` keeps others from reading any of the tables in `$2`.
+const BLOCKS_READS_SQL: &str = "select exists (select from pg_locks where pid = $1 \
+    and mode = 'AccessExclusiveLock' and relation in (select to_regclass(unnest($2::text[]))))";
+
 /// How long the system may keep a queue table locked before the harness gives up.
 const MAX_LOCK_WAIT: Duration = Duration::from_secs(30);
 
@@ -59,6 +64,8 @@ pub(crate) struct TableWatcher {
     /// The IDs of rows that match no queue's `where` condition. `report_unrelated_rows` empties
     /// this list.
     unrelated_rows: Mutex<Vec<String>>,
+    /// Whether a scan has ever failed on a lock. Until then, no query asks who holds table locks.
+    has_been_locked_out: AtomicBool,
     state: tokio::sync::Mutex<WatcherState>,
 }
 
@@ -202,9 +209,9 @@ impl TableWatcher {
         }
         let mut evidence = self.take_evidence(call.connection);
         evidence.add(&request.statements, &summary.returned);
-        // An open transaction affects a queue only by returning a row. Until then, its replies must
-        // not wait for a scan, which may itself be waiting for the transaction's table lock.
-        if !summary.ended && !evidence.has_returned_values() {
+        // No scan can succeed until the transaction ends. Delaying its replies would keep the table
+        // locked for longer.
+        if !summary.ended && self.blocks_scans(call.connection).await {
             self.forget(call.id);
             self.open().insert(call.connection, evidence);
             return Vec::new();
@@ -212,7 +219,9 @@ impl TableWatcher {
         let mut state = self.state.lock().await;
         let scanned = self.scan(&mut state).await;
         self.forget(call.id);
-        if scanned.is_err() {
+        if let Err(error) = scanned {
+            self.has_been_locked_out
+                .fetch_or(is_lock_timeout(&error), Ordering::Relaxed);
             if summary.ended {
                 state.unscanned.push(EndedTransaction {
                     last_call: Arc::clone(call),
@@ -234,6 +243,21 @@ impl TableWatcher {
         }
         changes.retain(|(_, effects)| !effects.is_empty());
         changes
+    }
+
+    /// Returns whether `connection` is known to have locked a queue table against reads.
+    async fn blocks_scans(&self, connection: ConnectionId) -> bool {
+        if !self.has_been_locked_out.load(Ordering::Relaxed) {
+            return false;
+        }
+        let pid = self.backend_pids().get(&connection).copied();
+        let (Some(pool), Some(pid)) = (&self.pool, pid) else {
+            return false;
+        };
+        let tables: Vec<&str> = self.queues.values().map(|it| it.table.as_str()).collect();
+        let query = sqlx::query_scalar(BLOCKS_READS_SQL).bind(pid).bind(tables);
+        let blocks = tokio::time::timeout(SCAN_TIMEOUT, query.fetch_one(pool)).await;
+        matches!(blocks, Ok(Ok(true)))
     }
 
     /// Handles a closed connection and returns the resulting queue effects. `last` is the
@@ -662,8 +686,8 @@ where
         }
     }
     Err(sqlx::Error::InvalidArgument(format!(
-        "a table stayed locked for {MAX_LOCK_WAIT:?}; check the timeline for an open transaction \
-         that locks a whole table"
+        "a table stayed locked for {MAX_LOCK_WAIT:?}; look for a transaction that runs \
+         `LOCK TABLE` or changes the schema, and does not end"
     )))
 }
 

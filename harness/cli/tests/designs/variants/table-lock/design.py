@@ -8,6 +8,7 @@ def work():
     while True:
         with db.transaction():
             db.execute("lock table jobs")
+            db.execute("select count(*) from jobs")
             job = db.execute("select id from jobs order by id limit 1 for update").fetchone()
             if job:
                 db.execute(CREDIT)

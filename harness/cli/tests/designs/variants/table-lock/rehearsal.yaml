@@ -15,6 +15,6 @@ processes:
     command: [python3, ../../worker.py, work]
     environment: { VARIANT: table-lock, DATABASE_URL: "${database.url}" }
     consumes: database/orders
-    instances: 2
+    instances: 3
 messages:
   submit: { queue: database/orders, body: { id: "${message.key}" } }
