@@ -1,10 +1,8 @@
 //! Implements the `rehearse` command, including argument parsing and the `explore`, `mutate`,
 //! `record` and `init` subcommands.
 
-pub mod accepted;
 pub mod cli;
 pub mod explore;
 pub mod init;
 pub mod mutate;
 pub mod record;
-pub mod shards;

@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use rehearsal_cli::cli::{Console, DefaultApplication};
-use rehearsal_gherkin::Exit;
+use rehearsal_run::Exit;
 
 /// Uses mimalloc for speed, because the proxies and the checker allocate heavily. mimalloc also
 /// lets the embedded SQS server return memory to the OS after deleting a queue.

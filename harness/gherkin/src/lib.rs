@@ -18,7 +18,6 @@
 //!   capture values.
 
 mod error;
-mod exit;
 mod feature;
 mod library;
 pub mod report;
@@ -27,10 +26,9 @@ mod scenario;
 
 pub use error::error_chain;
 pub use error::{Row, StepError};
-pub use exit::Exit;
 pub use feature::problem::{Problem, ProblemKind, Problems};
 pub use feature::read;
-pub use feature::selection::{Order, PathFilter, Selection, SelectionError, Shard, TagExpression};
+pub use feature::selection::{Order, PathFilter, Selection, SelectionError, TagExpression};
 pub use library::arguments::Arguments;
 pub use library::definition::{Attachment, Step, StepCategory, StepDefinition, StepIssue};
 pub use library::error::{DefinitionError, DefinitionErrors};
@@ -41,7 +39,6 @@ pub use library::signature::{Action, Argument, Inputs, Reader, Signature};
 pub use library::similarity::stem as word_stem;
 pub use library::{CompiledLibrary, ScenarioIssue, StepLibrary};
 pub use runner::event::{Fact, RunEvent, RunResult, ScenarioId};
-pub use runner::interrupt::Interrupt;
 pub use runner::outcome::{
     CloseResult, Evidence, FinalTotal, ScenarioOutcome, StepRecord, Warning,
 };
@@ -49,7 +46,6 @@ pub(crate) use runner::outcome::{from_seconds, seconds};
 pub use runner::plan::Plan;
 pub use runner::project::{Limits, ProfileOptions, Project, Shared};
 pub use runner::run_id::new_run_id;
-pub use runner::scheduler::{Scheduler, Slot};
 pub use runner::world::{Cell, Context, Notes, RunInfo, ScenarioInfo, World};
 pub use runner::{Listener, RunOptions, claim_panic, install_panic_hook, rehearse, with_shared};
 pub use scenario::{DocString, Feature, FeatureText, Scenario, StepKind, StepText, Table};

@@ -13,8 +13,8 @@ use std::path::Path;
 use std::{env, fs, process};
 
 use clap::{Args as _, FromArgMatches as _};
-use rehearsal_gherkin::{Exit, Interrupt};
 use rehearsal_process as deployment;
+use rehearsal_run::{Exit, Interrupt};
 use rehearsal_sqs::provider::QUEUE_SERVER_VARIABLE;
 use tokio::signal::unix::{SignalKind, signal};
 

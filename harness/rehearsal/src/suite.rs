@@ -11,9 +11,10 @@ use rehearsal_engine::rehearsal::{
     AddressError, Environment, EnvironmentError, EnvironmentOptions,
 };
 use rehearsal_gherkin as gherkin;
-use rehearsal_gherkin::{Interrupt, Notes, Project, RunInfo, Shared, StepError, StepLibrary};
+use rehearsal_gherkin::{Notes, Project, RunInfo, Shared, StepError, StepLibrary};
 use rehearsal_manifest::Manifest;
 use rehearsal_process::{DriverKind, Variables, WatchdogCommand};
+use rehearsal_run::Interrupt;
 
 use crate::helper::WATCHDOG;
 use crate::steps::{self, ScenarioWorld};

@@ -12,8 +12,7 @@ use rehearsal_checker::history::{Entry, Event};
 use rehearsal_checker::model::Model;
 use rehearsal_core::redact::printable;
 use rehearsal_core::warning;
-use rehearsal_gherkin::Exit;
-use rehearsal_gherkin::report::explain_hints;
+use rehearsal_run::{Exit, explain_hints};
 
 use super::{CommandError, Console, ManifestArgument, VerboseArgument};
 

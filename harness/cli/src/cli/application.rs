@@ -8,12 +8,13 @@ use miette::Report;
 use rehearsal::internal::deprecation::{load_manifest, warn_once};
 use rehearsal::internal::suite::{Machine, Suite};
 use rehearsal_engine::rehearsal::{EnvironmentError, clean_cache};
-use rehearsal_gherkin::{Exit, Interrupt, StepError, new_run_id};
+use rehearsal_gherkin::{StepError, new_run_id};
 use rehearsal_manifest::{Manifest, Provide};
 use rehearsal_postgres::provider as postgres;
 use rehearsal_postgres::provider::Search;
 use rehearsal_process as deployment;
 use rehearsal_process::{RunError, RunGuard, RunOptions};
+use rehearsal_run::{Exit, Interrupt};
 
 use super::{Application, Console, QueryCheck};
 

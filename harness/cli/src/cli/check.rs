@@ -2,7 +2,8 @@
 
 use clap::Args;
 use rehearsal_gherkin::report::terminal::results::plural;
-use rehearsal_gherkin::{Exit, Plan, Project as _};
+use rehearsal_gherkin::{Plan, Project as _};
+use rehearsal_run::Exit;
 
 use super::selection::{Picked, SelectionArguments, report_empty_rerun_list};
 use super::{Application, CommandError, Console, ManifestArgument, QueryCheck};

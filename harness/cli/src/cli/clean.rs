@@ -1,7 +1,7 @@
 //! `rehearse clean`: removes the processes, files and other resources that earlier runs left
 //! behind.
 
-use rehearsal_gherkin::Exit;
+use rehearsal_run::Exit;
 
 use super::{Application, CommandError, Console};
 

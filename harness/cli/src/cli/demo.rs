@@ -5,9 +5,8 @@ use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 use clap::{Args, Command, FromArgMatches as _};
-use rehearsal_gherkin::Exit;
-use rehearsal_gherkin::report::command_line;
 use rehearsal_process::Package;
+use rehearsal_run::{Exit, command_line};
 
 use super::explore::{ExploreArguments, explore};
 use super::{Application, CommandError, Console, MANIFEST};

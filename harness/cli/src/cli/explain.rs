@@ -5,7 +5,7 @@
 use std::fmt::Write as _;
 
 use clap::Args;
-use rehearsal_gherkin::Exit;
+use rehearsal_run::Exit;
 
 use super::{CommandError, Console, help};
 

@@ -13,9 +13,11 @@ use rehearsal::internal::suite::Suite;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
 use rehearsal_core::text::plural;
-use rehearsal_gherkin::report::{ReportOptions, command_line};
-use rehearsal_gherkin::{Evidence, Exit, RunInfo};
+use rehearsal_gherkin::report::ReportOptions;
+use rehearsal_gherkin::{Evidence, RunInfo};
 use rehearsal_manifest::{Manifest, Provide};
+use rehearsal_run::shards::{Command, ShardFile, Shards};
+use rehearsal_run::{Exit, command_line};
 
 use self::scope::{ScopeArguments, build_request};
 use super::options::{AcceptArguments, AcceptedFiles, SystemArguments, report_regressions};
@@ -28,7 +30,6 @@ use crate::explore::{
     Exploration, ExploreError, Inspection, Progress, Request, Summary, TestCase, explore as run,
     ignore_hint, resume, save_report, to_results,
 };
-use crate::shards::{Command, ShardFile, Shards};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ExploreArguments {

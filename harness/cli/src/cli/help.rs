@@ -2,8 +2,8 @@
 
 use clap::{Args, Command, CommandFactory as _};
 use clap_complete::Shell;
-use rehearsal_gherkin::Exit;
 use rehearsal_manifest::{nearest, reference_page, schema as manifest_schema};
+use rehearsal_run::Exit;
 
 use super::{Arguments, CommandError, Console};
 

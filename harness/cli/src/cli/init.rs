@@ -5,8 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use rehearsal_gherkin::Exit;
 use rehearsal_manifest::Manifest;
+use rehearsal_run::Exit;
 
 use super::record::{RecordArguments, record};
 use super::{Application, CommandError, Console, MANIFEST};

@@ -4,12 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use rehearsal_gherkin::{Evidence, Exit, RunResult, ScenarioInfo};
+use rehearsal_gherkin::{Evidence, RunResult, ScenarioInfo};
+use rehearsal_run::Exit;
+use rehearsal_run::accepted::{Accepted, Entry, EntryKind};
 use serde::{Deserialize, Serialize};
 
 use super::options::{AcceptArguments, report_regressions};
 use super::{CommandError, Console, ManifestArgument};
-use crate::accepted::{Accepted, Entry, EntryKind};
 
 /// The category of an entry in the accepted-results file. `run` has only one category.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

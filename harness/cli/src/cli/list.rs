@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use rehearsal_gherkin::{Exit, Scenario};
+use rehearsal_gherkin::Scenario;
+use rehearsal_run::Exit;
 use serde::Serialize;
 
 use super::{CommandError, Console};

@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use clap::Args;
 use rehearsal_gherkin::report::{RecordedResults, ReportOptions};
-use rehearsal_gherkin::{Evidence, Exit, RunResult, ScenarioId, ScenarioOutcome};
+use rehearsal_gherkin::{Evidence, RunResult, ScenarioId, ScenarioOutcome};
+use rehearsal_run::Exit;
+use rehearsal_run::shards::{Command, SUMMARY, Shards, copy_files};
 
 use super::known_failures::KnownFailures;
 use super::options::{AcceptArguments, SystemArguments};
 use super::output::{ReportArgument, route, write_reports};
 use super::{CommandError, Console, VerboseArgument, explore, mutate};
-use crate::shards::{Command, SUMMARY, Shards, copy_files};
 
 #[derive(Clone, Debug, Args)]
 #[command(mut_arg("driver", |driver| driver.hide(true)))]
@@ -66,7 +67,11 @@ pub(super) fn merge(
         )));
     }
     let (options, _) = route(requests, system, console);
-    let (gaps, mut gate) = (shards.gaps(), arguments.gate.clone());
+    let gaps = shards.gaps().into_iter();
+    let gaps: Vec<_> = gaps
+        .map(|gap| Evidence::new(Exit::Inconclusive, gap))
+        .collect();
+    let mut gate = arguments.gate.clone();
     let is_not_saved = !gaps.is_empty() && gate.accept.take().is_some();
     // A shard that was killed while it started has no summary.
     let summaries = runs.iter().filter(|run| run.join(SUMMARY).exists());

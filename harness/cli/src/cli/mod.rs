@@ -49,12 +49,11 @@ pub use application::DefaultApplication;
 use rehearsal::internal::suite::Suite;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_engine::rehearsal::Environment;
-use rehearsal_gherkin::{
-    Evidence, Exit, Interrupt, Project, RunEvent, RunInfo, StepError, with_shared,
-};
+use rehearsal_gherkin::{Evidence, Project, RunEvent, RunInfo, StepError, with_shared};
 use rehearsal_manifest::Manifest;
 use rehearsal_postgres::provider::Search;
 use rehearsal_process::{RunError, RunGuard};
+use rehearsal_run::{Exit, Interrupt};
 
 /// The result of validating a manifest's SQL queries.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -14,22 +14,22 @@ use rehearsal::internal::suite::Suite;
 use rehearsal_gherkin::report::terminal::results::plural;
 use rehearsal_gherkin::report::update_latest;
 use rehearsal_gherkin::{
-    Exit, PathFilter, Plan, Project as _, RunInfo, RunOptions, Scenario, Selection, SelectionError,
-    Shard,
+    PathFilter, Plan, Project as _, RunInfo, RunOptions, Scenario, Selection, SelectionError,
 };
+use rehearsal_run::accepted::{FileError, write_file};
+use rehearsal_run::shards::{Command, ShardFile, Shards};
+use rehearsal_run::{Exit, Shard};
 
 use super::options::{
     AcceptArguments, AcceptedFiles, DEFAULT_FILE, SystemArguments, accepted_file,
     report_regressions,
 };
 use super::{Application, CommandError, Console, FEATURES, ManifestArgument};
-use crate::accepted::{FileError, write_file};
 use crate::mutate::gate::{self, AcceptedMutants};
 use crate::mutate::{
     MutantKind, MutateError, Progress, Request, Results, Summary, fingerprint,
     manifest_fingerprint, mutate as run, static_mutants, unused, update_page,
 };
-use crate::shards::{Command, ShardFile, Shards};
 
 /// The values of `--only`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -414,7 +414,7 @@ pub(super) fn merge(
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     let mut results = Results::merge(&shards.directories()).map_err(CommandError::invalid)?;
-    results.incomplete = shards.gaps().into_iter().map(|gap| gap.message).collect();
+    results.incomplete = shards.gaps();
     let updater =
         AcceptedResultsUpdater::new(gate, &system.manifest, results_page, &results.system)?;
     let (reports, id) = (system.reports(), rehearsal_gherkin::new_run_id());

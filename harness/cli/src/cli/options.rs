@@ -3,11 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use rehearsal_gherkin::{Exit, RunInfo, new_run_id};
+use rehearsal_gherkin::{RunInfo, new_run_id};
 use rehearsal_process::DriverKind;
+use rehearsal_run::Exit;
+use rehearsal_run::accepted::{Accepted, EntryKind, Regression};
 
 use super::{CommandError, Console, ManifestArgument, REPORTS};
-use crate::accepted::{Accepted, EntryKind, Regression};
 
 /// The value that `--check`, `--accept` and `--current` get when they are used without a file name.
 /// `accepted_file` replaces it with the command's default path.

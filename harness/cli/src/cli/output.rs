@@ -4,11 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use clap::Args;
-use rehearsal_gherkin::Exit;
 use rehearsal_gherkin::report::{
-    Keep, RecordedResults, ReportKind, ReportOptions, ReportRequest, Reports, RerunCommand, Stream,
+    RecordedResults, ReportKind, ReportOptions, ReportRequest, Reports, RerunCommand, Stream,
     describe_errors,
 };
+use rehearsal_run::{Exit, Keep};
 
 use super::options::SystemArguments;
 use super::{CommandError, Console};

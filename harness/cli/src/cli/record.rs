@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use clap::Args;
 use rehearsal::internal::deprecation::warn_once;
-use rehearsal_gherkin::{Exit, RunInfo, new_run_id};
+use rehearsal_gherkin::{RunInfo, new_run_id};
 use rehearsal_manifest::Manifest;
+use rehearsal_run::Exit;
 
 use super::options::SystemArguments;
 use super::{

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
-use rehearsal_gherkin::Exit;
 use rehearsal_gherkin::report;
 use rehearsal_gherkin::report::{
     Destination, RecordedResults, ReportRequest, RerunCommand, Stream,
 };
+use rehearsal_run::Exit;
 
 use super::{CommandError, Console};
 

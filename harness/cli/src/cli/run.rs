@@ -10,15 +10,16 @@ use rehearsal_gherkin::report::{
     RecordedResults, ReportRequest, Reports, Rerun, RerunCommand, Terminal, TerminalOptions,
 };
 use rehearsal_gherkin::{
-    Exit, Plan, Project, RunInfo, RunOptions, Scenario, ScenarioInfo, ScenarioOutcome, rehearse,
+    Plan, Project, RunInfo, RunOptions, Scenario, ScenarioInfo, ScenarioOutcome, rehearse,
 };
+use rehearsal_run::Exit;
+use rehearsal_run::shards::{ShardFile, copy_files};
 
 use super::known_failures::KnownFailures;
 use super::options::{AcceptArguments, SystemArguments};
 use super::output::{KeepArgument, ReportArgument, check_writable, report_errors, route};
 use super::selection::{Picked, SelectionArguments, report_empty_rerun_list};
 use super::{Application, CommandError, Console, REPORTS, list};
-use crate::shards::{ShardFile, copy_files};
 
 const DEFAULT_SEED: u64 = 1;
 

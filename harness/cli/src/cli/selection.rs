@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use clap::{Args, CommandFactory as _};
 use regex::Regex;
-use rehearsal_gherkin::{Exit, Order, PathFilter, Scenario, Selection, SelectionError};
+use rehearsal_gherkin::{Order, PathFilter, Scenario, Selection, SelectionError};
+use rehearsal_run::Exit;
+use rehearsal_run::shards::{Command, ShardFile};
 
 use super::{CommandError, Console, FEATURES, ManifestArgument};
 use crate::mutate::fingerprint;
-use crate::shards::{Command, ShardFile};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct SelectionArguments {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use clap::{Args, Subcommand};
 use rehearsal::internal::serve_queue;
 use rehearsal::internal::serve_queue::ServeQueue;
-use rehearsal_gherkin::Exit;
+use rehearsal_run::Exit;
 
 use super::serve_database::{self, ServeDatabase};
 use super::{Application, CommandError, Console};

@@ -14,10 +14,11 @@ use rehearsal_checker::timeline;
 use rehearsal_checker::timeline::{Highlight, Importance, Line};
 use rehearsal_core::ids::MessageName;
 use rehearsal_core::redact::printable;
+use rehearsal_gherkin::ScenarioOutcome;
 use rehearsal_gherkin::report::RecordedResults;
 use rehearsal_gherkin::report::terminal::color::Painter;
-use rehearsal_gherkin::{Exit, ScenarioOutcome};
 use rehearsal_manifest::nearest;
+use rehearsal_run::Exit;
 
 use super::{CommandError, Console, ManifestArgument, VerboseArgument};
 

@@ -4,7 +4,8 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
-use rehearsal_gherkin::{Exit, Project as _, Step, StepKind};
+use rehearsal_gherkin::{Project as _, Step, StepKind};
+use rehearsal_run::Exit;
 use serde::Serialize;
 
 use super::{Application, CommandError, Console, ManifestArgument, glue};

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use regex::Regex;
 use rehearsal_engine::rehearsal::{AnsweredCall, RehearsalError};
-use rehearsal_gherkin::Slot;
 use rehearsal_manifest::protocol::postgres::{PgConfig, TableQueue};
 use rehearsal_manifest::{Dependency, Manifest, nearest, presets};
+use rehearsal_run::Slot;
 
 use super::compare::{Comparison, DifferenceKind, Expected, Filter, State};
 use super::control::{Controls, FaultFree, Serial, longest_pause, run_serial};

@@ -8,8 +8,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant};
 
 use rehearsal_engine::rehearsal::{Environment, RehearsalError};
-use rehearsal_gherkin::report::Keep;
-use rehearsal_gherkin::{Interrupt, Scheduler, Slot};
+use rehearsal_run::{Interrupt, Keep, Scheduler, Slot};
 use tokio::sync::watch;
 
 use super::baseline::Baseline;
@@ -331,7 +330,7 @@ impl Explorer {
                 explorer.test(&test, inspect.as_ref(), slot)
             })
         });
-        let scheduler = Scheduler::new(self.context.request.jobs, 0);
+        let scheduler = Scheduler::<_>::new(self.context.request.jobs, 0);
         let scheduler = scheduler.serial(self.context.manifest().is_serial());
         let results = scheduler.run(jobs, || self.interrupt.is_urgent());
         results.map(|(index, result)| (index, result.map_err(RehearsalError::Thread).flatten()))
@@ -448,7 +447,7 @@ fn run_jobs<T: Send + 'static>(
     interrupt: &Interrupt,
 ) -> Result<Vec<T>, ExploreError> {
     let count = jobs.len();
-    let scheduler = Scheduler::new(NonZeroUsize::new(count).unwrap_or(NonZeroUsize::MIN), 0);
+    let scheduler = Scheduler::<_>::new(NonZeroUsize::new(count).unwrap_or(NonZeroUsize::MIN), 0);
     let scheduler = scheduler.serial(context.manifest().is_serial());
     let results = scheduler.run(jobs.into_iter().enumerate(), || interrupt.is_raised());
     let results: BTreeMap<_, _> = results.collect();

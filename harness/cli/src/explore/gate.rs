@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 
 use rehearsal_core::ids::RoleName;
-use rehearsal_gherkin::Exit;
+use rehearsal_run::Exit;
+use rehearsal_run::accepted::{Accepted, Entry, EntryKind, Regression};
 use serde::{Deserialize, Serialize};
 
 use super::fault_kind::FaultKind;
@@ -12,7 +13,6 @@ use super::mark::Mark;
 use super::plan::Plan;
 use super::point::TestCase;
 use super::results::Outcome;
-use crate::accepted::{Accepted, Entry, EntryKind, Regression};
 
 /// The category of a test in the accepted-results file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
     use crate::explore::{CrashPoint, Phase, Site};
     use rehearsal_core::normalized::{NormalizedCall, Signature};
-    use rehearsal_gherkin::Shard;
+    use rehearsal_run::Shard;
 
     fn point(call: &str) -> TestCase {
         let crash_point = CrashPoint {

@@ -9,8 +9,8 @@ use nix::sys::signal::Signal;
 use rehearsal_core::ids::{FaultId, Incarnation};
 use rehearsal_engine::fault::{Effect, Fault, MessageFilter, Point, Times, shutdown_hold};
 use rehearsal_engine::rehearsal::{AnsweredCall, ExpectedExit, Hit, Plan, Reason, RehearsalError};
-use rehearsal_gherkin::Slot;
 use rehearsal_manifest::{Manifest, Submit};
+use rehearsal_run::Slot;
 
 use super::deployment::{Deployment, Rejection, TICK};
 use super::fault_kind::FaultKind;

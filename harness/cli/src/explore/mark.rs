@@ -7,8 +7,8 @@ use rehearsal_checker::check::{CheckResult, FindingKind, Rule};
 use rehearsal_checker::history::Conclusion;
 use rehearsal_core::state::StoreKind;
 use rehearsal_engine::rehearsal::{ProcessError, Reason, RehearsalError, RejectionCause};
-use rehearsal_gherkin::Exit;
 use rehearsal_manifest::Manifest;
+use rehearsal_run::Exit;
 use serde::{Deserialize, Serialize};
 
 use super::compare::{Comparison, Difference, DifferenceKind, Direction};

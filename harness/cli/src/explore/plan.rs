@@ -9,8 +9,8 @@ use rehearsal_core::call::ReplyKind;
 use rehearsal_core::ids::RoleName;
 use rehearsal_core::normalized::Signature;
 use rehearsal_engine::rehearsal::Plan as RehearsalPlan;
-use rehearsal_gherkin::Shard;
 use rehearsal_manifest::Manifest;
+use rehearsal_run::Shard;
 use serde::{Deserialize, Serialize};
 
 use super::coverage::Coverage;

@@ -9,9 +9,9 @@ use std::time::Duration;
 use rehearsal_checker::check::Rule;
 use rehearsal_gherkin::report::RecordedResults;
 use rehearsal_gherkin::{
-    Cell, Evidence, Exit, Fact, RunInfo, RunResult, ScenarioId, ScenarioInfo, ScenarioOutcome,
-    Shard,
+    Cell, Evidence, Fact, RunInfo, RunResult, ScenarioId, ScenarioInfo, ScenarioOutcome,
 };
+use rehearsal_run::{Exit, Shard};
 
 use super::results::Outcome;
 use super::summary::{Summary, problems};

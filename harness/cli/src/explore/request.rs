@@ -7,14 +7,13 @@ use std::time::Duration;
 
 use rehearsal_core::ids::RoleName;
 use rehearsal_engine::rehearsal::RehearsalError;
-use rehearsal_gherkin::Shard;
-use rehearsal_gherkin::report::Keep;
+use rehearsal_run::accepted::FileError;
+use rehearsal_run::{Keep, Shard};
 
 use super::compare::Difference;
 use super::fault_kind::FaultKind;
 use super::mark::Mark;
 use super::results::Outcome;
-use crate::accepted::FileError;
 
 /// The number of messages for `terminate`, unless the user chose one. A worker that receives in
 /// batches then has a batch in flight.

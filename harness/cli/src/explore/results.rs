@@ -10,8 +10,10 @@ use std::time::Duration;
 use rehearsal_checker::check::{FindingKind, Rule};
 use rehearsal_core::redact::{printable, redactor};
 use rehearsal_engine::rehearsal::RehearsalError;
-use rehearsal_gherkin::Shard;
 use rehearsal_manifest::Manifest;
+use rehearsal_run::Shard;
+use rehearsal_run::accepted::{FileError, read_json, replace_json, write_file};
+use rehearsal_run::shards::{Command, ShardFile, copy_files};
 use serde::{Deserialize, Serialize};
 
 use super::compare::Difference;
@@ -19,8 +21,6 @@ use super::mark::Mark;
 use super::plan::Plan;
 use super::point::TestCase;
 use super::summary::ignore_hint;
-use crate::accepted::{FileError, read_json, replace_json, write_file};
-use crate::shards::{Command, ShardFile, copy_files};
 
 const PLAN: &str = "plan.json";
 const REPORT: &str = "report.txt";

@@ -10,8 +10,7 @@ use comfy_table::presets::UTF8_FULL_CONDENSED;
 use rehearsal_core::excerpt::LEGEND;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::text::plural;
-use rehearsal_gherkin::report::{command_line, explain_hints};
-use rehearsal_gherkin::{Exit, Shard};
+use rehearsal_run::{Exit, Shard, command_line, explain_hints};
 
 use super::fault_kind::FaultKind;
 use super::mark::Mark;

@@ -11,7 +11,7 @@ use rehearsal_core::ids::CallId;
 use rehearsal_core::state::StoreKind;
 use rehearsal_core::text::short_list;
 use rehearsal_engine::rehearsal::{AnsweredCall, Hit, Reason, RehearsalError, RejectionCause};
-use rehearsal_gherkin::{Interrupt, Slot};
+use rehearsal_run::{Interrupt, Slot};
 
 use super::baseline::{Baseline, Workload};
 use super::compare::{Comparison, DifferenceKind, Direction, State};

@@ -2,7 +2,8 @@
 
 use std::fmt::Write as _;
 
-use rehearsal_gherkin::{Exit, ScenarioOutcome};
+use rehearsal_gherkin::ScenarioOutcome;
+use rehearsal_run::Exit;
 use serde::{Deserialize, Serialize};
 
 use super::mutant::Mark;

@@ -7,10 +7,9 @@ use std::time::{Duration, Instant};
 
 use rehearsal::internal::steps::ScenarioWorld;
 use rehearsal::internal::suite::Suite;
-use rehearsal_gherkin::{
-    CompiledLibrary, Interrupt, Project as _, RunInfo, Scenario, ScenarioOutcome, Shard,
-};
+use rehearsal_gherkin::{CompiledLibrary, Project as _, RunInfo, Scenario, ScenarioOutcome};
 use rehearsal_manifest::{Manifest, ManifestError};
+use rehearsal_run::{Interrupt, Shard};
 
 use super::code::code_mutant;
 use super::control::controls;

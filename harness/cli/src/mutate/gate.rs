@@ -5,14 +5,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rehearsal_gherkin::{Exit, Scenario};
+use rehearsal_gherkin::Scenario;
+use rehearsal_run::Exit;
+use rehearsal_run::accepted::{Accepted, Entry, EntryKind, Timing};
 
 use super::detection::Detection;
 use super::fingerprint::fingerprint;
 use super::mutant::{Mark, Mutant, MutantKind};
 use super::protocol;
 use super::results::{MutantResult, Results};
-use crate::accepted::{Accepted, Entry, EntryKind, Timing};
 
 /// The accepted mutation results.
 pub type AcceptedMutants = Accepted<MutantKind>;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use rehearsal_gherkin::Exit;
+use rehearsal_run::Exit;
 use serde::{Deserialize, Serialize};
 
 /// The kind of change that a mutant makes.

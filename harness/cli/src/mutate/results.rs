@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rehearsal_core::redact::printable;
+use rehearsal_run::accepted::{FileError, read_json, replace_json, write_file};
+use rehearsal_run::shards::ShardFile;
 use serde::{Deserialize, Serialize};
 
 use super::detection::Detection;
 use super::fingerprint::fingerprint;
 use super::mutant::{Mark, Mutant, MutantKind};
 use super::{html, protocol};
-use crate::accepted::{FileError, read_json, replace_json, write_file};
-use crate::shards::ShardFile;
 
 const FILE: &str = "mutants.json";
 const PAGE: &str = "report.html";

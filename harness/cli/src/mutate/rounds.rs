@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rehearsal_gherkin::{Exit, Scenario, ScenarioOutcome};
+use rehearsal_gherkin::{Scenario, ScenarioOutcome};
+use rehearsal_run::Exit;
 
 use super::detection::RunOutcome;
 use super::driver::{MutateError, Progress};

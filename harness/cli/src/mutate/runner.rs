@@ -13,10 +13,11 @@ use rehearsal::internal::suite::Suite;
 use rehearsal_core::private_dir::create_output_dir;
 use rehearsal_gherkin as gherkin;
 use rehearsal_gherkin::{
-    CompiledLibrary, Exit, Interrupt, Limits, PathFilter, Plan, Project as _, RunEvent, RunInfo,
-    RunOptions, Scenario, ScenarioOutcome, Selection, new_run_id,
+    CompiledLibrary, Limits, PathFilter, Plan, Project as _, RunEvent, RunInfo, RunOptions,
+    Scenario, ScenarioOutcome, Selection, new_run_id,
 };
 use rehearsal_manifest::{Command, Manifest, Template};
+use rehearsal_run::{Exit, Interrupt};
 
 use super::driver::{MutateError, Progress};
 use super::mutant::{BuildChange, Mutant};

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use comfy_table::Table;
 use comfy_table::presets::UTF8_FULL_CONDENSED;
-use rehearsal_gherkin::Exit;
 use rehearsal_gherkin::report::terminal::results::plural;
+use rehearsal_run::Exit;
 
 use super::mutant::{Mark, MutantKind};
 use super::results::{MutantResult, Results};

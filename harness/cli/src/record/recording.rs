@@ -12,8 +12,9 @@ use rehearsal_core::ids::MessageName;
 use rehearsal_engine::rehearsal::{
     Environment, Plan, Rehearsal, RehearsalError, RehearsalInfo, Submission,
 };
-use rehearsal_gherkin::{Interrupt, RunInfo, Scheduler, Slot};
+use rehearsal_gherkin::RunInfo;
 use rehearsal_manifest::{Editor, Manifest, ManifestError};
+use rehearsal_run::{Interrupt, Scheduler, Slot};
 
 use super::edits;
 use super::observed::ObservedRun;

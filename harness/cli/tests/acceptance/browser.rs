@@ -14,8 +14,8 @@ use rehearsal_checker::check::Evidence;
 use rehearsal_checker::history;
 use rehearsal_checker::timeline::Record;
 use rehearsal_core::excerpt::TIMELINE_FILE;
-use rehearsal_gherkin::Exit;
 use rehearsal_manifest::Manifest;
+use rehearsal_run::Exit;
 use serde_json::{Value, json};
 
 use crate::gherkin_toy::command::Sandbox;

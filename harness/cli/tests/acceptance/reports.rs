@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use rehearsal_gherkin::Exit;
 use rehearsal_gherkin::report::Ci;
+use rehearsal_run::Exit;
 use serde_json::Value;
 
 use crate::gherkin_toy::command::Sandbox;

@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 
 use insta::Settings;
-use rehearsal_gherkin::Exit;
+use rehearsal_run::Exit;
 
 use crate::gherkin_toy::command::Sandbox;
 use crate::mentions::assert_mentions;

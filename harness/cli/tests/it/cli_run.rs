@@ -2,7 +2,7 @@
 //! `gherkin_toy`.
 
 use insta::Settings;
-use rehearsal_gherkin::Exit;
+use rehearsal_run::Exit;
 use serde_json::{Value, json};
 
 use crate::gherkin_toy::command::Sandbox;

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use rehearsal_checker::check::{FindingKind, Rule};
-use rehearsal_gherkin::report::explain_hints;
+use rehearsal_run::explain_hints;
 
 /// Returns the exit code, stdout and stderr.
 fn explain(id: Option<&str>) -> (Option<i32>, String, String) {

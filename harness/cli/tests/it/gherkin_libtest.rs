@@ -4,7 +4,7 @@ use std::path::Path;
 
 use insta::Settings;
 use rehearsal::test_target::{Target, run};
-use rehearsal_gherkin::{Exit, Interrupt};
+use rehearsal_run::{Exit, Interrupt};
 
 use crate::gherkin_toy::ToyProject;
 

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rehearsal_gherkin::{
-    Exit, Interrupt, Plan, Project as _, RunEvent, RunInfo, RunOptions, RunResult, Selection,
-    rehearse,
+    Plan, Project as _, RunEvent, RunInfo, RunOptions, RunResult, Selection, rehearse,
 };
+use rehearsal_run::{Exit, Interrupt};
 
 use crate::gherkin_toy::ToyProject;
 use crate::wording::assert_wording;

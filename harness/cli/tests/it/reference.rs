@@ -11,7 +11,7 @@ use clap::{Arg, Command};
 use indexmap::IndexMap;
 use regex::Regex;
 use rehearsal_cli::cli::root_command;
-use rehearsal_gherkin::Exit;
+use rehearsal_run::Exit;
 use serde::Deserialize;
 use tempfile::TempDir;
 

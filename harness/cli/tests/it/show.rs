@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use rehearsal_gherkin::Exit;
+use rehearsal_run::Exit;
 
 use crate::gherkin_toy::command::{CommandOutput, Sandbox};
 use crate::mentions::assert_mentions;

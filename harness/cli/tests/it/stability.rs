@@ -7,7 +7,7 @@ use std::fs;
 
 use regex::Regex;
 use rehearsal_checker::check::{FindingKind, Rule};
-use rehearsal_gherkin::Exit;
+use rehearsal_run::Exit;
 
 use crate::reference::{harness_path, kebab_case, members};
 

@@ -14,9 +14,9 @@ use std::sync::{Arc, Mutex, Once};
 use std::thread;
 
 use rehearsal_cli::cli::{Console, DefaultApplication};
-use rehearsal_gherkin::Exit;
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol;
+use rehearsal_run::Exit;
 
 const MANIFEST: &str = r#"
 version: 1

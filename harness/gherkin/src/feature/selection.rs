@@ -20,6 +20,7 @@ use regex::Regex;
 use super::problem::{Problem, Problems};
 use super::read;
 use crate::scenario::{Feature, FeatureText, Scenario};
+use rehearsal_run::Shard;
 
 pub use self::error::SelectionError;
 
@@ -89,31 +90,6 @@ impl FromStr for TagExpression {
             .map_err(|_| SelectionError::TagExpression {
                 text: text.to_owned(),
             })
-    }
-}
-
-/// One part of a test suite that is split across several runs. `2/3` is the second of three parts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct Shard {
-    /// The shard's number, starting at 1.
-    pub number: usize,
-    /// The total number of shards.
-    pub of: usize,
-}
-
-impl FromStr for Shard {
-    type Err = SelectionError;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let parsed = text
-            .split_once('/')
-            .and_then(|(number, of)| Some((number.parse().ok()?, of.parse().ok()?)));
-        match parsed {
-            Some((number, of)) if 1 <= number && number <= of => Ok(Self { number, of }),
-            _ => Err(SelectionError::Shard {
-                text: text.to_owned(),
-            }),
-        }
     }
 }
 

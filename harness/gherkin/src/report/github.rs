@@ -2,8 +2,10 @@
 
 use std::io::Write;
 
+use rehearsal_run::Exit;
+
 use super::{Report, ReportError};
-use crate::{Exit, RunEvent, RunResult};
+use crate::{RunEvent, RunResult};
 
 /// A report that prints workflow commands such as `::error`. GitHub Actions finds them in the job's
 /// output and displays them as annotations.

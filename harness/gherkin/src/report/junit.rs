@@ -3,11 +3,12 @@
 use std::fmt::Write as _;
 
 use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
+use rehearsal_run::Exit;
 
 use super::rerun_command::RerunCommand;
 use super::terminal::table;
 use super::{Destination, Report, ReportError};
-use crate::{Evidence, Exit, RunEvent, RunResult, ScenarioInfo, ScenarioOutcome};
+use crate::{Evidence, RunEvent, RunResult, ScenarioInfo, ScenarioOutcome};
 
 /// Writes `junit.xml`.
 pub struct Junit {

@@ -5,9 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use rehearsal_core::escape::{html, markdown_block, markdown_line};
+use rehearsal_run::Exit;
 
 use super::{Destination, Report, ReportError, RerunCommand, counts, scenario_hints};
-use crate::{Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome};
+use crate::{RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome};
 
 /// The Markdown report.
 pub struct Markdown {

@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rehearsal_run::Exit;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 
 use super::{Destination, Report, ReportError};
-use crate::{Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome};
+use crate::{RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome};
 
 /// The version of the Cucumber Messages protocol.
 const PROTOCOL_VERSION: &str = "32.0.0";

@@ -29,10 +29,12 @@ mod summary;
 pub mod terminal;
 mod write_errors;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 
-use crate::{Evidence, Exit, Listener, RunEvent, RunResult, ScenarioOutcome};
+use rehearsal_run::{Exit, explain_hints};
+
+use crate::{Evidence, Listener, RunEvent, RunResult, ScenarioOutcome};
 
 pub use ci::Ci;
 pub use destination::{Destination, Stream};
@@ -46,9 +48,8 @@ pub use recorded::{LoadRunError, RecordedResults};
 pub use request::{ReportKind, ReportRequest, ReportRequestError};
 pub use rerun::Rerun;
 pub use rerun_command::RerunCommand;
-pub use rerun_command::command_line;
 pub use rerun_command::test_name;
-pub use retention::{Keep, KeepError, Pruner, update_latest};
+pub use retention::{Pruner, update_latest};
 pub use set::{ReportOptions, add, standard_reports};
 pub use summary::Summary;
 pub use terminal::{Terminal, TerminalOptions};
@@ -77,16 +78,6 @@ fn status_label(outcome: &ScenarioOutcome) -> String {
         _ if !outcome.ran => "not run".to_owned(),
         verdict => verdict.to_string(),
     }
-}
-
-/// Returns one hint for each distinct ID in `ids`, in order. Each hint tells the user to run
-/// `rehearse explain ID`.
-pub fn explain_hints<'a>(ids: impl IntoIterator<Item = &'a str>) -> Vec<String> {
-    let mut seen = BTreeSet::new();
-    let distinct = ids.into_iter().filter(|id| seen.insert(*id));
-    distinct
-        .map(|id| format!("help: run `rehearse explain {id}`"))
-        .collect()
 }
 
 /// Returns the [`explain_hints`] for the problems found in a scenario.

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use rehearsal_core::ids::RunId;
 use rehearsal_core::redact::printable;
+use rehearsal_run::Exit;
 use serde::Deserialize;
 
 use crate::{
-    Evidence, Exit, Fact, Listener, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome,
+    Evidence, Fact, Listener, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome,
     from_seconds,
 };
 

@@ -4,6 +4,8 @@ use std::path::Path;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use rehearsal_run::{command_line, quote};
+
 use crate::ScenarioInfo;
 
 /// Returns the name of a scenario under `cargo test`, such as `delivery/five::Poison is
@@ -49,35 +51,5 @@ impl RerunCommand {
                 format!("cargo test --test {target} -- --exact {name}")
             }
         }
-    }
-}
-
-/// Returns a shell-quoted `rehearse` command line. `first` is the first argument, which is either a
-/// subcommand or the `FILE:LINE` of a scenario.
-pub fn command_line(first: &str, arguments: &[String]) -> String {
-    let mut words = vec!["rehearse".to_owned(), quote(first)];
-    words.extend(arguments.iter().map(|argument| quote(argument)));
-    words.join(" ")
-}
-
-/// Quotes an argument for a POSIX shell if necessary.
-fn quote(word: &str) -> String {
-    let is_safe = |c: char| c.is_ascii_alphanumeric() || "/._-:=@,+".contains(c);
-    if !word.is_empty() && word.chars().all(is_safe) {
-        word.to_owned()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn quotes_shell_arguments() {
-        assert_eq!(quote("features/a.feature:3"), "features/a.feature:3");
-        assert_eq!(quote("it's (so)"), r"'it'\''s (so)'");
-        assert_eq!(quote(""), "''");
     }
 }

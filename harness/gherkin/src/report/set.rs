@@ -3,8 +3,10 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use rehearsal_run::Keep;
+
 use super::{
-    Annotations, Ci, Destination, Html, Junit, Keep, Markdown, Messages, Pruner, Report as _,
+    Annotations, Ci, Destination, Html, Junit, Markdown, Messages, Pruner, Report as _,
     ReportError, ReportKind, ReportRequest, Reports, Rerun, RerunCommand, Stream, Summary,
 };
 use crate::{RunEvent, RunInfo};

@@ -7,12 +7,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rehearsal_core::ids::RunId;
+use rehearsal_run::Exit;
 use serde::Serialize;
 
 use super::{Destination, Report, ReportError, RerunCommand, status_label};
-use crate::{
-    Evidence, Exit, Fact, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds,
-};
+use crate::{Evidence, Fact, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds};
 
 /// The version of the file format. Increment it for changes that would break programs that read the
 /// file.

@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use rehearsal_run::{Exit, Interrupt};
+
 use super::event::{RunEvent, ScenarioId};
 use super::guard::INTERRUPT_GRACE;
-use super::interrupt::Interrupt;
 use super::outcome::{Evidence, ScenarioOutcome};
 use super::plan::PlannedScenario;
 use super::project::Limits;
 use super::thread;
-use crate::Exit;
 
 /// The scenarios that are currently running.
 pub(super) struct ActiveScenarios {

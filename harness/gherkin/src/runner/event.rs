@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rehearsal_run::Exit;
 use serde::{Deserialize, Serialize};
 
 use super::outcome::{Evidence, ScenarioOutcome};
 use super::world::{RunInfo, ScenarioInfo};
-use crate::Exit;
 
 /// A scenario's index in the [`Plan`](crate::Plan).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -130,17 +130,14 @@ impl RunResult {
 /// A message from a worker thread to the thread that coordinates the run. That thread forwards
 /// events to the reports one at a time.
 #[derive(Debug)]
-pub(crate) enum Message {
-    Event(RunEvent),
+pub(crate) enum Update {
+    Run(RunEvent),
     /// A scenario started a phase, such as setup or a step, that must finish within `timeout`.
     Phase {
         scenario: ScenarioId,
         name: String,
         timeout: Duration,
     },
-    /// The rehearsal with this ID has nothing left to do but wait, so the scheduler may start
-    /// another rehearsal.
-    Released(usize),
-    /// The thread that runs the rehearsal with this ID is about to exit.
-    Exited(usize),
 }
+
+pub(crate) type Message = rehearsal_run::scheduler::Message<Update>;

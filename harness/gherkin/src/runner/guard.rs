@@ -7,8 +7,7 @@ use std::sync::Once;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-
-use super::interrupt::Interrupt;
+use rehearsal_run::Interrupt;
 
 thread_local! {
     /// The messages and locations of the panics on this thread. It is `None` outside of

@@ -10,13 +10,10 @@
 mod active;
 pub(crate) mod event;
 mod guard;
-mod idle;
-pub(crate) mod interrupt;
 pub(crate) mod outcome;
 pub(crate) mod plan;
 pub(crate) mod project;
 pub(crate) mod run_id;
-pub(crate) mod scheduler;
 mod thread;
 pub(crate) mod world;
 
@@ -26,16 +23,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rehearsal_core::private_dir::create_output_dir;
+use rehearsal_run::scheduler::{Scheduler, TICK};
+use rehearsal_run::{Exit, Interrupt};
 
 use self::active::ActiveScenarios;
-use self::event::{Message, RunEvent, RunResult, ScenarioId};
-use self::interrupt::Interrupt;
+use self::event::{Message, RunEvent, RunResult, ScenarioId, Update};
 use self::outcome::{Evidence, ScenarioOutcome};
 use self::plan::Plan;
 use self::project::{Limits, Project, Shared};
-use self::scheduler::{Scheduler, TICK};
 use self::world::{Context, Notes, RunInfo};
-use crate::Exit;
 
 pub use self::guard::{claim_panic, install_panic_hook};
 
@@ -145,7 +141,7 @@ struct Dispatcher<'a> {
     fail_fast: Option<NonZeroUsize>,
     interrupt: Interrupt,
     listener: &'a mut dyn Listener,
-    scheduler: Scheduler<ScenarioOutcome>,
+    scheduler: Scheduler<ScenarioOutcome, Update>,
     interrupt_reported: bool,
     evidence: Vec<Evidence>,
     warnings: Vec<String>,
@@ -300,7 +296,9 @@ impl<'a> Dispatcher<'a> {
         let mut urgent_since = None;
         while !thread.is_finished() {
             // Use a short timeout to notice quickly when the thread exits.
-            if let Some(Message::Event(event)) = self.next_message(Duration::from_millis(5)) {
+            if let Some(Message::Event(Update::Run(event))) =
+                self.next_message(Duration::from_millis(5))
+            {
                 self.emit(&event);
             }
             if limit.is_some_and(|limit| started.elapsed() > limit + self.limits.grace) {
@@ -332,7 +330,7 @@ impl<'a> Dispatcher<'a> {
 
     fn drain(&mut self) {
         while let Some(message) = self.scheduler.receive(Duration::ZERO) {
-            if let Message::Event(event) = message {
+            if let Message::Event(Update::Run(event)) = message {
                 self.emit(&event);
             }
         }
@@ -391,12 +389,14 @@ impl<'a> Dispatcher<'a> {
                 return;
             }
             match self.next_message(TICK) {
-                Some(Message::Event(event)) if active.record_event(&event) => self.emit(&event),
-                Some(Message::Phase {
+                Some(Message::Event(Update::Run(event))) if active.record_event(&event) => {
+                    self.emit(&event)
+                }
+                Some(Message::Event(Update::Phase {
                     scenario,
                     name: phase,
                     timeout,
-                }) => active.set_phase(scenario, phase, timeout),
+                })) => active.set_phase(scenario, phase, timeout),
                 Some(Message::Exited(id)) => {
                     active.remove(ScenarioId(id));
                     if let Some(outcome) = self.scheduler.join(id) {

@@ -4,9 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use rehearsal_core::redact::printable;
+use rehearsal_run::Exit;
 use serde::{Deserialize, Serialize};
 
-use crate::{Exit, Row, StepError, error_chain};
+use crate::{Row, StepError, error_chain};
 
 /// One reason why a scenario did not pass.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,7 +6,8 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::interrupt::Interrupt;
+use rehearsal_run::Interrupt;
+
 use super::world::{Notes, RunInfo, World};
 use crate::{StepError, StepLibrary};
 

@@ -5,14 +5,15 @@ use std::panic::AssertUnwindSafe;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
-use super::event::{Message, RunEvent, ScenarioId};
+use rehearsal_run::Exit;
+use rehearsal_run::scheduler::{Slot, block_on};
+
+use super::event::{Message, RunEvent, ScenarioId, Update};
 use super::guard::{self, Guarded, guarded};
 use super::outcome::{CloseResult, Evidence, ScenarioOutcome, StepRecord};
 use super::plan::PlannedScenario;
 use super::project::Limits;
-use super::scheduler::{Slot, block_on};
 use super::world::{Context, World};
-use crate::Exit;
 use crate::Inputs;
 
 /// Returns a record for each step, marked as not run.
@@ -92,15 +93,15 @@ impl<W: World> ScenarioRun<'_, W> {
     }
 
     fn enter_phase(&self, phase: &str, timeout: Duration) {
-        let _ = self.sender.send(Message::Phase {
+        let _ = self.sender.send(Message::Event(Update::Phase {
             scenario: self.id(),
             name: phase.to_owned(),
             timeout,
-        });
+        }));
     }
 
     fn emit(&self, event: RunEvent) {
-        let _ = self.sender.send(Message::Event(event));
+        let _ = self.sender.send(Message::Event(Update::Run(event)));
     }
 
     fn time_left(&self) -> Duration {

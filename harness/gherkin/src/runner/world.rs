@@ -9,9 +9,9 @@ use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 use rehearsal_core::ids::RunId;
+use rehearsal_run::Interrupt;
 
-use super::event::{Message, RunEvent, ScenarioId};
-use super::interrupt::Interrupt;
+use super::event::{Message, RunEvent, ScenarioId, Update};
 use super::outcome::{CloseResult, Evidence, ScenarioOutcome};
 use crate::{Arguments, StepError, Table};
 
@@ -173,6 +173,6 @@ impl Notes {
             None => RunEvent::RunNote { text },
         };
         // Sending fails only after the run has ended.
-        let _ = self.sender.send(Message::Event(event));
+        let _ = self.sender.send(Message::Event(Update::Run(event)));
     }
 }

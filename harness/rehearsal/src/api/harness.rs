@@ -17,9 +17,10 @@ use rehearsal_gherkin::report::diagnostic::diagnostic;
 use rehearsal_gherkin::report::terminal::color::Painter;
 use rehearsal_gherkin::report::terminal::results::format_scenario;
 use rehearsal_gherkin::{
-    FeatureText, Interrupt, Listener as _, Parameters, Plan, Problems, Project as _, RunOptions,
-    RunResult, StepDefinition, StepLibrary,
+    FeatureText, Listener as _, Parameters, Plan, Problems, Project as _, RunOptions, RunResult,
+    StepDefinition, StepLibrary,
 };
+use rehearsal_run::Interrupt;
 
 use super::custom_steps;
 use super::handle::{Rehearsal, serve};

@@ -1,7 +1,8 @@
 //! The result of a plain Rust test.
 
 use rehearsal_checker::check::Rule;
-use rehearsal_gherkin::{Exit, RunResult};
+use rehearsal_gherkin::RunResult;
+use rehearsal_run::Exit;
 
 /// The overall result of a rehearsal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

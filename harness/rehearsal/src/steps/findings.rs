@@ -5,7 +5,8 @@ use indexmap::IndexMap;
 use rehearsal_checker::check::{CheckResult, Finding, Rule, Verdict, Violation};
 use rehearsal_checker::history::{Conclusion, Entry};
 use rehearsal_checker::timeline;
-use rehearsal_gherkin::{Evidence, Exit, ScenarioOutcome, Warning};
+use rehearsal_gherkin::{Evidence, ScenarioOutcome, Warning};
+use rehearsal_run::Exit;
 
 /// Converts the steps' verdict to a `Conclusion` for the history.
 pub(super) fn conclusion(verdict: Exit) -> Conclusion {

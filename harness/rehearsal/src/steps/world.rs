@@ -23,10 +23,11 @@ use rehearsal_engine::rehearsal::{
     RehearsalInfo, Snapshot,
 };
 use rehearsal_gherkin::{
-    Arguments, CloseResult, Context, Evidence, Exit, Notes, ScenarioInfo, ScenarioOutcome,
-    StepError, Table, World,
+    Arguments, CloseResult, Context, Evidence, Notes, ScenarioInfo, ScenarioOutcome, StepError,
+    Table, World,
 };
 use rehearsal_manifest::Manifest;
+use rehearsal_run::Exit;
 
 use super::call_count::counted_dependencies;
 use super::count::Count;

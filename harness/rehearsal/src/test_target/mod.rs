@@ -13,12 +13,13 @@ use std::sync::Arc;
 use rehearsal_gherkin as gherkin;
 use rehearsal_gherkin::report::diagnostic::diagnostic;
 use rehearsal_gherkin::report::{
-    Annotations, Ci, Keep, Report as _, ReportOptions, RerunCommand, Stream, test_name,
+    Annotations, Ci, Report as _, ReportOptions, RerunCommand, Stream, test_name,
 };
 use rehearsal_gherkin::{
-    Exit, Interrupt, PathFilter, Plan, Project, RunEvent, RunInfo, RunOptions, RunResult, Scenario,
-    Selection, new_run_id,
+    PathFilter, Plan, Project, RunEvent, RunInfo, RunOptions, RunResult, Scenario, Selection,
+    new_run_id,
 };
+use rehearsal_run::{Exit, Interrupt, Keep};
 
 use self::arguments::TestOptions;
 use self::progress::Progress;

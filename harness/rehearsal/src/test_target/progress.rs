@@ -9,7 +9,8 @@ use rehearsal_core::normalized::SqlDetail;
 use rehearsal_gherkin::report::RerunCommand;
 use rehearsal_gherkin::report::terminal::color::Painter;
 use rehearsal_gherkin::report::terminal::results::format_scenario;
-use rehearsal_gherkin::{Exit, RunEvent, ScenarioInfo, ScenarioOutcome};
+use rehearsal_gherkin::{RunEvent, ScenarioInfo, ScenarioOutcome};
+use rehearsal_run::Exit;
 
 pub(super) struct Progress<'a> {
     out: &'a mut (dyn Write + Send),

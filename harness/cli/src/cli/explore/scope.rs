@@ -6,12 +6,13 @@ use std::path::Path;
 
 use clap::{Args, Command, FromArgMatches as _};
 use rehearsal_core::ids::RoleName;
-use rehearsal_gherkin::{RunInfo, RunOptions, Shard};
+use rehearsal_gherkin::{RunInfo, RunOptions};
 use rehearsal_manifest::{Manifest, nearest};
+use rehearsal_run::Shard;
+use rehearsal_run::accepted::{Accepted, read_json, write_json};
 use serde::{Deserialize, Serialize};
 
 use super::{CommandError, ExploreArguments};
-use crate::accepted::{Accepted, read_json, write_json};
 use crate::explore::gate::TestCategory;
 use crate::explore::{FaultKind, Request};
 

@@ -6,10 +6,11 @@ use std::sync::{Arc, Mutex};
 
 use rehearsal_cli::cli;
 use rehearsal_cli::cli::{Application, Console};
+use rehearsal_gherkin::StepError;
 use rehearsal_gherkin::report::Ci;
-use rehearsal_gherkin::{Exit, Interrupt, StepError};
 use rehearsal_postgres::provider::Search;
 use rehearsal_process::{RunError, RunGuard};
+use rehearsal_run::{Exit, Interrupt};
 
 use super::{EventLog, ToyProject};
 

@@ -17,10 +17,10 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use rehearsal_core::ids::{MessageName, RoleName, StageName};
 use rehearsal_gherkin::{
-    CloseResult, Context, Evidence, Exit, Interrupt, Limits, Notes, Parameters, Project, Row,
-    RunInfo, ScenarioInfo, ScenarioIssue, ScenarioOutcome, Step, StepDefinition, StepError,
-    StepLibrary, Table, World,
+    CloseResult, Context, Evidence, Limits, Notes, Parameters, Project, Row, RunInfo, ScenarioInfo,
+    ScenarioIssue, ScenarioOutcome, Step, StepDefinition, StepError, StepLibrary, Table, World,
 };
+use rehearsal_run::{Exit, Interrupt};
 
 /// A log of events such as opening and closing a scenario. All scenarios in a run share one log. If
 /// `file` is set, each line is also appended to that file.

@@ -37,9 +37,6 @@ pub enum SelectionError {
         "use an expression such as `@slow`, `not @slow` or `(@a or @b) and not @c`"
     ))]
     TagExpression { text: String },
-    #[error("invalid shard `{text}`")]
-    #[diagnostic(help("use `N/TOTAL` with N from 1 to TOTAL, such as `1/3`"))]
-    Shard { text: String },
     #[error("invalid order `{text}`")]
     #[diagnostic(help("use `defined` or `random:SEED`, where SEED is a number"))]
     Order { text: String },

@@ -8,12 +8,11 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use rehearsal_core::excerpt::TIMELINE_FILE;
+use rehearsal_run::Exit;
 use serde::Serialize;
 
 use super::{Destination, Report, ReportError, RerunCommand, counts};
-use crate::{
-    Evidence, Exit, Fact, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds,
-};
+use crate::{Evidence, Fact, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds};
 
 const PAGE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("page.css");

@@ -1,6 +1,6 @@
 //! ANSI colors for terminal output.
 
-use crate::Exit;
+use rehearsal_run::Exit;
 
 /// Styles text if color is enabled.
 #[derive(Clone, Copy, Debug)]

@@ -8,11 +8,12 @@ use std::time::{Duration, Instant};
 
 use console::truncate_str;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
+use rehearsal_run::Exit;
 
 use super::color::Painter;
 use super::screen::Screen;
 use super::timings::Timings;
-use crate::{Exit, ScenarioId, ScenarioInfo};
+use crate::{ScenarioId, ScenarioInfo};
 
 /// The maximum number of running scenarios to display.
 const MAX_VISIBLE: usize = 10;

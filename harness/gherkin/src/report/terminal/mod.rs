@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rehearsal_core::normalized::SqlDetail;
+use rehearsal_run::Exit;
 
 use self::color::Painter;
 use self::live::Live;
@@ -21,7 +22,7 @@ use self::screen::Screen;
 use self::timings::Timings;
 use super::rerun_command::RerunCommand;
 use super::{Report, ReportError};
-use crate::{Exit, RunEvent, RunInfo, ScenarioId, ScenarioInfo, ScenarioOutcome};
+use crate::{RunEvent, RunInfo, ScenarioId, ScenarioInfo, ScenarioOutcome};
 
 /// Terminal capabilities and output preferences.
 #[derive(Clone, Debug)]

@@ -4,12 +4,13 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use rehearsal_core::warning;
+use rehearsal_run::Exit;
 
 use super::super::rerun_command::RerunCommand;
 use super::super::scenario_hints;
 use super::color::{Painter, symbol};
 use super::table;
-use crate::{Exit, RunResult, ScenarioInfo, ScenarioOutcome};
+use crate::{RunResult, ScenarioInfo, ScenarioOutcome};
 
 /// Formats a scenario's status line, followed by the failure details if it did not pass.
 pub fn format_scenario(

@@ -6,9 +6,10 @@ use std::time::Duration;
 use comfy_table::Table;
 use comfy_table::presets::{NOTHING, UTF8_FULL_CONDENSED};
 use indexmap::IndexMap;
+use rehearsal_run::Exit;
 
 use super::results::{format_seconds, plural};
-use crate::{Exit, Row, RunResult};
+use crate::{Row, RunResult};
 
 /// Formats expected and actual values, marking the rows that differ.
 pub(crate) fn comparison(rows: &[Row]) -> String {

@@ -12,14 +12,14 @@ const WINDOW: Duration = Duration::from_millis(100);
 const TICK_MS: u64 = 10;
 
 /// Measures the machine's idle CPU time by sampling `/proc/stat`.
-pub(super) struct IdleSampler {
+pub(crate) struct IdleSampler {
     cores: usize,
     sampled_at: Instant,
     idle: Option<Duration>,
 }
 
 impl IdleSampler {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             cores,
@@ -33,7 +33,7 @@ impl IdleSampler {
     ///
     /// Returns `true` at most once per [`WINDOW`]. This way, the CPU usage of a newly started
     /// scenario is measured before another scenario starts.
-    pub(super) fn has_spare_cpu(&mut self) -> bool {
+    pub(crate) fn has_spare_cpu(&mut self) -> bool {
         let elapsed = self.sampled_at.elapsed();
         if elapsed < WINDOW {
             return false;

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::str::FromStr;
 use std::{fs, io};
 
 use rehearsal_core::private_dir::create_output_dir;
 use rehearsal_core::text::hex;
-use rehearsal_gherkin::{Evidence, Exit, Shard};
 use rehearsal_manifest::Manifest;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -15,9 +15,37 @@ use sha2::{Digest as _, Sha256};
 use crate::accepted::{FileError, read_json, replace_json};
 
 const FILE: &str = "shard.json";
-pub(crate) const SUMMARY: &str = "summary.json";
+pub const SUMMARY: &str = "summary.json";
 /// The files from which `rehearse merge` reads the results of a shard.
 const RESULT_FILES: [&str; 4] = [SUMMARY, "plan.json", "points.jsonl", "mutants.json"];
+
+/// One part of a test suite that is split across several runs. `2/3` is the second of three parts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shard {
+    /// The shard's number, starting at 1.
+    pub number: usize,
+    /// The total number of shards.
+    pub of: usize,
+}
+
+impl FromStr for Shard {
+    type Err = ShardError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let parsed = text
+            .split_once('/')
+            .and_then(|(number, of)| Some((number.parse().ok()?, of.parse().ok()?)));
+        match parsed {
+            Some((number, of)) if 1 <= number && number <= of => Ok(Self { number, of }),
+            _ => Err(ShardError(text.to_owned())),
+        }
+    }
+}
+
+/// An invalid `--shard` value.
+#[derive(Debug, thiserror::Error)]
+#[error("invalid shard `{0}`")]
+pub struct ShardError(String);
 
 /// A command that can be sharded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -301,15 +329,16 @@ impl Shards {
     }
 
     /// Describes each shard that is missing, did not finish or has lost results.
-    pub fn gaps(&self) -> Vec<Evidence> {
+    pub fn gaps(&self) -> Vec<String> {
         let of = self.first.shard.of;
         let gaps = (1..=of).filter_map(|number| {
             let gap = match self.directories.get(&number) {
                 None => "is missing".to_owned(),
                 Some(run) => find_gap(run)?,
             };
-            let message = format!("the results are incomplete: shard {number}/{of} {gap}");
-            Some(Evidence::new(Exit::Inconclusive, message))
+            Some(format!(
+                "the results are incomplete: shard {number}/{of} {gap}"
+            ))
         });
         gaps.collect()
     }
@@ -317,7 +346,7 @@ impl Shards {
 
 /// Copies the directory of one scenario or test from the run `from` to the run `to`. Returns the
 /// new path of its `history`. This works even if `from` has been moved since it was written.
-pub(crate) fn copy_files(
+pub fn copy_files(
     history: Option<&Path>,
     from: &Path,
     to: &Path,

@@ -12,28 +12,39 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::event::Message;
-use super::idle::IdleSampler;
+use crate::spare_cpu::IdleSampler;
 
 /// The maximum number of released jobs per slot. A *released* job has called [`Slot::release`] but
 /// has not exited yet. Such jobs need a limit because their processes are still running.
 const MAX_RELEASED_PER_SLOT: usize = 3;
 
 /// How often interrupts and deadlines are checked if no message arrives.
-pub(super) const TICK: Duration = Duration::from_millis(100);
+pub const TICK: Duration = Duration::from_millis(100);
 
-/// Limits how many jobs run at once and collects their results.
+/// A message from a job to the thread that owns the scheduler.
+#[derive(Debug)]
+pub enum Message<E> {
+    /// An event that the job sent through [`Scheduler::sender`].
+    Event(E),
+    /// The job with this ID has nothing left to do but wait, so another job may start.
+    Released(usize),
+    /// The thread of the job with this ID is about to exit.
+    Exited(usize),
+}
+
+/// Limits how many jobs run at once and collects their results. A job returns a `T`, and can
+/// send events of type `E` while it runs.
 ///
 /// Dropping the scheduler cancels the remaining jobs and waits for their threads.
-pub struct Scheduler<T> {
+pub struct Scheduler<T, E = ()> {
     slots: NonZeroUsize,
     spare: usize,
     /// Whether a released job still keeps the next one from starting.
     is_serial: bool,
     idle_sampler: IdleSampler,
     running: BTreeMap<usize, Job<T>>,
-    sender: Sender<Message>,
-    messages: Receiver<Message>,
+    sender: Sender<Message<E>>,
+    messages: Receiver<Message<E>>,
     cancelled: watch::Sender<bool>,
 }
 
@@ -42,7 +53,7 @@ struct Job<T> {
     released: bool,
 }
 
-impl<T: Send + 'static> Scheduler<T> {
+impl<T: Send + 'static, E: Send + 'static> Scheduler<T, E> {
     /// Creates a scheduler that runs `slots` jobs at a time, plus up to `spare` jobs while the
     /// machine has idle CPU time.
     pub fn new(slots: NonZeroUsize, spare: usize) -> Self {
@@ -97,16 +108,16 @@ impl<T: Send + 'static> Scheduler<T> {
         })
     }
 
-    pub(super) fn sender(&self) -> Sender<Message> {
+    pub fn sender(&self) -> Sender<Message<E>> {
         self.sender.clone()
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.running.is_empty()
     }
 
     /// Returns whether another job may start now.
-    pub(super) fn has_free_slot(&mut self) -> bool {
+    pub fn has_free_slot(&mut self) -> bool {
         if self.is_serial {
             return self.running.is_empty();
         }
@@ -118,7 +129,7 @@ impl<T: Send + 'static> Scheduler<T> {
             && released < max.saturating_mul(MAX_RELEASED_PER_SLOT)
     }
 
-    pub(super) fn spawn(
+    pub fn spawn(
         &mut self,
         id: usize,
         name: String,
@@ -127,11 +138,14 @@ impl<T: Send + 'static> Scheduler<T> {
         let (sender, cancelled) = (self.sender(), self.cancelled.subscribe());
         let builder = std::thread::Builder::new().name(name);
         let thread = builder.spawn(move || {
-            job(&Slot {
-                id,
-                sender,
-                cancelled,
-            })
+            let notify = Box::new(move |is_exit| {
+                let _ = sender.send(if is_exit {
+                    Message::Exited(id)
+                } else {
+                    Message::Released(id)
+                });
+            });
+            job(&Slot { notify, cancelled })
         })?;
         let released = false;
         self.running.insert(id, Job { thread, released });
@@ -139,7 +153,7 @@ impl<T: Send + 'static> Scheduler<T> {
     }
 
     /// Returns the next message, or `None` if none arrives within `timeout`.
-    pub(super) fn receive(&mut self, timeout: Duration) -> Option<Message> {
+    pub fn receive(&mut self, timeout: Duration) -> Option<Message<E>> {
         let message = self.messages.recv_timeout(timeout).ok()?;
         if let Message::Released(id) = &message
             && let Some(job) = self.running.get_mut(id)
@@ -151,18 +165,18 @@ impl<T: Send + 'static> Scheduler<T> {
 
     /// Returns the result of a job that has exited, or `None` if the job was abandoned. If the job
     /// panicked, this function panics with the same payload.
-    pub(super) fn join(&mut self, id: usize) -> Option<T> {
+    pub fn join(&mut self, id: usize) -> Option<T> {
         let result = self.running.remove(&id)?.thread.join();
         Some(result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     }
 
     /// Stops waiting for a job whose thread is blocked, and frees its slot.
-    pub(super) fn abandon(&mut self, id: usize) {
+    pub fn abandon(&mut self, id: usize) {
         self.running.remove(&id);
     }
 }
 
-impl<T> Drop for Scheduler<T> {
+impl<T, E> Drop for Scheduler<T, E> {
     fn drop(&mut self) {
         self.cancelled.send_replace(true);
         // Do not wait during a panic. Scenario jobs ignore `cancelled`, so the wait could take
@@ -178,8 +192,8 @@ impl<T> Drop for Scheduler<T> {
 
 /// The handle through which a job communicates with the scheduler.
 pub struct Slot {
-    id: usize,
-    sender: Sender<Message>,
+    /// Sends [`Message::Exited`] if its argument is true, and [`Message::Released`] otherwise.
+    notify: Box<dyn Fn(bool) + Send + Sync>,
     cancelled: watch::Receiver<bool>,
 }
 
@@ -187,7 +201,7 @@ impl Slot {
     /// Frees the slot for another job. Call this when the current job has nothing left to do but
     /// wait.
     pub fn release(&self) {
-        let _ = self.sender.send(Message::Released(self.id));
+        (self.notify)(false);
     }
 
     /// Runs a future on a fresh runtime. The future is dropped if the job is canceled.
@@ -209,12 +223,12 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let _ = self.sender.send(Message::Exited(self.id));
+        (self.notify)(true);
     }
 }
 
 /// Runs a future on a fresh runtime. Any tasks that are still running afterward are dropped.
-pub(super) fn block_on<F: Future>(future: F) -> io::Result<F::Output> {
+pub fn block_on<F: Future>(future: F) -> io::Result<F::Output> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -242,7 +256,7 @@ mod tests {
             };
             (id, job)
         });
-        let results = Scheduler::new(NonZeroUsize::MIN, 0).run(jobs, || false);
+        let results = Scheduler::<_>::new(NonZeroUsize::MIN, 0).run(jobs, || false);
         let met: Vec<bool> = results.map(|(_, met)| met.unwrap()).collect();
         assert_eq!(met, [true, true]);
     }
@@ -260,7 +274,7 @@ mod tests {
             };
             (id, job)
         });
-        let scheduler = Scheduler::new(NonZeroUsize::MIN, 0);
+        let scheduler = Scheduler::<_>::new(NonZeroUsize::MIN, 0);
         let results = scheduler.run(jobs, || started.load(Ordering::SeqCst));
         assert_eq!(results.count(), 0);
         assert!(ended.load(Ordering::SeqCst));

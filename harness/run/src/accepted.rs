@@ -8,9 +8,10 @@ use std::{fmt, fs, io};
 
 use rehearsal_core::private_dir::create_output_dir;
 use rehearsal_core::redact::redactor;
-use rehearsal_gherkin::Exit;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+
+use crate::Exit;
 
 /// The category of an entry in an accepted-results file, such as a kind of fault or mutant.
 pub trait EntryKind: Clone + fmt::Debug + Serialize + DeserializeOwned {
@@ -167,7 +168,7 @@ pub struct FileError {
 }
 
 impl FileError {
-    pub(crate) fn new(action: &'static str, path: &Path, cause: impl Into<io::Error>) -> Self {
+    pub fn new(action: &'static str, path: &Path, cause: impl Into<io::Error>) -> Self {
         Self {
             action,
             path: path.to_owned(),
@@ -176,12 +177,12 @@ impl FileError {
     }
 }
 
-pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, FileError> {
+pub fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, FileError> {
     let text = fs::read(path).map_err(|error| FileError::new("read", path, error))?;
     serde_json::from_slice(&text).map_err(|error| FileError::new("read", path, error))
 }
 
-pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> Result<(), FileError> {
+pub fn write_json(path: &Path, value: &impl Serialize) -> Result<(), FileError> {
     let text = serde_json::to_string_pretty(value);
     let text = text.map_err(|error| FileError::new("write", path, error))?;
     write_file(path, &(text + "\n"))
@@ -189,7 +190,7 @@ pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> Result<(), File
 
 /// Like [`write_json`], but redacts the secrets of the system under test, and replaces the file
 /// atomically. A run that is killed therefore never leaves half a file.
-pub(crate) fn replace_json(path: &Path, value: &impl Serialize) -> Result<(), FileError> {
+pub fn replace_json(path: &Path, value: &impl Serialize) -> Result<(), FileError> {
     let text = serde_json::to_string_pretty(value);
     let text = text.map_err(|error| FileError::new("write", path, error))?;
     let temporary = path.with_extension("partial");
@@ -198,7 +199,7 @@ pub(crate) fn replace_json(path: &Path, value: &impl Serialize) -> Result<(), Fi
 }
 
 /// Writes a file, and creates its directory if necessary.
-pub(crate) fn write_file(path: &Path, text: &str) -> Result<(), FileError> {
+pub fn write_file(path: &Path, text: &str) -> Result<(), FileError> {
     let created = path.parent().map_or(Ok(()), create_output_dir);
     let written = created.and_then(|()| fs::write(path, text));
     written.map_err(|error| FileError::new("write", path, error))

@@ -1,0 +1,21 @@
+//! The parts of a run that do not depend on what it runs.
+//!
+//! Scenarios, explorations and mutation tests all start rehearsals in parallel, stop on Ctrl-C,
+//! split their work into shards, compare their results with accepted ones, and end with an exit
+//! code. This crate has those mechanisms. It knows nothing about Gherkin or crash points.
+
+pub mod accepted;
+mod exit;
+mod hints;
+mod interrupt;
+mod keep;
+pub mod scheduler;
+pub mod shards;
+mod spare_cpu;
+
+pub use exit::Exit;
+pub use hints::{command_line, explain_hints, quote};
+pub use interrupt::Interrupt;
+pub use keep::{Keep, KeepError};
+pub use scheduler::{Scheduler, Slot};
+pub use shards::Shard;
