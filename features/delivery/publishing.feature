@@ -74,11 +74,16 @@ Feature: Publishing from the outbox
       | external requests | 20 |
     And M1 to M20 were sent once
 
+  # The healthy publisher can win the race for every row, so it is suspended for the first one.
   Scenario: all jobs complete if one of two publishers keeps crashing
     Given the messages M1 to M10
     And 2 instances of the publisher run
     And the publisher-1 is killed at accepted of any message every time
-    When all messages are submitted
+    When the publisher-2 is suspended
+    And M1 is submitted
+    And M1 has reached accepted
+    And the publisher-2 resumes
+    And M2 to M10 are submitted
     Then the totals are
       | completed         | 10 |
       | left in queue     | 0  |
