@@ -2,7 +2,6 @@
 //! `record` and `init` subcommands.
 
 pub mod cli;
-pub mod explore;
 pub mod init;
 pub mod mutate;
 pub mod record;

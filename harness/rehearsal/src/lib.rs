@@ -14,6 +14,7 @@ mod api;
 mod deprecation;
 #[allow(missing_docs, reason = "internal")]
 mod durability;
+mod exploration_report;
 mod helper;
 mod logging;
 #[allow(missing_docs, reason = "internal")]
@@ -30,6 +31,7 @@ pub use api::{Fault, Harness, HistoryEntry, Outage, Outcome, Rehearsal, Rule, Ve
 /// Used by the `rehearse` command. Not part of the public API.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::exploration_report::to_results;
     pub use crate::logging::init as init_logging;
 
     pub mod deprecation {

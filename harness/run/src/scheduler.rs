@@ -77,37 +77,6 @@ impl<T: Send + 'static, E: Send + 'static> Scheduler<T, E> {
         self
     }
 
-    /// Runs `jobs` and returns an iterator over their results, in the order in which they finish.
-    /// The iterator ends when all jobs have finished or `cancel` returns `true`.
-    ///
-    /// Job IDs must be unique. A job is taken from `jobs` only when it can start. If a job's thread
-    /// cannot be started, its result is an error.
-    pub fn run<J: FnOnce(&Slot) -> T + Send + 'static>(
-        mut self,
-        jobs: impl IntoIterator<Item = (usize, J)>,
-        cancel: impl Fn() -> bool,
-    ) -> impl Iterator<Item = (usize, io::Result<T>)> {
-        let mut jobs = jobs.into_iter().fuse();
-        std::iter::from_fn(move || {
-            while !cancel() {
-                while self.has_free_slot()
-                    && let Some((id, job)) = jobs.next()
-                {
-                    if let Err(error) = self.spawn(id, "rehearsal".to_owned(), job) {
-                        return Some((id, Err(error)));
-                    }
-                }
-                if self.is_empty() {
-                    break;
-                }
-                if let Some(Message::Exited(id)) = self.receive(TICK) {
-                    return self.join(id).map(|result| (id, Ok(result)));
-                }
-            }
-            None
-        })
-    }
-
     pub fn sender(&self) -> Sender<Message<E>> {
         self.sender.clone()
     }
@@ -173,6 +142,39 @@ impl<T: Send + 'static, E: Send + 'static> Scheduler<T, E> {
     /// Stops waiting for a job whose thread is blocked, and frees its slot.
     pub fn abandon(&mut self, id: usize) {
         self.running.remove(&id);
+    }
+}
+
+impl<T: Send + 'static> Scheduler<T> {
+    /// Runs `jobs` and returns an iterator over their results, in the order in which they finish.
+    /// The iterator ends when all jobs have finished or `cancel` returns `true`.
+    ///
+    /// Job IDs must be unique. A job is taken from `jobs` only when it can start. If a job's thread
+    /// cannot be started, its result is an error.
+    pub fn run<J: FnOnce(&Slot) -> T + Send + 'static>(
+        mut self,
+        jobs: impl IntoIterator<Item = (usize, J)>,
+        cancel: impl Fn() -> bool,
+    ) -> impl Iterator<Item = (usize, io::Result<T>)> {
+        let mut jobs = jobs.into_iter().fuse();
+        std::iter::from_fn(move || {
+            while !cancel() {
+                while self.has_free_slot()
+                    && let Some((id, job)) = jobs.next()
+                {
+                    if let Err(error) = self.spawn(id, "rehearsal".to_owned(), job) {
+                        return Some((id, Err(error)));
+                    }
+                }
+                if self.is_empty() {
+                    break;
+                }
+                if let Some(Message::Exited(id)) = self.receive(TICK) {
+                    return self.join(id).map(|result| (id, Ok(result)));
+                }
+            }
+            None
+        })
     }
 }
 
@@ -256,7 +258,7 @@ mod tests {
             };
             (id, job)
         });
-        let results = Scheduler::<_>::new(NonZeroUsize::MIN, 0).run(jobs, || false);
+        let results = Scheduler::new(NonZeroUsize::MIN, 0).run(jobs, || false);
         let met: Vec<bool> = results.map(|(_, met)| met.unwrap()).collect();
         assert_eq!(met, [true, true]);
     }
@@ -274,7 +276,7 @@ mod tests {
             };
             (id, job)
         });
-        let scheduler = Scheduler::<_>::new(NonZeroUsize::MIN, 0);
+        let scheduler = Scheduler::new(NonZeroUsize::MIN, 0);
         let results = scheduler.run(jobs, || started.load(Ordering::SeqCst));
         assert_eq!(results.count(), 0);
         assert!(ended.load(Ordering::SeqCst));

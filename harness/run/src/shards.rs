@@ -43,8 +43,9 @@ impl FromStr for Shard {
 }
 
 /// An invalid `--shard` value.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, thiserror::Error, miette::Diagnostic)]
 #[error("invalid shard `{0}`")]
+#[diagnostic(help("use `N/TOTAL` with N from 1 to TOTAL, such as `1/3`"))]
 pub struct ShardError(String);
 
 /// A command that can be sharded.

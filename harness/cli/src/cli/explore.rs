@@ -10,9 +10,15 @@ use std::time::Instant;
 
 use clap::Args;
 use rehearsal::internal::suite::Suite;
+use rehearsal::internal::to_results;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
 use rehearsal_core::text::plural;
+use rehearsal_explore::gate::{self, TestCategory};
+use rehearsal_explore::{
+    Exploration, ExploreError, Inspection, Outcomes, Progress, Request, Summary, TestCase,
+    explore as run, resume, save_report,
+};
 use rehearsal_gherkin::report::ReportOptions;
 use rehearsal_gherkin::{Evidence, RunInfo};
 use rehearsal_manifest::{Manifest, Provide};
@@ -25,11 +31,6 @@ use super::output::{
     KeepArgument, ReportArgument, check_for_exploration, check_writable, route, write_reports,
 };
 use super::{Application, CommandError, Console, VerboseArgument, with_environment};
-use crate::explore::gate::{self, TestCategory};
-use crate::explore::{
-    Exploration, ExploreError, Inspection, Progress, Request, Summary, TestCase, explore as run,
-    ignore_hint, resume, save_report, to_results,
-};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ExploreArguments {
@@ -80,14 +81,8 @@ pub(super) fn explore<A: Application>(
         None => arguments.scope.clone(),
     };
     let info = Arc::new(system.new_run(&suite.manifest().name, scope.seed));
-    let mut request = build_request(arguments, &scope, suite.manifest(), &info)?;
-    start(
-        &mut request,
-        &scope,
-        &info.system,
-        earlier.as_deref(),
-        system,
-    )?;
+    let request = build_request(arguments, &scope, suite.manifest(), &info)?;
+    let done = start(&request, &scope, &info.system, earlier.as_deref(), system)?;
     let (mut options, _) = route(requests, system, console);
     options.keep = request.keep;
     let (started, manifest) = (Instant::now(), system.manifest.path());
@@ -96,7 +91,7 @@ pub(super) fn explore<A: Application>(
         .map_err(CommandError::harness_error)?;
     console.print(&describe_request(&request, suite.manifest()));
     let sql = arguments.verbose.sql();
-    let exploration = match run_tests(&Arc::new(suite), &info, &request, sql, console) {
+    let exploration = match run_tests(&Arc::new(suite), &info, &request, &done, sql, console) {
         Ok(exploration) => exploration,
         Err(error) => {
             let evidence = vec![Evidence {
@@ -135,14 +130,15 @@ pub(super) fn explore<A: Application>(
     Ok(conclude(&gate, &scope, &summary, (exit, &required), console)?.max(written))
 }
 
-/// Creates the run's directory, and copies the results of the `earlier` run into it.
+/// Creates the run's directory, and copies the results of the `earlier` run into it. Returns those
+/// results.
 fn start(
-    request: &mut Request,
+    request: &Request,
     scope: &ScopeArguments,
     name: &str,
     earlier: Option<&Path>,
     system: &SystemArguments,
-) -> Result<(), CommandError> {
+) -> Result<Outcomes, CommandError> {
     check_writable(&system.reports())?;
     let mut shard =
         ShardFile::new(Command::Explore, name, request.shard).with_sources(&system.manifest.path());
@@ -150,13 +146,15 @@ fn start(
         shard = shard.resuming(run).map_err(CommandError::invalid)?;
     }
     scope.save(&request.directory)?;
-    if let Some(run) = earlier {
-        request.done = resume(run, &request.directory)
-            .map_err(|error| CommandError::invalid(miette::miette!("cannot resume: {error}")))?;
-    }
+    let done = earlier
+        .map(|run| resume(run, &request.directory))
+        .transpose();
+    let done =
+        done.map_err(|error| CommandError::invalid(miette::miette!("cannot resume: {error}")))?;
     shard
         .write(&request.directory)
-        .map_err(CommandError::harness_error)
+        .map_err(CommandError::harness_error)?;
+    Ok(done.unwrap_or_default())
 }
 
 /// Starts the shared servers, runs the exploration and prints its progress.
@@ -164,6 +162,7 @@ fn run_tests(
     suite: &Arc<Suite>,
     info: &Arc<RunInfo>,
     request: &Request,
+    done: &Outcomes,
     sql: SqlDetail,
     console: &mut Console,
 ) -> Result<Exploration, CommandError> {
@@ -175,41 +174,17 @@ fn run_tests(
                 console.print_styled(&describe_addresses(inspection, suite.manifest()));
             }
         };
-        run(environment, request, &interrupt, &mut on_progress)
+        run(environment, request, done, &interrupt, &mut on_progress)
             .map_err(|error| to_command_error(&error, sql))
     })?;
     exploration.ok_or_else(|| to_command_error(&ExploreError::Interrupted, sql))
 }
 
 fn to_command_error(error: &ExploreError, sql: SqlDetail) -> CommandError {
-    let exit = match error {
-        ExploreError::Rehearsal(_) | ExploreError::Results(_) => Exit::HarnessError,
-        ExploreError::FailsWithoutFaults { mark, .. } => mark.exit(),
-        ExploreError::UnknownIgnore { .. } | ExploreError::UnknownPoint(_) => Exit::Invalid,
-        ExploreError::NothingToCompare | ExploreError::Unstable(_) | ExploreError::NoPoints(_) => {
-            Exit::Inconclusive
-        }
-        ExploreError::Interrupted => {
-            return CommandError::interrupted("interrupted before any test started");
-        }
-    };
-    let help = match error {
-        ExploreError::FailsWithoutFaults { .. } => Some(
-            "make the system pass without faults first, because `explore` uses that run as the \
-             expected result"
-                .to_owned(),
-        ),
-        ExploreError::Unstable(differences) => ignore_hint(differences),
-        ExploreError::NothingToCompare => Some(
-            "write the result to a dependency or to `${scratch}`, remove entries from \
-             `explore.ignore`, or define a state under `terminal`"
-                .to_owned(),
-        ),
-        ExploreError::UnknownPoint(_) => {
-            Some("copy the whole command from the `rerun:` line of the failure".to_owned())
-        }
-        _ => None,
-    };
+    let (exit, help) = (error.exit(), error.help());
+    if exit == Exit::Interrupted {
+        return CommandError::interrupted("interrupted before any test started");
+    }
     let message = sql.format_text(&error.to_string());
     let report = match help {
         Some(help) => miette::miette!(help = help, "{message}"),
@@ -367,7 +342,7 @@ pub(super) fn merge(
     let runs = shards.directories();
     let scope = ScopeArguments::read(runs[0])?;
     let info = system.new_run(shards.system(), scope.seed);
-    let merged = crate::explore::merge(&runs, &info.directory).map_err(CommandError::invalid)?;
+    let merged = rehearsal_explore::merge(&runs, &info.directory).map_err(CommandError::invalid)?;
     let summary = Summary {
         plan: &merged.plan,
         outcomes: &merged.outcomes,

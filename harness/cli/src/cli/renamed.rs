@@ -185,7 +185,7 @@ mod tests {
 
     use super::*;
     use crate::cli::Arguments;
-    use crate::explore::FaultKind;
+    use rehearsal_explore::FaultKind;
 
     /// Returns the rewritten command line, without the program name, and the warnings.
     fn rewrite_line(line: &str, env: &[(&str, &str)]) -> (String, Vec<String>) {

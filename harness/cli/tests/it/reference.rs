@@ -299,7 +299,7 @@ fn json_page_describes_every_field() {
         ("summary.json", "scenarios.steps.", OUTCOME, "StepRecord"),
         ("summary.json", "scenarios.totals.", OUTCOME, "FinalTotal"),
         ("--list", "", "cli/src/cli/list.rs", "ListedScenario"),
-        ("explore", "", "cli/src/explore/results.rs", "Outcome"),
+        ("explore", "", "explore/src/outcome.rs", "Outcome"),
         ("mutate", "", MUTANTS, "Results"),
         ("mutate", "mutants.", MUTANTS, "MutantResult"),
         ("mutate", "", MUTANTS, "MutantRun"),

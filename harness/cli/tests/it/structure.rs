@@ -175,6 +175,33 @@ fn engine_names_protocol_crates_only_in_its_registry() {
 }
 
 #[test]
+fn explorer_reads_the_time_in_one_place() {
+    let clock = Regex::new(r"::now\b[^;]|\.elapsed\(|tokio::time|thread::sleep").unwrap();
+    for (path, code) in &crates()["explore"] {
+        assert!(
+            path == Path::new("clock.rs") || !clock.is_match(code),
+            "explore/src/{} reads the time; use `clock`, or take the time as an argument",
+            path.display()
+        );
+    }
+}
+
+#[test]
+fn explorer_decisions_have_no_effects() {
+    let imports = imports(&crates()["explore"]);
+    for module in [
+        "routine", "activity", "finish", "trace", "plan", "compare", "classify",
+    ] {
+        for effect in ["clock", "deployment", "results"] {
+            assert!(
+                !imports[module].contains(effect),
+                "`{module}` imports `{effect}`"
+            );
+        }
+    }
+}
+
+#[test]
 fn checker_and_protocols_depend_only_on_lower_layers() {
     let protocol_layer = ["core", "manifest", "process", "proxy", "sqs-server"];
     let mut allowed = vec![("checker", &protocol_layer[..2])];

@@ -8,6 +8,7 @@ mod kind;
 mod lexer;
 mod rows;
 mod split;
+mod updated_columns;
 
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
@@ -26,6 +27,7 @@ pub use rows::Cell;
 use rows::Rows;
 pub use split::prepared_text;
 pub use split::split;
+pub use updated_columns::updated_columns;
 
 /// The text of a statement or a pattern. All executions of a prepared statement share one `Sql`
 /// value, so the statement is parsed only once.

@@ -390,7 +390,7 @@ impl<'a> Dispatcher<'a> {
             }
             match self.next_message(TICK) {
                 Some(Message::Event(Update::Run(event))) if active.record_event(&event) => {
-                    self.emit(&event)
+                    self.emit(&event);
                 }
                 Some(Message::Event(Update::Phase {
                     scenario,

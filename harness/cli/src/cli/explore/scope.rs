@@ -1,20 +1,19 @@
 //! The options that determine which tests `rehearse explore` runs. These options are saved in the
 //! run directory, so that `--resume` continues with the same tests.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use clap::{Args, Command, FromArgMatches as _};
 use rehearsal_core::ids::RoleName;
+use rehearsal_explore::gate::TestCategory;
+use rehearsal_explore::{ExploreError, FaultKind, Request};
 use rehearsal_gherkin::{RunInfo, RunOptions};
-use rehearsal_manifest::{Manifest, nearest};
+use rehearsal_manifest::Manifest;
 use rehearsal_run::Shard;
 use rehearsal_run::accepted::{Accepted, read_json, write_json};
 use serde::{Deserialize, Serialize};
 
 use super::{CommandError, ExploreArguments};
-use crate::explore::gate::TestCategory;
-use crate::explore::{FaultKind, Request};
 
 const FILE: &str = "options.json";
 
@@ -84,6 +83,10 @@ impl ScopeArguments {
         read_json(&run.join(FILE)).map_err(CommandError::invalid)
     }
 
+    fn processes(&self) -> Vec<RoleName> {
+        self.process.iter().map(|it| it.as_str().into()).collect()
+    }
+
     /// Returns the arguments that a single test needs, apart from its faults.
     pub(super) fn to_args(&self) -> Vec<String> {
         let messages = self.messages.map(|count| format!("--messages={count}"));
@@ -104,7 +107,7 @@ impl ScopeArguments {
         accepted: &Accepted<TestCategory>,
     ) -> Result<Accepted<TestCategory>, CommandError> {
         let kinds = fault_kinds(self)?;
-        let processes: Vec<RoleName> = self.process.iter().map(|it| it.as_str().into()).collect();
+        let processes = self.processes();
         let mut selected = accepted.clone();
         selected
             .results
@@ -147,7 +150,11 @@ pub(super) fn build_request(
     manifest: &Manifest,
     run: &RunInfo,
 ) -> Result<Request, CommandError> {
-    let (fault_kinds, processes) = (fault_kinds(scope)?, processes(scope, manifest)?);
+    let (fault_kinds, processes) = (fault_kinds(scope)?, scope.processes());
+    ExploreError::check_processes(&processes, manifest).map_err(|error| {
+        let help = error.help().unwrap_or_default();
+        CommandError::invalid(miette::miette!(help = help, "{error} for `--process`"))
+    })?;
     let until = scope.until.as_deref().map(|text| {
         rehearsal_core::duration::parse_nonzero(text).map_err(|error| {
             CommandError::invalid(miette::miette!(
@@ -178,7 +185,6 @@ pub(super) fn build_request(
         shard: scope.shard,
         seed: scope.seed,
         directory: run.directory.clone(),
-        done: BTreeMap::new(),
     })
 }
 
@@ -197,27 +203,4 @@ fn fault_kinds(scope: &ScopeArguments) -> Result<Vec<FaultKind>, CommandError> {
     fault_kinds.sort_unstable();
     fault_kinds.dedup();
     Ok(fault_kinds)
-}
-
-fn processes(scope: &ScopeArguments, manifest: &Manifest) -> Result<Vec<RoleName>, CommandError> {
-    let mut processes = Vec::new();
-    for process in &scope.process {
-        let role = RoleName::new(process.as_str());
-        if !manifest.processes.contains_key(&role) {
-            let known = manifest.processes.keys().map(RoleName::as_str);
-            let help = match nearest(process, known.clone()) {
-                Some(nearest) => format!("did you mean `{nearest}`?"),
-                None => format!(
-                    "available processes: {}",
-                    known.collect::<Vec<_>>().join(", ")
-                ),
-            };
-            return Err(CommandError::invalid(miette::miette!(
-                help = help,
-                "unknown process `{process}` for `--process`"
-            )));
-        }
-        processes.push(role);
-    }
-    Ok(processes)
 }

@@ -85,7 +85,7 @@ impl CallRecorder {
         if let Some(incarnation) = call.caller.incarnation() {
             if self.shared.manifest().terminal.is_empty() && !state.activity.is_receive(call) {
                 state
-                    .routine
+                    .work
                     .record_call(incarnation, (call.id, normalized), has_id, seq);
             }
             let requested = state.activity.polled_queues(call);
@@ -156,7 +156,7 @@ impl CallRecorder {
             state.activity.record_work(call);
             if let Some(process) = call.caller.incarnation() {
                 let seq = self.shared.history().last();
-                state.routine.record_reply(process, call.id, seq);
+                state.work.record_reply(process, call.id, seq);
             }
             let before = state
                 .journal

@@ -78,7 +78,7 @@ impl MessageTracker {
     pub(crate) fn begin_put_duplicate(&self, message: &MessageName, body: &str) {
         let mut state = self.shared.state();
         state.correlator.expect_put(message, body);
-        state.routine.record_submission();
+        state.work.record_submission();
     }
 
     /// Records that the harness enqueued a message. Each item of `queue_messages` is a queue name
@@ -114,7 +114,7 @@ impl MessageTracker {
     }
 
     pub(crate) fn record_submitting(&self, message: &MessageName) {
-        self.shared.state().routine.record_submission();
+        self.shared.state().work.record_submission();
         self.shared.state().correlator.record_submission();
         self.shared.history().append(Event::Submitting {
             message: message.clone(),

@@ -243,7 +243,7 @@ impl PendingWorkTracker {
         let state = self.shared.state();
         let mut timers = 0..self.shared.manifest().background.len();
         !Self::has_open_work(&state, &Caller::Process(process.clone()))
-            && state.routine.latest_work(process).is_none_or(|work| {
+            && state.work.latest_work(process).is_none_or(|work| {
                 work.at.elapsed() >= duration
                     && timers.all(|timer| {
                         let tick = state.activity.latest_tick(timer, process);

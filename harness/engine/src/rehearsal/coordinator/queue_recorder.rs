@@ -173,7 +173,7 @@ impl QueueRecorder {
         state.activity.record_delivery(call, &queue);
         if let Some(process) = call.caller.incarnation() {
             state
-                .routine
+                .work
                 .record_delivery(process, self.shared.history().last());
         }
         let body = lookup::message_body(&item).unwrap_or_default();

@@ -26,8 +26,8 @@ use crate::rehearsal::tracking::consumers::Consumers;
 use crate::rehearsal::tracking::interventions::Interventions;
 use crate::rehearsal::tracking::journal::Journal;
 use crate::rehearsal::tracking::lifecycles::{Lifecycle, Lifecycles};
-use crate::rehearsal::tracking::routine::Routine;
 use crate::rehearsal::tracking::terminal_stages::TerminalStages;
+use crate::rehearsal::tracking::work::WorkTracker;
 
 /// Sends signals to processes and requeues messages when the coordinator asks for it.
 pub(crate) trait Injector: Send + Sync {
@@ -73,7 +73,7 @@ pub(super) struct State {
     pub(super) connections: Connections,
     pub(super) lifecycles: Lifecycles,
     pub(super) activity: Activity,
-    pub(super) routine: Routine,
+    pub(super) work: WorkTracker,
     pub(super) consumers: Consumers,
     pub(super) terminal_stages: TerminalStages,
 }
@@ -136,7 +136,7 @@ impl Shared {
             interventions: Interventions::default(),
             connections: Connections::default(),
             lifecycles: Lifecycles::default(),
-            routine: Routine::default(),
+            work: WorkTracker::default(),
             activity: Activity::new(Arc::clone(&manifest), Arc::clone(&queues)),
             consumers: Consumers::new(Arc::clone(&manifest), Arc::clone(&queues)),
             terminal_stages: TerminalStages::new(Arc::clone(&manifest), journal.clone()),

@@ -9,8 +9,8 @@ pub(crate) mod consumers;
 pub(crate) mod interventions;
 pub(crate) mod journal;
 pub(crate) mod lifecycles;
-pub(crate) mod routine;
 pub(crate) mod terminal_stages;
+pub(crate) mod work;
 
 use std::collections::BTreeMap;
 

@@ -1,0 +1,460 @@
+//! What the processes of a deployment are doing at one moment, judged from their calls.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::{Duration, Instant};
+
+use rehearsal_core::ids::{Incarnation, RoleName};
+use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_engine::rehearsal::{AnsweredCall, SurveyedCall};
+use rehearsal_manifest::{Manifest, Template};
+
+use crate::routine::{ProcessCalls, Routine};
+
+/// Startup is over once no process has made a new kind of call for this long. It can be short,
+/// because the control runs have all made the same calls by then, which suggests that none is left.
+const STARTUP_PAUSE: Duration = Duration::from_millis(250);
+/// The same, if the control runs have not all made the same calls, or there is only one. A run may
+/// then be behind the others, and nothing but the time shows whether it has caught up.
+const UNEVEN_STARTUP_PAUSE: Duration = Duration::from_secs(2);
+/// A client that retries more often than this is assumed to retry forever. Libraries give up after
+/// far fewer attempts by default.
+const MAX_RETRIES: usize = 50;
+/// A call that has had no reply for this long is waiting for a lock. The calls of a small workload
+/// otherwise take milliseconds, even on a busy machine.
+pub(crate) const BLOCKED: Duration = Duration::from_secs(1);
+
+/// The calls of a deployment so far.
+#[derive(Default)]
+pub(crate) struct Calls {
+    pub(crate) answered: Vec<AnsweredCall>,
+    pub(crate) running: BTreeMap<Incarnation, ProcessCalls>,
+    open: Vec<SurveyedCall>,
+    most_starts: u32,
+}
+
+impl Calls {
+    /// Records which processes run at `now`, in a deployment that began at `started`.
+    pub(crate) fn set_running(&mut self, running: &[Incarnation], started: Instant, now: Instant) {
+        self.running.retain(|process, _| running.contains(process));
+        for process in running {
+            self.most_starts = self.most_starts.max(process.start);
+            self.running.entry(process.clone()).or_insert_with(|| {
+                let mut own = ProcessCalls::new(if process.start == 1 { started } else { now });
+                // A process can make calls before its driver reports that it runs.
+                let earlier = self.answered.iter();
+                let earlier = earlier.filter(|it| it.call.incarnation == *process);
+                earlier.for_each(|call| own.record_answered(call));
+                own
+            });
+        }
+    }
+
+    pub(crate) fn record_answered(&mut self, answered: AnsweredCall) {
+        if let Some(process) = self.running.get_mut(&answered.call.incarnation) {
+            process.record_answered(&answered);
+        }
+        self.answered.push(answered);
+    }
+
+    /// Replaces the calls that are waiting for a reply.
+    pub(crate) fn set_open(&mut self, open: Vec<SurveyedCall>, now: Instant) {
+        for (process, own) in &mut self.running {
+            own.set_open(open.iter().filter(|it| it.incarnation == *process), now);
+        }
+        self.open = open;
+    }
+
+    /// Returns the highest number of starts of any instance.
+    pub(crate) fn most_starts(&self) -> u32 {
+        self.most_starts
+    }
+
+    fn by<'a>(&'a self, process: &'a Incarnation) -> impl Iterator<Item = &'a AnsweredCall> {
+        let calls = self.answered.iter();
+        calls.filter(move |it| it.call.incarnation == *process)
+    }
+
+    /// Returns the calls that were answered after `since`, starting with the latest.
+    fn after(&self, since: Instant) -> impl Iterator<Item = &AnsweredCall> {
+        let calls = self.answered.iter().rev();
+        calls.take_while(move |it| it.answered > since)
+    }
+
+    /// Returns whether `process` has a message that it has not deleted or released.
+    fn holds_message(&self, process: &Incarnation) -> bool {
+        let received: usize = self.by(process).map(|it| it.received).sum();
+        received > self.by(process).map(|it| it.settled).sum()
+    }
+}
+
+/// A deployment at the moment `now`.
+pub(crate) struct Activity<'a> {
+    pub(crate) manifest: &'a Manifest,
+    pub(crate) routine: &'a Routine,
+    pub(crate) calls: &'a Calls,
+    /// When the harness last submitted a message or injected a fault.
+    pub(crate) disturbed: Instant,
+    pub(crate) now: Instant,
+}
+
+impl Activity<'_> {
+    /// Returns when the system last did any work, was disturbed or finished starting a process.
+    pub(crate) fn latest(&self) -> Instant {
+        let mut answered = self.calls.answered.iter();
+        let work = answered.rfind(|it| self.routine.is_work(it));
+        let starts = self.calls.running.values();
+        let starts = starts.filter_map(ProcessCalls::first_call);
+        let times = starts.chain(work.map(|work| work.answered));
+        times.fold(self.disturbed, Instant::max)
+    }
+
+    /// Returns the processes that have not finished starting.
+    pub(crate) fn starting(&self) -> Vec<Incarnation> {
+        let limit = self.manifest.limits.idle;
+        let running = self.calls.running.iter();
+        let starting =
+            running.filter(|(it, own)| self.routine.is_starting(it, own, limit, self.now));
+        starting.map(|(process, _)| process.clone()).collect()
+    }
+
+    /// Returns whether each process has gone back to its routine since the last work.
+    pub(crate) fn is_steady(&self) -> bool {
+        let (since, routine, now) = (self.latest(), self.routine, self.now);
+        let observe = self.manifest.limits.observe;
+        let (mut open, mut running) = (self.calls.open.iter(), self.calls.running.iter());
+        // A call that waits for a lock which is never released would otherwise hide the state.
+        open.all(|call| routine.is_idle_call(call) || now - call.began > observe)
+            && running.all(|(process, own)| routine.has_polled(&process.role, own, since, now))
+            && now - since >= self.manifest.settle.unwrap_or_default()
+    }
+
+    /// Counts the work so far. Repeating a call more often than there are `messages` does not
+    /// count, because a retry loop would otherwise look like progress.
+    pub(crate) fn progress(&self, messages: usize) -> usize {
+        let mut counts = HashMap::new();
+        for work in self
+            .calls
+            .answered
+            .iter()
+            .filter(|it| self.routine.is_work(it))
+        {
+            *counts.entry(&work.call.normalized).or_insert(0) += 1;
+        }
+        counts.values().map(|count| messages.min(*count)).sum()
+    }
+
+    /// Returns whether a process may have a timer that has not fired yet. Such a process gets no
+    /// work from a queue or a client, and has neither done any work nor repeated a call.
+    pub(crate) fn has_silent_process(&self) -> bool {
+        self.calls.running.keys().any(|process| {
+            self.manifest.processes[&process.role].consumes.is_empty()
+                && makes_calls_unasked(self.manifest, &process.role)
+                && !self.routine.has_periodic_calls(&process.role)
+                && !self.calls.by(process).any(|call| self.is_effect(call))
+        })
+    }
+
+    /// Returns whether a call did work, and is not one that every start repeats.
+    fn is_effect(&self, call: &AnsweredCall) -> bool {
+        self.routine.is_work(call) && !self.routine.is_startup_reply(call)
+    }
+
+    /// Returns whether a process of `role` that was stopped at `stopped` cannot have left a late
+    /// effect in another one's memory, such as a scheduled retry. That holds if the role worked on
+    /// only one side of the stop, so that no work was repeated. Receiving a message is not work.
+    pub(crate) fn is_forgotten(&self, role: &RoleName, stopped: Instant) -> bool {
+        let calls = self.calls.answered.iter();
+        let effects = calls.filter(|it| it.call.incarnation.role == *role && self.is_effect(it));
+        let (before, after): (Vec<_>, Vec<_>) = effects.partition(|it| it.answered < stopped);
+        after.is_empty() || before.iter().all(|it| it.received > 0)
+    }
+
+    /// Returns whether none of the first processes is left, so that none can remember a message.
+    pub(crate) fn are_all_restarted(&self) -> bool {
+        self.calls.running.keys().all(|it| it.start > 1)
+    }
+
+    /// Returns whether `caller` has stopped retrying the call `failing`: it has exited, has settled
+    /// or received a message, or has fallen silent. The call failed at each of `attempts`.
+    pub(crate) fn has_given_up(
+        &self,
+        caller: &Incarnation,
+        failing: Option<&NormalizedCall>,
+        attempts: &[Instant],
+    ) -> bool {
+        let (Some(first), Some(last)) = (attempts.first(), attempts.last()) else {
+            return false;
+        };
+        attempts.len() > MAX_RETRIES
+            || self.now - *last > self.manifest.limits.observe
+            || !self.calls.running.contains_key(caller)
+            // Extending a lease does not count: it is part of the retry loop (`extend-then-drop`).
+            || self.calls.after(*first).any(|it| {
+                it.received + it.settled > 0
+                    && it.call.incarnation == *caller
+                    && !failing.is_some_and(|call| call.covers(&it.call.normalized))
+            })
+    }
+
+    /// Returns whether `process` has an unsettled message, or gets work in a way that the harness
+    /// does not track.
+    pub(crate) fn may_hold_lease(&self, process: &Incarnation) -> bool {
+        self.manifest.processes[&process.role].consumes.is_empty()
+            || self.calls.holds_message(process)
+    }
+
+    /// Returns the latest call that another instance of `held`'s role made for the workload.
+    fn last_other_call(&self, held: &Incarnation, since: Instant) -> Option<&AnsweredCall> {
+        self.calls.after(since).find(|it| {
+            let caller = &it.call.incarnation;
+            caller.role == held.role && caller != held && !self.routine.is_idle_reply(it)
+        })
+    }
+
+    /// Returns whether another instance of `held`'s role has worked after `since`.
+    pub(crate) fn has_taken_over(&self, held: &Incarnation, since: Instant) -> bool {
+        self.last_other_call(held, since).is_some()
+    }
+
+    /// Returns whether the instance that took over waits for a lock, or has been back at its
+    /// routine for `pause`.
+    pub(crate) fn are_others_done(
+        &self,
+        held: &Incarnation,
+        since: Instant,
+        pause: Duration,
+    ) -> bool {
+        let Some(last) = self.last_other_call(held, since) else {
+            return true;
+        };
+        let other = &last.call.incarnation;
+        let mut open = self.calls.open.iter();
+        if let Some(call) =
+            open.find(|it| it.incarnation == *other && !self.routine.is_idle_call(it))
+        {
+            return self.now - call.began > BLOCKED;
+        }
+        let quiet = self.now - last.answered;
+        self.calls.running.get(other).is_none_or(|own| {
+            quiet > pause
+                && self.routine.has_polled(&other.role, own, last.answered, self.now)
+                // A worker may drop a duplicate without settling it, so this wait is limited.
+                && (!self.calls.holds_message(other) || quiet > self.manifest.limits.observe)
+        })
+    }
+}
+
+/// Returns whether the processes of all control `runs` have made their startup calls.
+pub(crate) fn is_started_up(manifest: &Manifest, runs: &[&Calls], now: Instant) -> bool {
+    let distinct = runs.iter().map(|run| {
+        let running = run.running.iter();
+        let calls = running.flat_map(|(it, own)| own.distinct().map(|call| (&it.role, call)));
+        calls.collect::<BTreeSet<_>>()
+    });
+    let pause = match distinct.collect::<BTreeSet<_>>().len() {
+        1 if runs.len() > 1 => STARTUP_PAUSE,
+        _ => UNEVEN_STARTUP_PAUSE,
+    };
+    let mut running = runs.iter().flat_map(|run| &run.running);
+    running.all(|(process, own)| {
+        // A process can load for seconds before its first call (`outbox-slow-start`).
+        let is_loading = own.first_call().is_none() && makes_calls_unasked(manifest, &process.role);
+        !is_loading && now - own.last_new_call() >= pause
+    })
+}
+
+/// Returns whether a process has the address of a dependency, and is not a server.
+fn makes_calls_unasked(manifest: &Manifest, role: &RoleName) -> bool {
+    let process = &manifest.processes[role];
+    let templates = process.command.words.iter();
+    let templates = templates.chain(process.command.environment.values());
+    let mut placeholders = templates.flat_map(Template::placeholders);
+    let is_given = placeholders.any(|placeholder| {
+        let name = placeholder.split('.').next().unwrap_or_default();
+        name == "http_proxy" || manifest.dependencies.keys().any(|it| it.as_str() == name)
+    });
+    let mut dependencies = manifest.dependencies.values();
+    let is_hard_coded = dependencies.any(|it| it.address.is_some());
+    !process.listens && (is_given || is_hard_coded)
+}
+
+/// Returns the longest time between two calls that did work.
+pub(crate) fn longest_pause(calls: &[AnsweredCall], routine: &Routine) -> Duration {
+    let work = || calls.iter().filter(|call| routine.is_work(call));
+    let pauses = work().zip(work().skip(1));
+    let pauses = pauses.map(|(earlier, later)| later.answered - earlier.answered);
+    pauses.max().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::for_tests::{
+        at, by, call, delete, manifest, normalized, poll, receive, routine, worker,
+    };
+
+    const RELAY: &str = r#"relay: { command: [relay, "${database.url}"] }"#;
+
+    fn relay() -> Incarnation {
+        Incarnation {
+            role: "relay".into(),
+            ..worker(1, 1)
+        }
+    }
+
+    fn calls(running: &[Incarnation], answered: &[AnsweredCall]) -> Calls {
+        let mut calls = Calls::default();
+        calls.set_running(running, at(0), at(0));
+        for call in answered {
+            calls.record_answered(call.clone());
+        }
+        calls
+    }
+
+    /// Returns the calls of one worker that has started up and then made the calls in `later`.
+    fn started(later: &[AnsweredCall]) -> Calls {
+        calls(
+            &[worker(1, 1)],
+            &[&[call("SETUP", 10), poll(50)], later].concat(),
+        )
+    }
+
+    fn ask<T>(calls: &Calls, now: u64, question: impl FnOnce(&Activity<'_>) -> T) -> T {
+        question(&Activity {
+            manifest: &manifest(RELAY),
+            routine: &routine(),
+            calls,
+            disturbed: at(0),
+            now: at(now),
+        })
+    }
+
+    #[test]
+    fn polls_are_not_activity() {
+        let calls = started(&[call("INSERT", 200), poll(550)]);
+        assert_eq!(ask(&calls, 600, |it| it.latest()), at(201));
+    }
+
+    #[test]
+    fn is_steady_after_the_next_poll() {
+        let is_steady = |later: &[_], now| ask(&started(later), now, |it| it.is_steady());
+        assert!(!is_steady(&[call("INSERT", 200)], 600));
+        assert!(is_steady(&[call("INSERT", 200), poll(550)], 600));
+    }
+
+    #[test]
+    fn open_call_counts_as_work_until_it_is_stuck() {
+        let mut calls = started(&[poll(550)]);
+        calls.set_open(vec![call("UPDATE", 600).call], at(700));
+        assert!(!ask(&calls, 2500, |it| it.is_steady()));
+        assert!(ask(&calls, 2700, |it| it.is_steady()));
+    }
+
+    #[test]
+    fn keeps_calls_from_before_a_process_is_reported() {
+        let mut calls = calls(&[], &[by(worker(1, 2), call("SETUP", 10))]);
+        calls.set_running(&[worker(1, 2)], at(0), at(20));
+        assert_eq!(calls.running[&worker(1, 2)].first_call(), Some(at(10)));
+        assert_eq!(calls.most_starts(), 2);
+    }
+
+    #[test]
+    fn retry_loop_is_not_progress() {
+        let retries = [200, 300, 400].map(|millis| call("INSERT", millis));
+        let progress = |messages| ask(&calls(&[], &retries), 500, |it| it.progress(messages));
+        assert_eq!([progress(1), progress(2)], [1, 2]);
+    }
+
+    #[test]
+    fn process_is_silent_until_it_works() {
+        let is_silent =
+            |made: &[_]| ask(&calls(&[relay()], made), 500, |it| it.has_silent_process());
+        assert!(is_silent(&[by(relay(), call("select", 10))]));
+        assert!(!is_silent(&[by(relay(), call("PUBLISH", 10))]));
+        assert!(!ask(&started(&[]), 500, |it| it.has_silent_process()));
+    }
+
+    #[test]
+    fn kill_is_forgotten_unless_work_was_repeated() {
+        let is_forgotten = |before: &[AnsweredCall], after: &[AnsweredCall]| {
+            let calls = started(&[before, &[call("SETUP", 1010)], after].concat());
+            ask(&calls, 2000, |it| {
+                it.is_forgotten(&"worker".into(), at(1000))
+            })
+        };
+        let (first, again) = (
+            [receive(200), call("INSERT", 300)],
+            [receive(1100), call("INSERT", 1200)],
+        );
+        assert!(is_forgotten(&first, &[]));
+        assert!(is_forgotten(&first[..1], &again));
+        assert!(!is_forgotten(&first, &again));
+    }
+
+    #[test]
+    fn caller_gives_up_by_settling_exiting_or_falling_silent() {
+        let has_given_up = |calls: &Calls, failing, attempts: usize, now| {
+            let (failing, attempts) = (normalized(failing), vec![at(300); attempts]);
+            ask(calls, now, |it| {
+                it.has_given_up(&worker(1, 1), Some(&failing), &attempts)
+            })
+        };
+        let retrying = started(&[receive(200), call("EXTEND", 400)]);
+        assert!(!has_given_up(&retrying, "INSERT", 3, 2000));
+        assert!(has_given_up(&retrying, "INSERT", 3, 2400));
+        assert!(has_given_up(&retrying, "INSERT", MAX_RETRIES + 1, 500));
+        assert!(has_given_up(&Calls::default(), "INSERT", 3, 500));
+        let deleted = started(&[receive(200), delete(400)]);
+        assert!(has_given_up(&deleted, "INSERT", 3, 500));
+        assert!(
+            !has_given_up(&deleted, "DELETE", 3, 500),
+            "the delete is the retry"
+        );
+    }
+
+    #[test]
+    fn other_instance_is_done_when_it_is_idle_or_blocked() {
+        let other = |made: &[AnsweredCall]| {
+            let made: Vec<_> = made.iter().map(|it| by(worker(2, 1), it.clone())).collect();
+            calls(&[worker(1, 1), worker(2, 1)], &made)
+        };
+        let pause = Duration::from_millis(300);
+        let is_done = |calls: &Calls, now| {
+            ask(calls, now, |it| {
+                it.are_others_done(&worker(1, 1), at(100), pause)
+            })
+        };
+        assert!(!ask(&other(&[poll(200)]), 300, |it| it
+            .has_taken_over(&worker(1, 1), at(100))));
+
+        let finished = other(&[receive(200), delete(300), poll(400)]);
+        assert!(!is_done(&finished, 500) && is_done(&finished, 700));
+        let unsettled = other(&[receive(200), poll(400)]);
+        assert!(!is_done(&unsettled, 2000) && is_done(&unsettled, 2300));
+        let mut blocked = other(&[receive(200)]);
+        blocked.set_open(vec![by(worker(2, 1), call("UPDATE", 300)).call], at(300));
+        assert!(!is_done(&blocked, 1200) && is_done(&blocked, 1400));
+    }
+
+    #[test]
+    fn startup_ends_sooner_if_the_runs_agree() {
+        let is_over = |runs: &[&Calls], now| is_started_up(&manifest(RELAY), runs, at(now));
+        let (full, behind) = (started(&[]), calls(&[worker(1, 1)], &[call("SETUP", 10)]));
+        assert!(!is_over(&[&full, &full], 200) && is_over(&[&full, &full], 300));
+        assert!(!is_over(&[&full, &behind], 2000) && is_over(&[&full, &behind], 2100));
+        assert!(!is_over(&[&full], 2000) && is_over(&[&full], 2100));
+        assert!(
+            !is_over(&[&calls(&[relay()], &[])], 9000),
+            "the relay is still loading"
+        );
+    }
+
+    #[test]
+    fn longest_pause_ignores_polls() {
+        let calls = [receive(200), poll(700), call("INSERT", 1100), delete(1200)];
+        assert_eq!(
+            longest_pause(&calls, &routine()),
+            Duration::from_millis(900)
+        );
+    }
+}

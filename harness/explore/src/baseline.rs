@@ -1,0 +1,354 @@
+//! Everything that the control runs revealed: what to leave out of the comparison, and the state in
+//! which each workload must end.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
+
+use rehearsal_core::ids::DependencyName;
+use rehearsal_core::normalized::Signature;
+use rehearsal_core::sql::updated_columns;
+use rehearsal_engine::rehearsal::{AnsweredCall, RehearsalError};
+use rehearsal_manifest::protocol::postgres::PgConfig;
+use rehearsal_manifest::{Dependency, Manifest, nearest, presets};
+use rehearsal_run::Slot;
+
+use crate::activity::longest_pause;
+use crate::compare::{Comparison, DifferenceKind, Expected, Filter, State};
+use crate::control::{Controls, FaultFree, Serial, run_serial};
+use crate::coverage::Coverage;
+use crate::deployment::Context;
+use crate::error::ExploreError;
+use crate::finish::Pace;
+use crate::trace::GeneratedNames;
+
+/// With more messages than this, only some of their orders are run.
+const MAX_PERMUTED: u32 = 3;
+/// The number of orders of [`MAX_PERMUTED`] messages. Each order costs a deployment, so a larger
+/// workload gets no more than that.
+const MAX_ORDERS: usize = 6;
+
+pub(crate) struct Baseline {
+    pub(crate) filter: Arc<Filter>,
+    /// The parts of queue tables and queue libraries that are not compared.
+    queue_bookkeeping: BTreeSet<String>,
+    pub(crate) generated_names: GeneratedNames,
+    /// The workloads, keyed by their number of messages.
+    pub(crate) workloads: BTreeMap<u32, Workload>,
+}
+
+/// The fault-free behavior for one number of messages.
+pub(crate) struct Workload {
+    pub(crate) messages: u32,
+    /// The orders in which the messages can be processed, starting with the natural one.
+    orders: Vec<Vec<u32>>,
+    pub(crate) runs: Vec<FaultFree>,
+    pub(crate) pace: Pace,
+    expected: Expected,
+    /// The states that are correct according to further control runs.
+    refined: OnceLock<Result<Vec<Expected>, ExploreError>>,
+    with_follow_up: OnceLock<Result<Box<Self>, ExploreError>>,
+    /// Whether the last message is a follow-up message.
+    has_follow_up: bool,
+}
+
+impl Baseline {
+    pub(crate) fn new(context: &Context, controls: Controls) -> Result<Self, ExploreError> {
+        let manifest = context.manifest();
+        let first = controls.fault_free.values().flatten().next();
+        let first = first.expect("there is at least one workload");
+        let (unknown, known) = Filter::unknown(&manifest.explore.ignore, &first.state);
+        let is_queue = |name: &str| {
+            manifest
+                .queues()
+                .any(|(of, it)| name == format!("{of}/{it}"))
+        };
+        if let Some(name) = unknown.into_iter().find(|name| !is_queue(name)) {
+            return Err(ExploreError::UnknownIgnore {
+                name: name.clone(),
+                nearest: nearest(name, known.iter().map(String::as_str)),
+            });
+        }
+        let queue_bookkeeping = queue_bookkeeping(manifest, &first.calls);
+        let ignore = manifest.explore.ignore.iter().chain(&queue_bookkeeping);
+        // The state names a Redis key outside database 0 with a prefix such as `db2:`.
+        let keys = queue_bookkeeping.iter().filter(|it| it.contains('/'));
+        let prefixed = keys.map(|it| it.replacen('/', "/db*:", 1));
+        let ignore: Vec<String> = ignore.cloned().chain(prefixed).collect();
+        let filter = Filter::new(&ignore, &controls.idle, &controls.restarted, &first.state);
+        let filter = Arc::new(filter);
+        let mut workloads = BTreeMap::new();
+        let mut generated_names = GeneratedNames::default();
+        for (messages, runs) in controls.fault_free {
+            generated_names.learn([&runs[0].calls, &runs[1].calls], &context.routine.borrow());
+            let workload = Workload::new(context, &filter, (messages, orders(messages)), runs)?;
+            if !workload.expected.has_effect() && manifest.terminal.is_empty() {
+                return Err(ExploreError::NothingToCompare);
+            }
+            workloads.insert(messages, workload);
+        }
+        Ok(Self {
+            filter,
+            queue_bookkeeping,
+            generated_names,
+            workloads,
+        })
+    }
+
+    /// Records what is compared. Call this again after the tests, because a test can cause
+    /// further control runs.
+    pub(crate) fn record_comparison(&self, manifest: &Manifest, coverage: &mut Coverage) {
+        coverage.compared.clear();
+        let workloads = || self.workloads.values();
+        for store in workloads().take(1).flat_map(|it| &it.runs[0].state.stores) {
+            if !self.filter.ignores(&store.name) {
+                let names = coverage.compared.entry(store.kind).or_default();
+                names.push(store.name.clone());
+            }
+        }
+        for expected in workloads().flat_map(Workload::expected) {
+            let [generated, times] = expected.masked();
+            coverage.generated.extend(generated);
+            coverage.times.extend(times);
+            coverage.has_expiring_keys |= expected.has_expiring_keys();
+        }
+        coverage.bookkeeping = self.filter.bookkeeping();
+        coverage.bookkeeping.retain(|it| !self.filter.ignores(it));
+        coverage
+            .queue_bookkeeping
+            .clone_from(&self.queue_bookkeeping);
+        coverage.ignored.clone_from(&manifest.explore.ignore);
+    }
+
+    /// Returns whether the fault-free runs leave keys that are compared in `dependency`.
+    pub(crate) fn has_keys_in(&self, dependency: &DependencyName) -> bool {
+        let mut expected = self.workloads.values().flat_map(Workload::expected);
+        expected.any(|it| it.has_keys_in(dependency.as_str()))
+    }
+}
+
+impl Workload {
+    fn new(
+        context: &Context,
+        filter: &Arc<Filter>,
+        (messages, orders): (u32, Vec<Vec<u32>>),
+        runs: Vec<FaultFree>,
+    ) -> Result<Self, ExploreError> {
+        Ok(Self {
+            messages,
+            orders,
+            pace: Pace {
+                observe: context.manifest().limits.observe,
+                longest_pause: longest_pause(&runs[0].calls, &context.routine()),
+            },
+            expected: expected(filter, &runs.iter().collect::<Vec<_>>())?,
+            runs,
+            refined: OnceLock::new(),
+            with_follow_up: OnceLock::new(),
+            has_follow_up: false,
+        })
+    }
+
+    /// Returns this workload with a follow-up message. The first call runs its controls.
+    pub(crate) fn with_follow_up(
+        &self,
+        context: &Context,
+        filter: &Arc<Filter>,
+        slot: &Slot,
+    ) -> Result<&Self, &ExploreError> {
+        let run_controls = || {
+            let messages = self.messages + 1;
+            let orders = self.orders.iter().map(|it| [it, &[messages][..]].concat());
+            let orders: Vec<Vec<u32>> = orders.collect();
+            let runs = [0, 1].map(|variant| Serial {
+                has_extra: variant == 0,
+                ..self.serial(&orders[0], variant)
+            });
+            let runs = slot.block_on(run_serial(context, &runs));
+            let runs = runs.map_err(RehearsalError::Thread)??;
+            let workload = Self::new(context, filter, (messages, orders), runs)?;
+            Ok(Box::new(Self {
+                has_follow_up: true,
+                ..workload
+            }))
+        };
+        self.with_follow_up.get_or_init(run_controls).as_deref()
+    }
+
+    /// Returns the states that are known to be correct.
+    pub(crate) fn expected(&self) -> &[Expected] {
+        let refined = self.refined.get().and_then(|it| it.as_deref().ok());
+        refined.unwrap_or(std::slice::from_ref(&self.expected))
+    }
+
+    /// Compares `state` with the closest correct state.
+    pub(crate) fn compare(&self, state: &State) -> Comparison {
+        let comparisons = self.expected().iter().map(|it| it.compare(state));
+        let closest = comparisons.min_by_key(|it| it.differences.len());
+        closest.expect("there is an expected state")
+    }
+
+    /// Returns whether further control runs could explain the differences in `comparison`. Two runs
+    /// can agree on a varying value by chance, and they cover only one order of the messages.
+    pub(crate) fn could_explain(&self, comparison: &Comparison) -> bool {
+        let has = |kind| comparison.differences.iter().any(|it| it.kind == kind);
+        !comparison.differences.is_empty()
+            && !matches!(self.refined.get(), Some(Ok(_)))
+            && !comparison.is_untouched
+            && (self.messages > 1
+                || has(DifferenceKind::Changed)
+                || has(DifferenceKind::Missing) && has(DifferenceKind::Unexpected))
+    }
+
+    /// Runs further controls, unless another test has already done so. Their results then apply to
+    /// all tests.
+    pub(crate) fn refine(
+        &self,
+        context: &Context,
+        filter: &Arc<Filter>,
+        slot: &Slot,
+    ) -> Result<(), &ExploreError> {
+        let refined = self.refined.get_or_init(|| {
+            let refined = slot.block_on(self.run_more_controls(context, filter));
+            match refined.map_err(RehearsalError::Thread)? {
+                // The system is not even reliable without faults, so the differences are reported.
+                Err(error) if !error.is_harness_error() => Ok(vec![self.expected.clone()]),
+                refined => refined,
+            }
+        });
+        refined.as_ref().map(|_| ())
+    }
+
+    fn serial(&self, order: &[u32], variant: u8) -> Serial {
+        Serial {
+            order: order.to_vec(),
+            // The first of the further runs shows which values belong to a process.
+            has_extra: variant == 2,
+            has_restart: false,
+            variant,
+            observe: self.pace.control_observe(),
+        }
+    }
+
+    async fn run_more_controls(
+        &self,
+        context: &Context,
+        filter: &Arc<Filter>,
+    ) -> Result<Vec<Expected>, ExploreError> {
+        let serial = |order: &Vec<u32>, variant| self.serial(order, variant);
+        let (first, orders) = (&self.orders[0], &self.orders[1..]);
+        let more = run_serial(context, &[serial(first, 2), serial(first, 3)]).await?;
+        let runs: Vec<&FaultFree> = more.iter().chain(&self.runs).collect();
+        let mut all = vec![expected(filter, &runs)?];
+        let runs: Vec<Serial> = orders.iter().map(|order| serial(order, 2)).collect();
+        let runs = orders.iter().zip(run_serial(context, &runs).await?);
+        // An order that ends in another state needs a second run to show what varies.
+        let runs = runs.filter(|(_, run)| !all[0].compare(&run.state).differences.is_empty());
+        let (again, runs): (Vec<_>, Vec<_>) = runs.map(|(it, run)| (serial(it, 3), run)).unzip();
+        for (run, again) in runs.iter().zip(run_serial(context, &again).await?) {
+            all.push(expected(filter, &[run, &again])?);
+        }
+        if self.has_follow_up {
+            all.extend(self.run_with_new_instance(context, filter, &all[0]).await?);
+        }
+        Ok(all)
+    }
+
+    /// Returns the state after another instance has processed the last message, if that adds
+    /// records to the `usual` state. An example is a running total for each instance.
+    async fn run_with_new_instance(
+        &self,
+        context: &Context,
+        filter: &Arc<Filter>,
+        usual: &Expected,
+    ) -> Result<Option<Expected>, ExploreError> {
+        let runs = [4, 5].map(|variant| Serial {
+            has_restart: true,
+            ..self.serial(&self.orders[0], variant)
+        });
+        let runs = match run_serial(context, &runs).await {
+            Err(error) if !error.is_harness_error() => return Ok(None),
+            runs => runs?,
+        };
+        let differences = usual.compare(&runs[0].state).differences;
+        let has = |kind| differences.iter().any(|it| it.kind == kind);
+        let adds_records = (has(DifferenceKind::Unexpected) || has(DifferenceKind::Duplicate))
+            && !has(DifferenceKind::Missing);
+        let expected = expected(filter, &[&runs[0], &runs[1]]).ok();
+        Ok(expected.filter(|_| adds_records))
+    }
+}
+
+fn expected(filter: &Arc<Filter>, runs: &[&FaultFree]) -> Result<Expected, ExploreError> {
+    let states: Vec<&State> = runs.iter().map(|run| &run.state).collect();
+    Expected::new(filter, &states, runs[0].later.as_ref()).map_err(ExploreError::Unstable)
+}
+
+/// Returns orders in which `count` messages can be processed, starting with the natural one.
+fn orders(count: u32) -> Vec<Vec<u32>> {
+    let rotations =
+        |order: Vec<u32>| (0..order.len()).map(move |by| [&order[by..], &order[..by]].concat());
+    let mut orders: Vec<Vec<u32>> = rotations((1..=count).collect()).collect();
+    if count == MAX_PERMUTED {
+        orders.extend(rotations((1..=count).rev().collect()));
+    }
+    orders.truncate(MAX_ORDERS);
+    orders
+}
+
+/// Returns the state in which worker libraries keep their own records. That is what their presets
+/// list, and the columns of a queue's table that only the claim of a job writes. A library is
+/// recognized from its calls if the manifest names none.
+fn queue_bookkeeping(manifest: &Manifest, calls: &[AnsweredCall]) -> BTreeSet<String> {
+    let is_database = |it: &&Dependency| it.protocol.is_database();
+    let databases = manifest.dependencies.values().filter(is_database).count();
+    let mut addresses = BTreeSet::new();
+    for (name, dependency) in &manifest.dependencies {
+        let calls = || {
+            calls
+                .iter()
+                .filter(|it| it.call.normalized.dependency == *name)
+        };
+        let library = dependency.preset.as_ref().map(|it| it.library.clone());
+        let library = library.or_else(|| {
+            let signatures = calls().map(|it| &it.call.normalized.signature);
+            presets::recognize(dependency.protocol, &signatures.collect::<Vec<_>>())
+        });
+        let mut own = library.map(|it| it.bookkeeping()).unwrap_or_default();
+        let tables = dependency.config.get::<PgConfig>().into_iter();
+        for queue in tables.flat_map(|config| config.queues.values()) {
+            let columns = |is_claim: bool| -> BTreeSet<String> {
+                let calls = calls().filter(|call| (call.received > 0) == is_claim);
+                let table = queue.table.rsplit('.').next().unwrap_or_default();
+                let columns = calls.flat_map(|it| match &it.call.normalized.signature {
+                    Signature::Statements(sql) | Signature::Commit(sql) => {
+                        updated_columns(sql, table)
+                    }
+                    _ => Vec::new(),
+                });
+                columns.collect()
+            };
+            let claimed = &columns(true) - &columns(false);
+            let claimed = claimed.iter().filter(|it| !queue.waiting.contains(*it));
+            own.extend(claimed.map(|column| format!("{}.{column}", queue.table)));
+        }
+        let prefix = match (dependency.protocol.is_database(), databases) {
+            (true, 1) => String::new(),
+            (true, _) => format!("{name}:"),
+            (false, _) => format!("{name}/"),
+        };
+        addresses.extend(own.iter().map(|address| format!("{prefix}{address}")));
+    }
+    addresses
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_every_order_of_few_messages() {
+        let distinct = |count| orders(count).into_iter().collect::<BTreeSet<_>>().len();
+        assert_eq!([1, 2, 3, 10].map(distinct), [1, 2, 6, 6]);
+        assert_eq!(orders(3)[0], [1, 2, 3]);
+    }
+}

@@ -1,0 +1,296 @@
+//! One record that differs between a test and the fault-free runs.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use rehearsal_core::state::StoreKind;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::Value;
+
+use super::filter::skeleton_address;
+use super::item::{Item, State};
+
+/// Longer values are shortened in a difference, because a record can hold a whole document.
+const MAX_CHARS: usize = 300;
+
+/// A record that is missing, extra or changed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Difference {
+    pub kind: DifferenceKind,
+    pub store_kind: StoreKind,
+    /// The name of the table, queue or dependency.
+    pub store: String,
+    /// The name of the record in the syntax of `explore.ignore`, with `*` in place of IDs.
+    pub address: String,
+    /// The record's key if it was changed, and all of its values otherwise.
+    pub record: String,
+    /// The values that differ. Empty unless `kind` is [`DifferenceKind::Changed`].
+    pub changes: Vec<Change>,
+    /// The entries of `explore.ignore` that would accept the difference. Empty if the difference
+    /// cannot be bookkeeping.
+    pub ignore: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum DifferenceKind {
+    /// Only the fault-free runs have the record.
+    Missing,
+    /// The test has the record more often than the fault-free runs.
+    Duplicate,
+    /// Only the test has such a record.
+    Unexpected,
+    /// Both have the record, with different values.
+    Changed,
+}
+
+/// A column, field or JSON member whose value differs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    /// The path of the value inside its record, such as `body.lines[0].price`.
+    pub path: String,
+    /// The value in the fault-free runs.
+    pub expected: Expectation,
+    /// The value in the test, or `None` if its record has no such path.
+    #[serde(
+        default,
+        deserialize_with = "present",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub actual: Option<Value>,
+    /// If a time is expected, how many seconds `actual` lies in the future.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seconds_from_now: Option<i64>,
+    /// Whether the value shows too little or too much work.
+    pub direction: Direction,
+}
+
+/// What the fault-free runs have at the path of a [`Change`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Expectation {
+    /// The record has no such path.
+    Absent,
+    /// This value in every run.
+    Value(Value),
+    /// A value that varies between runs but keeps this form, such as `"order <generated>"`.
+    Form(String),
+    /// A time at a fixed distance from the clock, such as `<now +60 s>`.
+    Time { form: String, example: Value },
+    /// The same generated value as other records have.
+    Linked,
+    /// Any value other than the one from before the workload.
+    Replaced,
+}
+
+/// Keeps a JSON `null` apart from a missing field.
+fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Value>, D::Error> {
+    Value::deserialize(deserializer).map(Some)
+}
+
+/// Whether a difference means that too little or too much work was done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Direction {
+    /// The value is where it started, or has moved less far than expected.
+    TooLittle,
+    /// The value has moved further than expected.
+    TooMuch,
+    Unknown,
+}
+
+impl Difference {
+    /// Describes a whole record. `record` is its text.
+    pub(super) fn new(kind: DifferenceKind, item: &Item, record: &str) -> Self {
+        let may_be_bookkeeping = kind != DifferenceKind::Missing
+            && !matches!(item.store.kind, StoreKind::Requests | StoreKind::Queue);
+        let address = skeleton_address(&item.address(), &item.store);
+        Self {
+            kind,
+            store_kind: item.store.kind,
+            store: item.store.name.clone(),
+            address: address.clone(),
+            record: shorten(record),
+            changes: Vec::new(),
+            ignore: may_be_bookkeeping.then_some(address).into_iter().collect(),
+        }
+    }
+
+    /// Describes the changed values of `item`.
+    pub(super) fn changed(item: &Item, mut changes: Vec<Change>) -> Self {
+        let suspects = changes.iter();
+        let suspects = suspects.filter(|change| change.direction != Direction::TooLittle);
+        let mut ignore: Vec<String> = suspects
+            .map(|change| skeleton_address(&item.leaf_address(&change.path), &item.store))
+            .collect();
+        ignore.dedup();
+        changes.iter_mut().for_each(Change::shorten);
+        let is_unchanged = |path: &String| changes.iter().all(|change| change.path != *path);
+        let record = item.describe(|path| {
+            if item.store.key.is_empty() {
+                is_unchanged(path)
+            } else {
+                item.store.key.contains(path)
+            }
+        });
+        Self {
+            changes,
+            ignore,
+            ..Self::new(DifferenceKind::Changed, item, &record)
+        }
+    }
+
+    /// Suggests a wildcard if only some of `runs` have the store. Its name is then generated, so
+    /// the next run would not have it.
+    pub(super) fn with_stable_ignore(mut self, runs: &[&State]) -> Self {
+        let has_store = |run: &&State| run.stores.iter().any(|it| it.name == self.store);
+        if !runs.iter().all(has_store)
+            && let Some(digit @ 1..) = self.store.find(|c: char| c.is_ascii_digit())
+        {
+            let id = self.store[..digit].rfind('_').map_or(digit, |at| at + 1);
+            self.ignore = vec![format!("{}*", &self.store[..id])];
+        }
+        self
+    }
+
+    /// Returns whether the difference shows too little or too much work.
+    pub fn direction(&self) -> Direction {
+        let all = |direction| self.changes.iter().all(|it| it.direction == direction);
+        match self.kind {
+            DifferenceKind::Missing => Direction::TooLittle,
+            DifferenceKind::Duplicate => Direction::TooMuch,
+            DifferenceKind::Changed if all(Direction::TooLittle) => Direction::TooLittle,
+            DifferenceKind::Changed if all(Direction::TooMuch) => Direction::TooMuch,
+            DifferenceKind::Changed | DifferenceKind::Unexpected => Direction::Unknown,
+        }
+    }
+}
+
+impl fmt::Display for Difference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (store, noun) = match self.store_kind {
+            StoreKind::Table => ("table", "row"),
+            StoreKind::Schema => ("schema in", "object"),
+            StoreKind::Keys => ("keys of", "value"),
+            StoreKind::Queue => ("queue", "message"),
+            StoreKind::Requests => ("requests to", "request"),
+            StoreKind::Files => ("files in", "line"),
+        };
+        let kind = match self.kind {
+            DifferenceKind::Missing => "missing",
+            DifferenceKind::Duplicate => "duplicate",
+            DifferenceKind::Unexpected => "unexpected",
+            DifferenceKind::Changed => "changed",
+        };
+        write!(f, "{store} {}: {kind} {noun}", self.store)?;
+        if !self.record.is_empty() {
+            write!(f, " ({})", self.record)?;
+        }
+        self.changes.iter().try_for_each(|it| write!(f, "\n  {it}"))
+    }
+}
+
+impl Change {
+    fn shorten(&mut self) {
+        let expected = match &mut self.expected {
+            Expectation::Value(Value::String(text)) | Expectation::Form(text) => Some(text),
+            Expectation::Time { form, example } => {
+                *form = shorten(form);
+                as_text(example)
+            }
+            _ => None,
+        };
+        for text in expected
+            .into_iter()
+            .chain(self.actual.as_mut().and_then(as_text))
+        {
+            *text = shorten(text);
+        }
+    }
+}
+
+fn as_text(value: &mut Value) -> Option<&mut String> {
+    match value {
+        Value::String(text) => Some(text),
+        _ => None,
+    }
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: expected {}, actual ", self.path, self.expected)?;
+        match (&self.actual, self.seconds_from_now) {
+            (None, _) => f.write_str("nothing"),
+            (Some(value), None) => write!(f, "{value}"),
+            (Some(value), Some(seconds)) => write!(f, "{value} (now {seconds:+} s)"),
+        }
+    }
+}
+
+impl fmt::Display for Expectation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Absent => f.write_str("nothing"),
+            Self::Value(value) => write!(f, "{value}"),
+            Self::Form(form) => f.write_str(form),
+            Self::Time { form, example } => write!(f, "{form}, such as {example}"),
+            Self::Linked => f.write_str("the generated value that other records have"),
+            Self::Replaced => f.write_str("a new value"),
+        }
+    }
+}
+
+/// Returns the manifest lines that accept `differences`, if all of them could be bookkeeping.
+pub(crate) fn ignore_hint(differences: &[Difference]) -> Option<String> {
+    if differences.is_empty() || differences.iter().any(|it| it.ignore.is_empty()) {
+        return None;
+    }
+    let entries: BTreeSet<&String> = differences.iter().flat_map(|it| &it.ignore).collect();
+    let quote = |entry: &&String| {
+        if entry
+            .chars()
+            .all(|c| c.is_alphanumeric() || "_./".contains(c))
+        {
+            (*entry).clone()
+        } else {
+            Value::from(entry.as_str()).to_string()
+        }
+    };
+    Some(format!(
+        "if this is only bookkeeping, add it to the manifest:\n  explore:\n    ignore: [{}]",
+        entries.iter().map(quote).collect::<Vec<_>>().join(", ")
+    ))
+}
+
+fn shorten(text: &str) -> String {
+    // Redact first, because a secret that is cut in half is no longer recognized.
+    let text = rehearsal_core::redact::redactor().text(text);
+    match text.char_indices().nth(MAX_CHARS) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.into_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn saved_change_tells_null_from_a_missing_value() {
+        for (actual, label) in [(None, "nothing"), (Some(Value::Null), "null")] {
+            let change = Change {
+                path: "note".to_owned(),
+                expected: Expectation::Value("nothing".into()),
+                actual,
+                seconds_from_now: None,
+                direction: Direction::Unknown,
+            };
+            let saved = serde_json::to_string(&change).unwrap();
+            assert_eq!(serde_json::from_str::<Change>(&saved).unwrap(), change);
+            assert_eq!(
+                change.to_string(),
+                format!("note: expected \"nothing\", actual {label}")
+            );
+        }
+    }
+}

@@ -1,0 +1,603 @@
+//! The state that a test must end in. It consists of one *template* per record of the fault-free
+//! runs, which has a pattern for each leaf.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use rehearsal_core::state::StoreKind;
+use serde_json::Value;
+
+use super::difference::{Change, Difference, DifferenceKind, Direction, Expectation};
+use super::filter::{Filter, skeleton_address};
+use super::item::{Item, Period, State, StoreId, subtract, text};
+use super::pattern::{Bindings, Part, Pattern, bare_id, parse_time, words};
+
+/// A time that is further ahead than this many seconds is data rather than a timer.
+const MAX_TIMER: f64 = 86_400.0;
+
+/// The end state of the fault-free runs.
+#[derive(Clone, Debug)]
+pub(crate) struct Expected {
+    filter: Arc<Filter>,
+    templates: Vec<Template>,
+    /// The templates of keys that expire. `None` if those keys differ between fault-free runs.
+    expiring: Option<Vec<Template>>,
+    /// The items of an idle system that every fault-free run changes or deletes. If the runs choose
+    /// different items, such as a random seat, the templates include tombstones for those.
+    consumed: Vec<Item>,
+    unordered: Unordered,
+}
+
+/// The arrays whose elements are in a different order in different fault-free runs, each with its
+/// store.
+#[derive(Clone, Debug, Default)]
+struct Unordered(BTreeSet<(Arc<StoreId>, String)>);
+
+impl Unordered {
+    fn find(runs: &[[Vec<Item>; 2]]) -> Self {
+        let mut unordered = BTreeSet::new();
+        // For each array, the order that its elements have in each run.
+        let mut orders: HashMap<_, Vec<BTreeSet<_>>> = HashMap::new();
+        for (run, [items, _]) in runs.iter().enumerate() {
+            for item in items {
+                for (path, elements) in item.arrays() {
+                    let mut sorted = elements.clone();
+                    sorted.sort();
+                    let entry = orders.entry((&item.store, path, sorted));
+                    entry.or_insert_with(|| vec![BTreeSet::new(); runs.len()])[run]
+                        .insert(elements);
+                }
+            }
+        }
+        for ((store, path, _), runs) in orders {
+            if runs.iter().all(|it| !it.is_empty()) && runs.iter().any(|it| *it != runs[0]) {
+                unordered.insert((Arc::clone(store), path.to_owned()));
+            }
+        }
+        Self(unordered)
+    }
+
+    fn sort(&self, items: &mut [Item]) {
+        for (store, path) in self.0.iter().rev() {
+            let items = items.iter_mut().filter(|item| item.store == *store);
+            items.for_each(|item| item.sort_array(path));
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Template {
+    /// The record as the first fault-free run wrote it.
+    example: Item,
+    patterns: BTreeMap<String, Pattern>,
+}
+
+/// The result of comparing a test's state with the expected state.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Comparison {
+    pub(crate) differences: Vec<Difference>,
+    /// The differences in keys that expire. Such a key is a cache or a lock.
+    pub(crate) notes: Vec<Difference>,
+    /// Whether the test has a record that neither an idle system nor a fault-free run has. Such a
+    /// record may be work that the system has yet to do.
+    pub(crate) has_leftovers: bool,
+    /// Whether the state is that of a system that never got any work.
+    pub(crate) is_untouched: bool,
+    /// Whether the times in the state are in another order than in the fault-free runs. That is
+    /// not wrong in itself, but the system may act on it later.
+    pub(crate) is_reordered: bool,
+    /// Describes a time in the future at which the system may continue with a leftover record.
+    pub(crate) timer: Option<String>,
+}
+
+impl Expected {
+    /// Derives the expected state from fault-free runs. `later` is the state of the first run
+    /// after one more message.
+    ///
+    /// # Errors
+    /// Returns the differences if the runs did not write the same number of records.
+    pub(crate) fn new(
+        filter: &Arc<Filter>,
+        runs: &[&State],
+        later: Option<&State>,
+    ) -> Result<Self, Vec<Difference>> {
+        let changes: Vec<[Vec<Item>; 2]> = runs.iter().map(|run| filter.changes(run)).collect();
+        let lost = changes.iter().map(|[_, lost]| lost.clone());
+        let consumed = lost.reduce(|one, other| subtract(&one, &subtract(&one, &other)));
+        let consumed = consumed.unwrap_or_default();
+        let unordered = Unordered::find(&changes);
+        let items = changes
+            .into_iter()
+            .zip(runs)
+            .map(|([mut items, lost], run)| {
+                unordered.sort(&mut items);
+                items.extend(subtract(&lost, &consumed).into_iter().map(Item::tombstone));
+                (items, &run.period)
+            });
+        let mut templates = derive(&items.collect::<Vec<_>>()).map_err(|differences| {
+            let differences = differences.into_iter();
+            differences
+                .map(|it| it.with_stable_ignore(runs))
+                .collect::<Vec<_>>()
+        })?;
+        if let Some(later) = later {
+            unlink_shared_values(&mut templates, runs[0], later);
+        }
+        let expiring = runs.iter();
+        let expiring = expiring.map(|run| (filter.apply(&run.expiring, &run.period), &run.period));
+        Ok(Self {
+            filter: Arc::clone(filter),
+            templates,
+            expiring: derive(&expiring.collect::<Vec<_>>()).ok(),
+            consumed,
+            unordered,
+        })
+    }
+
+    pub(crate) fn compare(&self, actual: &State) -> Comparison {
+        let period = &actual.period;
+        let [mut items, lost] = self.filter.changes(actual);
+        self.unordered.sort(&mut items);
+        let examples = |item: &Item| {
+            let (all, store) = (self.templates.iter(), Arc::clone(&item.store));
+            all.map(|it| &it.example)
+                .filter(move |it| it.store == store)
+        };
+        items
+            .retain(|it| examples(it).next().is_some() || !self.filter.is_registration(it, actual));
+        let has_changed = !items.is_empty() || !lost.is_empty();
+        let unconsumed = subtract(&self.consumed, &lost);
+        items.extend(unconsumed.iter().cloned());
+        let (chosen, damaged): (Vec<Item>, Vec<Item>) = subtract(&lost, &self.consumed)
+            .into_iter()
+            .partition(|item| examples(item).any(Item::is_tombstone));
+        items.extend(chosen.into_iter().map(Item::tombstone));
+        // The test has changed these items, although the fault-free runs leave them alone.
+        let intact: Vec<Template> = damaged.iter().map(Template::exact).collect();
+        let templates = self.templates.iter().chain(&intact).collect();
+        let matching = Matching::solve(templates, &items, period);
+        let (mut differences, extra) = self.differences(&matching, period);
+        let expiring = self.filter.apply(&actual.expiring, period);
+        let (notes, extra_keys) = match &self.expiring {
+            Some(templates) => {
+                let matching = Matching::solve(templates.iter().collect(), &expiring, period);
+                self.differences(&matching, period)
+            }
+            None => (Vec::new(), expiring.iter().collect()),
+        };
+        // Work that was done too often is not work that remains to be done.
+        let leftovers = extra.into_iter().rev().zip(differences.iter().rev());
+        let leftovers: Vec<&Item> = leftovers
+            .filter(|(item, it)| it.direction() != Direction::TooMuch && !unconsumed.contains(item))
+            .map(|(item, _)| item)
+            .collect();
+        // A wildcard also fits the value from before the workload, but every fault-free run
+        // replaced that value.
+        let stale = matching
+            .assigned
+            .iter()
+            .filter(|(_, item)| unconsumed.contains(item));
+        differences.extend(stale.map(|(template, item)| template.unchanged(item)));
+        let expiry = extra_keys.iter().find_map(|key| {
+            let lifetime = actual.lifetimes.get(&key.address())?.as_secs();
+            Some(format!("{} expires in {lifetime} s", key.address()))
+        });
+        Comparison {
+            differences,
+            notes,
+            is_reordered: matching.is_reordered(period),
+            has_leftovers: !leftovers.is_empty(),
+            is_untouched: !has_changed && extra_keys.is_empty(),
+            timer: leftovers.iter().find_map(|it| timer(it, period)).or(expiry),
+        }
+    }
+
+    /// Returns the differences, and the items that match no template. The last differences belong
+    /// to those items, in the same order.
+    fn differences<'i>(
+        &self,
+        matching: &Matching<'_, 'i>,
+        period: &Period,
+    ) -> (Vec<Difference>, Vec<&'i Item>) {
+        let (mut missing, extra) = matching.unmatched();
+        let mut differences = Vec::new();
+        for item in &extra {
+            let fits = |template: &&Template| template.matches(item, period).is_some();
+            let is_copy = !missing.iter().any(fits) && matching.templates.iter().any(fits);
+            let closest = missing.iter().enumerate().filter_map(|(index, template)| {
+                let paths = template.mismatches(item, period, &matching.bound);
+                (!is_copy && template.is_version(item, period)).then_some((index, paths))
+            });
+            let whole = |kind| Difference::new(kind, item, &item.describe(|_| true));
+            differences.push(match closest.min_by_key(|(_, paths)| paths.len()) {
+                Some((index, paths)) => {
+                    let template = missing.remove(index);
+                    let change = |path| self.change(template, item, path, period);
+                    Difference::changed(item, paths.into_iter().map(change).collect())
+                }
+                None if is_copy => whole(DifferenceKind::Duplicate),
+                None => whole(DifferenceKind::Unexpected),
+            });
+        }
+        let describe = |template: &Template| {
+            Difference::new(
+                DifferenceKind::Missing,
+                &template.example,
+                &template.describe(),
+            )
+        };
+        differences.splice(0..0, missing.into_iter().map(describe));
+        (differences, extra)
+    }
+
+    fn change(&self, template: &Template, item: &Item, path: String, period: &Period) -> Change {
+        let (pattern, actual) = (template.patterns.get(&path), item.leaves.get(&path));
+        let mut idle = self.filter.idle().iter();
+        let initial = idle.find(|it| it.store == item.store && it.key() == item.key());
+        let initial = initial.and_then(|it| it.leaves.get(&path));
+        let expected = template.example.leaves.get(&path);
+        let has_right_form = pattern.zip(actual);
+        let has_right_form =
+            has_right_form.is_some_and(|(it, value)| it.matches(value, period).is_some());
+        let time = actual.filter(|_| pattern.is_some_and(Pattern::is_time));
+        let time = time.and_then(|value| parse_time(&text(value), *period.end()));
+        Change {
+            expected: match pattern {
+                None => Expectation::Absent,
+                Some(_) if has_right_form => Expectation::Linked,
+                Some(Pattern::Exact(value)) => Expectation::Value(value.clone()),
+                Some(pattern) if pattern.is_time() => Expectation::Time {
+                    form: pattern.describe(),
+                    example: template.example.leaves[&path].clone(),
+                },
+                Some(pattern) => Expectation::Form(pattern.describe()),
+            },
+            actual: actual.cloned(),
+            #[expect(clippy::cast_possible_truncation, reason = "the value is rounded")]
+            seconds_from_now: time.map(|time| (time - period.end()).round() as i64),
+            direction: if has_right_form || item.store.kind == StoreKind::Requests {
+                Direction::Unknown
+            } else {
+                direction(initial, expected, actual, *period.end())
+            },
+            path,
+        }
+    }
+
+    /// Returns whether the workload changed any state that is compared.
+    pub(crate) fn has_effect(&self) -> bool {
+        !self.templates.is_empty() || !self.consumed.is_empty()
+    }
+
+    /// Returns the addresses of the masked leaves: first those with generated values, then those
+    /// that are compared with the clock.
+    pub(crate) fn masked(&self) -> [BTreeSet<String>; 2] {
+        let mut masked = [BTreeSet::new(), BTreeSet::new()];
+        for Template { example, patterns } in &self.templates {
+            for (path, pattern) in patterns {
+                if !matches!(pattern, Pattern::Exact(_)) {
+                    let address = skeleton_address(&example.leaf_address(path), &example.store);
+                    masked[usize::from(pattern.is_time())].insert(address);
+                }
+            }
+        }
+        masked
+    }
+
+    /// Returns whether the fault-free runs leave keys that are compared in the store `name`.
+    pub(crate) fn has_keys_in(&self, name: &str) -> bool {
+        let mut stores = self.templates.iter().map(|it| &it.example.store);
+        stores.any(|it| it.kind == StoreKind::Keys && it.name == name)
+    }
+
+    /// Returns whether the fault-free runs leave keys that expire.
+    pub(crate) fn has_expiring_keys(&self) -> bool {
+        self.expiring.as_ref().is_none_or(|keys| !keys.is_empty())
+    }
+}
+
+impl Template {
+    fn exact(item: &Item) -> Self {
+        let exact =
+            |(path, value): (&String, &Value)| (path.clone(), Pattern::Exact(value.clone()));
+        Self {
+            example: item.clone(),
+            patterns: item.leaves.iter().map(exact).collect(),
+        }
+    }
+
+    fn is_exact(&self) -> bool {
+        let mut patterns = self.patterns.values();
+        patterns.all(|pattern| matches!(pattern, Pattern::Exact(_)))
+    }
+
+    fn matches(&self, item: &Item, period: &Period) -> Option<Bindings<'_>> {
+        if self.example.store != item.store || !self.patterns.keys().eq(item.leaves.keys()) {
+            return None;
+        }
+        let mut bindings = Vec::new();
+        for (pattern, value) in self.patterns.values().zip(item.leaves.values()) {
+            bindings.extend(pattern.matches(value, period)?);
+        }
+        Some(bindings)
+    }
+
+    /// Returns the paths at which `item` does not match.
+    fn mismatches(&self, item: &Item, period: &Period, bound: &Bound<'_>) -> Vec<String> {
+        let mut bound = bound.clone();
+        let paths: BTreeSet<&String> = self.patterns.keys().chain(item.leaves.keys()).collect();
+        let mismatches = paths.into_iter().filter(|path| {
+            let leaf = self.patterns.get(*path).zip(item.leaves.get(*path));
+            let bindings = leaf.and_then(|(pattern, value)| pattern.matches(value, period));
+            let bindings = bindings.filter(|bindings| is_consistent(&bound, bindings));
+            bindings.map(|bindings| bound.extend(bindings)).is_none()
+        });
+        mismatches.cloned().collect()
+    }
+
+    /// Describes an item that matches, but still has its initial values.
+    fn unchanged(&self, item: &Item) -> Difference {
+        let leaves = item.leaves.iter();
+        let stale = leaves.filter(|(path, value)| self.example.leaves[*path] != **value);
+        let change = |(path, value): (&String, &Value)| Change {
+            path: path.clone(),
+            expected: Expectation::Replaced,
+            actual: Some(value.clone()),
+            seconds_from_now: None,
+            direction: Direction::TooLittle,
+        };
+        Difference::changed(item, stale.map(change).collect())
+    }
+
+    /// Returns whether `item` is the same record, possibly with other values.
+    fn is_version(&self, item: &Item, period: &Period) -> bool {
+        let store = &self.example.store;
+        let fits = |name: &String| match (self.patterns.get(name), item.leaves.get(name)) {
+            (Some(pattern), Some(value)) => pattern.matches(value, period).is_some(),
+            (pattern, value) => pattern.is_none() && value.is_none(),
+        };
+        *store == item.store
+            && store.kind != StoreKind::Queue
+            && self.example.is_tombstone() == item.is_tombstone()
+            && store.key.iter().all(fits)
+    }
+
+    fn describe(&self) -> String {
+        let mut leaves: Vec<_> = self.patterns.iter().collect();
+        leaves.retain(|(_, pattern)| **pattern != Pattern::Exact(Value::Null));
+        leaves.sort_by_key(|(path, _)| !self.example.store.key.contains(path));
+        let describe = |(path, pattern): (_, &Pattern)| format!("{path} = {}", pattern.describe());
+        let leaves: Vec<String> = leaves.into_iter().map(describe).collect();
+        leaves.join(", ")
+    }
+}
+
+/// The value that each named variable has in a test.
+type Bound<'t> = HashMap<&'t str, String>;
+
+fn is_consistent(bound: &Bound<'_>, bindings: &Bindings<'_>) -> bool {
+    let mut own = HashMap::new();
+    bindings.iter().all(|(name, value)| {
+        bound.get(name).is_none_or(|known| known == value)
+            && *own.entry(name).or_insert(value) == value
+    })
+}
+
+/// Assigns items to templates, so that each named variable has one value.
+struct Matching<'t, 'i> {
+    templates: Vec<&'t Template>,
+    items: &'i [Item],
+    is_taken: Vec<bool>,
+    /// The templates that have no item yet, each with the items that fit it.
+    open: Vec<(&'t Template, Vec<(usize, Bindings<'t>)>)>,
+    /// The templates with wildcards that have an item.
+    assigned: Vec<(&'t Template, &'i Item)>,
+    bound: Bound<'t>,
+}
+
+impl<'t, 'i> Matching<'t, 'i> {
+    fn solve(templates: Vec<&'t Template>, items: &'i [Item], period: &Period) -> Self {
+        let mut is_taken = vec![false; items.len()];
+        let mut by_value: HashMap<&Item, Vec<usize>> = HashMap::new();
+        for (index, item) in items.iter().enumerate().rev() {
+            by_value.entry(item).or_default().push(index);
+        }
+        let mut remaining = templates.clone();
+        remaining.retain(|template| {
+            let equal = by_value.get_mut(&template.example);
+            let index = equal.filter(|_| template.is_exact()).and_then(Vec::pop);
+            index.map(|index| is_taken[index] = true).is_none()
+        });
+        let candidates = |template: &'t Template| {
+            let free = items
+                .iter()
+                .enumerate()
+                .filter(|(index, _)| !is_taken[*index]);
+            let fits = free.filter_map(|(index, it)| Some((index, template.matches(it, period)?)));
+            (template, fits.collect())
+        };
+        let mut matching = Self {
+            assigned: Vec::new(),
+            open: remaining.into_iter().map(candidates).collect(),
+            templates,
+            items,
+            is_taken,
+            bound: Bound::new(),
+        };
+        matching.assign();
+        matching
+    }
+
+    /// Always assigns the template with the fewest candidates next. Its variables then narrow the
+    /// choice for the records that refer to it.
+    fn assign(&mut self) {
+        loop {
+            for (_, candidates) in &mut self.open {
+                // Two valid candidates are enough to know that the choice is not forced.
+                let mut valid = 0;
+                candidates.retain(|(index, bindings)| {
+                    let is_valid = valid >= 2
+                        || !self.is_taken[*index] && is_consistent(&self.bound, bindings);
+                    valid += usize::from(is_valid);
+                    is_valid
+                });
+            }
+            let open = self.open.iter().enumerate();
+            let possible = open.filter(|(_, (_, candidates))| !candidates.is_empty());
+            let Some((next, _)) = possible.min_by_key(|(_, (_, it))| it.len()) else {
+                return;
+            };
+            let (template, mut candidates) = self.open.remove(next);
+            let (index, bindings) = candidates.swap_remove(0);
+            self.assigned.push((template, &self.items[index]));
+            self.is_taken[index] = true;
+            self.bound.extend(bindings);
+        }
+    }
+
+    /// Returns whether two times are in the opposite order as in the first fault-free run.
+    fn is_reordered(&self, period: &Period) -> bool {
+        let mut times = Vec::new();
+        for (template, item) in &self.assigned {
+            for (path, _) in template.patterns.iter().filter(|(_, it)| it.is_time()) {
+                let time = |item: &Item| parse_time(&text(&item.leaves[path]), *period.end());
+                times.extend(time(&template.example).zip(time(item)));
+            }
+        }
+        times.sort_by(|one, other| one.0.total_cmp(&other.0).then(one.1.total_cmp(&other.1)));
+        !times.is_sorted_by_key(|(_, actual)| *actual)
+    }
+
+    fn unmatched(&self) -> (Vec<&'t Template>, Vec<&'i Item>) {
+        let items = self.items.iter().zip(&self.is_taken);
+        let extra = items.filter(|(_, is_taken)| !**is_taken);
+        (
+            self.open.iter().map(|(template, _)| *template).collect(),
+            extra.map(|(item, _)| item).collect(),
+        )
+    }
+}
+
+/// Derives one template for each record of the first run.
+fn derive(runs: &[(Vec<Item>, &Period)]) -> Result<Vec<Template>, Vec<Difference>> {
+    let first = &runs[0].0;
+    let counterparts = runs.iter().map(|(items, _)| counterparts(first, items));
+    let counterparts = counterparts.collect::<Result<Vec<_>, _>>()?;
+    let template = |(index, example): (usize, &Item)| {
+        let patterns = example.leaves.keys().map(|path| {
+            let samples = counterparts.iter().zip(runs);
+            let samples = samples.map(|(items, (_, period))| (&items[index].leaves[path], *period));
+            (path.clone(), Pattern::derive(&samples.collect::<Vec<_>>()))
+        });
+        Template {
+            patterns: patterns.collect(),
+            example: example.clone(),
+        }
+    };
+    Ok(first.iter().enumerate().map(template).collect())
+}
+
+/// Returns the most similar item of `others` for each of `items`.
+fn counterparts<'o>(items: &[Item], others: &'o [Item]) -> Result<Vec<&'o Item>, Vec<Difference>> {
+    let mut free: Vec<&Item> = others.iter().collect();
+    let mut take = |choose: &dyn Fn(&[&Item]) -> Option<usize>| Some(free.remove(choose(&free)?));
+    let equal = items.iter();
+    let equal = equal.map(|item| take(&|free| free.iter().position(|other| *other == item)));
+    let mut found: Vec<Option<&Item>> = equal.collect();
+    for (item, found) in items.iter().zip(&mut found).filter(|(_, it)| it.is_none()) {
+        *found = take(&|free| {
+            let comparable = free.iter().enumerate().filter(|(_, other)| {
+                item.store == other.store && item.leaves.keys().eq(other.leaves.keys())
+            });
+            let closest = comparable.min_by_key(|(_, other)| distance(item, other));
+            closest.map(|(index, _)| index)
+        });
+    }
+    let lonely = items.iter().zip(&found).filter(|(_, it)| it.is_none());
+    let lonely = lonely.map(|(item, _)| item).chain(free);
+    let differences: Vec<Difference> = lonely
+        .map(|item| Difference::new(DifferenceKind::Unexpected, item, &item.describe(|_| true)))
+        .collect();
+    if differences.is_empty() {
+        Ok(found.into_iter().flatten().collect())
+    } else {
+        Err(differences)
+    }
+}
+
+/// Counts the words that differ between two items with the same paths.
+fn distance(one: &Item, other: &Item) -> usize {
+    let leaves = one.leaves.values().zip(other.leaves.values());
+    let distances = leaves.filter(|(one, other)| one != other).map(|leaves| {
+        let (one, other) = (text(leaves.0), text(leaves.1));
+        let (one, other) = (words(&one), words(&other));
+        let equal = one.iter().zip(&other).filter(|(one, other)| one == other);
+        (one.len().max(other.len()) - equal.count()).max(1)
+    });
+    distances.sum()
+}
+
+/// Stops requiring equal values for the variables that another message's records have too. Such a
+/// value belongs to the process, like a worker's ID, so a restart changes it.
+fn unlink_shared_values(templates: &mut [Template], run: &State, later: &State) {
+    let added = subtract(&later.items, &run.items);
+    let replaced = subtract(&run.items, &later.items);
+    let count = |items: &[Item], value: &str| {
+        let leaves = items.iter().flat_map(|item| item.leaves.values());
+        leaves
+            .filter(|leaf| words(&text(leaf)).iter().any(|it| bare_id(it) == value))
+            .count()
+    };
+    let patterns = templates.iter_mut().flat_map(|it| it.patterns.values_mut());
+    for part in patterns.flat_map(Pattern::parts_mut) {
+        if let Part::Variable(variable) = part
+            && let Some(value) = variable.name.as_ref().and_then(|it| it.split(' ').next())
+            && count(&added, value) > count(&replaced, value)
+        {
+            part.loosen();
+        }
+    }
+}
+
+fn direction(
+    initial: Option<&Value>,
+    expected: Option<&Value>,
+    actual: Option<&Value>,
+    now: f64,
+) -> Direction {
+    let number = |value: Option<&Value>| {
+        let text = text(value?);
+        let midnight = || parse_time(&format!("{text} 00:00"), now);
+        let number = text.parse::<f64>().ok();
+        number.or_else(|| parse_time(&text, now)).or_else(midnight)
+    };
+    match (number(expected), number(actual)) {
+        _ if actual.is_none() || actual == initial => Direction::TooLittle,
+        _ if expected.is_none() => Direction::TooMuch,
+        (Some(expected), Some(actual)) => {
+            let (moved, excess) = (expected - number(initial).unwrap_or(0.0), actual - expected);
+            match moved * excess {
+                product if product > 0.0 => Direction::TooMuch,
+                product if product < 0.0 && excess.abs() <= moved.abs() => Direction::TooLittle,
+                _ => Direction::Unknown,
+            }
+        }
+        _ => Direction::Unknown,
+    }
+}
+
+/// Describes the first leaf of `item` that holds a time in the near future.
+fn timer(item: &Item, period: &Period) -> Option<String> {
+    // The system cannot read a request back, so a time in it does not schedule anything.
+    if item.store.kind == StoreKind::Requests {
+        return None;
+    }
+    let now = *period.end();
+    item.leaves.iter().find_map(|(path, value)| {
+        let remaining = parse_time(&text(value), now)? - now;
+        let address = skeleton_address(&item.leaf_address(path), &item.store);
+        (0.0..MAX_TIMER)
+            .contains(&remaining)
+            .then(|| format!("{address} is {remaining:.0} s in the future"))
+    })
+}

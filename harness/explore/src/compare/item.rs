@@ -1,0 +1,334 @@
+//! Flattens the records of a deployment into *items*. An item maps the path of each scalar, such
+//! as `body.lines[0].price`, to its value. Such a scalar is called a *leaf*.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use rehearsal_core::state::{Record, Store, StoreKind};
+use serde_json::Value;
+
+use super::pattern::words;
+
+/// A shorter generated name is more likely a serial number or a date than a random ID.
+const MIN_RANDOM_LEN: usize = 16;
+
+/// A key that lives longer than this holds data. It is not a cache or a lock.
+const MAX_CACHE_LIFETIME: Duration = Duration::from_hours(31 * 24);
+
+/// The leaf for the remaining lifetime of a key that holds data, rounded to whole days.
+const LIFETIME: &str = "expires_in_days";
+const DAY: u64 = 86_400;
+
+/// The leaf that marks a tombstone.
+const REMOVED: &str = "(removed)";
+
+/// A period on the wall clock, in seconds since the Unix epoch.
+pub(super) type Period = RangeInclusive<f64>;
+
+/// The description of a store, without its records.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct StoreId {
+    pub(crate) kind: StoreKind,
+    pub(crate) name: String,
+    /// The leaves that identify a record.
+    pub(super) key: Vec<String>,
+    pub(super) columns: Vec<String>,
+}
+
+/// One flattened record.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Item {
+    pub(super) store: Arc<StoreId>,
+    pub(super) leaves: BTreeMap<String, Value>,
+}
+
+/// The leaves of one array element: their paths inside the element, and their values as JSON.
+pub(super) type Element<'i> = Vec<(&'i str, String)>;
+
+/// All durable state of a deployment at one moment.
+#[derive(Clone, Debug)]
+pub(crate) struct State {
+    pub(crate) stores: Vec<Arc<StoreId>>,
+    pub(super) items: Vec<Item>,
+    /// The Redis keys that expire within [`MAX_CACHE_LIFETIME`].
+    pub(super) expiring: Vec<Item>,
+    /// The rows from `prepare` that have been changed or deleted.
+    pub(super) removed: Vec<Item>,
+    /// The items that existed before the first message was submitted, if they are known.
+    pub(super) initial: Vec<Item>,
+    /// The longest remaining lifetime of each key in `expiring`.
+    pub(super) lifetimes: BTreeMap<String, Duration>,
+    /// The time from the start of the deployment until the state was read.
+    pub(super) period: Period,
+}
+
+impl State {
+    /// Flattens `stores`, which were read at `now` from a deployment that started at `started`.
+    pub(crate) fn new(stores: Vec<Store>, started: SystemTime, now: SystemTime) -> Self {
+        let mut state = Self {
+            stores: Vec::new(),
+            items: Vec::new(),
+            expiring: Vec::new(),
+            removed: Vec::new(),
+            initial: Vec::new(),
+            lifetimes: BTreeMap::new(),
+            period: seconds(started)..=seconds(now),
+        };
+        for store in stores {
+            let id = Arc::new(StoreId {
+                key: match store.kind {
+                    StoreKind::Requests => vec!["method".to_owned(), "path".to_owned()],
+                    StoreKind::Files => vec!["path".to_owned()],
+                    _ => store.key,
+                },
+                kind: store.kind,
+                name: store.name,
+                columns: store.columns,
+            });
+            for record in store.records {
+                let mut item = Item::new(&id, &record);
+                match record.expires_in {
+                    Some(lifetime) if lifetime <= MAX_CACHE_LIFETIME => {
+                        state.lifetimes.insert(item.address(), lifetime);
+                        state.expiring.push(item);
+                    }
+                    Some(lifetime) => {
+                        let days = (lifetime.as_secs() + DAY / 2) / DAY;
+                        item.leaves.insert(LIFETIME.to_owned(), days.into());
+                        state.items.push(item);
+                    }
+                    None => state.items.push(item),
+                }
+            }
+            let removed = store.removed.iter().map(|record| Item::new(&id, record));
+            state.removed.extend(removed);
+            state.stores.push(id);
+        }
+        state
+    }
+
+    /// Records the state from before the first message was submitted.
+    pub(crate) fn since(mut self, initial: &Self) -> Self {
+        self.initial.clone_from(&initial.items);
+        self
+    }
+
+    /// Returns the items, including those rows of `prepared` that are still unchanged.
+    pub(super) fn items_with(&self, prepared: &[Item]) -> Vec<Item> {
+        let mut items = subtract(prepared, &self.removed);
+        items.extend(self.items.iter().cloned());
+        items
+    }
+
+    /// Returns whether the deployment has written any file to its scratch directory.
+    pub(crate) fn has_files(&self) -> bool {
+        let mut items = self.items.iter();
+        items.any(|item| item.store.kind == StoreKind::Files)
+    }
+}
+
+impl Item {
+    fn new(store: &Arc<StoreId>, record: &Record) -> Self {
+        let mut leaves = BTreeMap::new();
+        for (name, value) in &record.fields {
+            if store.key.contains(name) {
+                leaves.insert(name.clone(), value.clone());
+            } else if store.kind == StoreKind::Requests
+                && let Some(form) = value.as_str().and_then(parse_form)
+            {
+                flatten(name.clone(), &form, &mut leaves);
+            } else {
+                flatten(name.clone(), value, &mut leaves);
+            }
+        }
+        Self {
+            store: Arc::clone(store),
+            leaves,
+        }
+    }
+
+    /// Returns an item that stands for the removal of this one.
+    pub(super) fn tombstone(mut self) -> Self {
+        self.leaves.insert(REMOVED.to_owned(), true.into());
+        self
+    }
+
+    pub(super) fn is_tombstone(&self) -> bool {
+        self.leaves.contains_key(REMOVED)
+    }
+
+    /// Returns the elements of each array in their order, by the path of the array.
+    pub(super) fn arrays(&self) -> BTreeMap<&str, Vec<Element<'_>>> {
+        let mut arrays: BTreeMap<&str, Vec<Element<'_>>> = BTreeMap::new();
+        for (path, value) in &self.leaves {
+            for (start, _) in path.match_indices('[') {
+                if let Some((index, rest)) = path[start + 1..].split_once(']')
+                    && let Ok(index) = index.parse::<usize>()
+                    && index < self.leaves.len()
+                {
+                    let elements = arrays.entry(&path[..start]).or_default();
+                    elements.resize(elements.len().max(index + 1), Vec::new());
+                    elements[index].push((rest, value.to_string()));
+                }
+            }
+        }
+        arrays
+    }
+
+    /// Sorts the elements of the array at `path`, if the item has one.
+    pub(super) fn sort_array(&mut self, path: &str) {
+        let elements = self.arrays().remove(path).unwrap_or_default();
+        let mut elements: Vec<_> = elements.into_iter().zip(0_usize..).collect();
+        elements.sort();
+        let mut moves = Vec::new();
+        for (new, (element, old)) in elements.iter().enumerate() {
+            let at = |index: &usize, rest| format!("{path}[{index}]{rest}");
+            moves.extend(element.iter().map(|(it, _)| (at(old, it), at(&new, it))));
+        }
+        let take = |(old, new)| Some((new, self.leaves.remove(&old)?));
+        let leaves: Vec<_> = moves.into_iter().filter_map(take).collect();
+        self.leaves.extend(leaves);
+    }
+
+    /// Returns the values of the leaves that identify the item.
+    pub(super) fn key(&self) -> Vec<Option<&Value>> {
+        let names = self.store.key.iter();
+        names.map(|name| self.leaves.get(name)).collect()
+    }
+
+    /// Returns the name by which `explore.ignore` refers to the item.
+    pub(super) fn address(&self) -> String {
+        let leaf = |name: &str| self.leaves.get(name).filter(|it| !it.is_null()).map(text);
+        let name = &self.store.name;
+        match self.store.kind {
+            StoreKind::Table | StoreKind::Queue => name.clone(),
+            StoreKind::Schema => format!("{name}/{}", leaf("name").unwrap_or_default()),
+            StoreKind::Keys => {
+                let key = leaf("key").unwrap_or_default();
+                let field = leaf("field").map(|field| format!(".{field}"));
+                format!("{name}/{key}{}", field.unwrap_or_default())
+            }
+            StoreKind::Requests | StoreKind::Files => {
+                let path = leaf("path").unwrap_or_default();
+                format!("{name}/{}", path.trim_start_matches('/'))
+            }
+        }
+    }
+
+    /// Returns the name by which `explore.ignore` refers to one leaf of the item.
+    pub(super) fn leaf_address(&self, path: &str) -> String {
+        match (self.store.kind, path.strip_prefix("value")) {
+            (StoreKind::Keys, Some(member)) => format!("{}{member}", self.address()),
+            _ => format!("{}.{path}", self.address()),
+        }
+    }
+
+    /// Formats the leaves that `is_shown` selects, as `name = value`.
+    pub(super) fn describe(&self, is_shown: impl Fn(&String) -> bool) -> String {
+        let mut leaves: Vec<_> = self.leaves.iter().collect();
+        leaves.retain(|(path, value)| is_shown(path) && !value.is_null());
+        leaves.sort_by_key(|(path, _)| !self.store.key.contains(path));
+        let leaves = leaves.into_iter();
+        let leaves: Vec<String> = leaves
+            .map(|(path, value)| format!("{path} = {value}"))
+            .collect();
+        leaves.join(", ")
+    }
+}
+
+/// Returns the text of a leaf, without the quotes of a JSON string.
+pub(super) fn text(value: &Value) -> String {
+    value
+        .as_str()
+        .map_or_else(|| value.to_string(), str::to_owned)
+}
+
+/// Returns `items` without one occurrence of each item in `others`.
+pub(super) fn subtract(items: &[Item], others: &[Item]) -> Vec<Item> {
+    let mut counts = std::collections::HashMap::<&Item, usize>::new();
+    for other in others {
+        *counts.entry(other).or_default() += 1;
+    }
+    let remaining = items.iter().filter(|item| match counts.get_mut(item) {
+        Some(count @ 1..) => {
+            *count -= 1;
+            false
+        }
+        _ => true,
+    });
+    remaining.cloned().collect()
+}
+
+/// Returns the rows from `prepare` that any of `states` has changed or deleted.
+pub(super) fn prepared_rows<'s>(states: impl IntoIterator<Item = &'s State>) -> Vec<Item> {
+    let mut rows = Vec::new();
+    for state in states {
+        rows.extend(subtract(&state.removed, &rows));
+    }
+    rows
+}
+
+fn seconds(time: SystemTime) -> f64 {
+    let elapsed = time.duration_since(UNIX_EPOCH);
+    elapsed.unwrap_or_default().as_secs_f64()
+}
+
+fn flatten(path: String, value: &Value, leaves: &mut BTreeMap<String, Value>) {
+    match value {
+        Value::Object(members) if !members.is_empty() => {
+            // A generated member name is data, so it becomes a leaf that can be masked.
+            let (mut generated, named): (Vec<_>, Vec<_>) =
+                members.iter().partition(|(name, _)| is_generated(name));
+            // Random names sort differently in each run, so the values decide the order.
+            if generated
+                .iter()
+                .all(|(name, _)| name.len() >= MIN_RANDOM_LEN)
+            {
+                generated.sort_by_cached_key(|(_, member)| {
+                    let text = member.to_string();
+                    words(&text)
+                        .into_iter()
+                        .filter(|it| !is_generated(it))
+                        .collect::<String>()
+                });
+            }
+            for (name, member) in named {
+                flatten(format!("{path}.{name}"), member, leaves);
+            }
+            for (index, (name, member)) in generated.into_iter().enumerate() {
+                leaves.insert(format!("{path}[{index}].name"), name.as_str().into());
+                flatten(format!("{path}[{index}].value"), member, leaves);
+            }
+        }
+        Value::Array(elements) if !elements.is_empty() => {
+            for (index, element) in elements.iter().enumerate() {
+                flatten(format!("{path}[{index}]"), element, leaves);
+            }
+        }
+        Value::String(text)
+            if text.starts_with(['{', '['])
+                && let Ok(json) = serde_json::from_str::<Value>(text) =>
+        {
+            flatten(path, &json, leaves);
+        }
+        _ => _ = leaves.insert(path, value.clone()),
+    }
+}
+
+/// Parses a query or a URL-encoded body. A name that occurs several times gets an array of values.
+fn parse_form(text: &str) -> Option<Value> {
+    // Base64 text has equals signs too, but only at its end.
+    if text.contains([' ', '\n', '"', '<']) || !text.trim_end_matches('=').contains('=') {
+        return None;
+    }
+    // Decoding binary data or a field without a value would make different texts equal.
+    let is_lossless = text.split('&').all(|field| field.contains('='))
+        && !rehearsal_core::url::decode(text).contains(char::REPLACEMENT_CHARACTER);
+    is_lossless.then(|| rehearsal_manifest::lookup::parse_form(text.as_bytes()))
+}
+
+fn is_generated(name: &str) -> bool {
+    name.chars().filter(char::is_ascii_digit).count() >= 4
+}

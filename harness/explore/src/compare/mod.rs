@@ -1,0 +1,24 @@
+//! Compares the durable state after a fault with the state of the fault-free runs.
+//!
+//! ```text
+//! stores ─▶ State ─▶ without bookkeeping ─▶ Expected (fault-free runs) ─▶ differences
+//!           item      filter                 expected, pattern            difference
+//! ```
+//!
+//! Nothing here knows which message a record belongs to. Every record is compared unless a control
+//! run or the manifest gives a reason to leave it out.
+
+mod difference;
+mod expected;
+mod filter;
+mod item;
+mod pattern;
+
+pub(crate) use self::difference::ignore_hint;
+pub use self::difference::{Change, Difference, DifferenceKind, Direction, Expectation};
+pub(crate) use self::expected::{Comparison, Expected};
+pub(crate) use self::filter::Filter;
+pub(crate) use self::item::State;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,489 @@
+//! The control runs, which inject no faults.
+//!
+//! | Control | Shows |
+//! |---|---|
+//! | idle | The startup calls, polls and heartbeats, and the state that they write |
+//! | restart | The state that a restart alone changes |
+//! | fault-free, twice | The expected state, and the values that vary between runs |
+//!
+//! Each has one instance of every process, and gets one message at a time, so no race can affect it.
+//! They run at the same time. The idle run therefore lasts as long as the others, and shows every
+//! periodic call that they make. If a process has a fixed port, they run one after another.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::StreamExt as _;
+use futures::future::{join_all, try_join_all};
+use nix::sys::signal::Signal;
+use rehearsal_checker::history::Conclusion;
+use rehearsal_core::ids::Incarnation;
+use rehearsal_engine::rehearsal::{AnsweredCall, Reason, RehearsalError};
+use rehearsal_manifest::Restart;
+use tokio::sync::watch;
+
+use crate::activity::{is_started_up, longest_pause};
+use crate::classify::Assessment;
+use crate::clock::{now, sleep};
+use crate::compare::State;
+use crate::deployment::{Context, Deployment};
+use crate::error::ExploreError;
+use crate::fault_kind::FaultKind;
+use crate::finish::{Pace, TICK, is_only_delayed};
+use crate::inject::kill_if_slow_to_exit;
+use crate::mark::Mark;
+use crate::routine::{ProcessCalls, Routine};
+
+/// The second run starts its workload later, so that timestamps in whole seconds differ too.
+const STAGGER: Duration = Duration::from_secs(1);
+
+/// The results of the control runs.
+pub(crate) struct Controls {
+    /// States of systems that had no work.
+    pub(crate) idle: Vec<State>,
+    /// States of a system that had no work and was restarted.
+    pub(crate) restarted: Vec<State>,
+    /// Two fault-free runs for each number of messages.
+    pub(crate) fault_free: BTreeMap<u32, Vec<FaultFree>>,
+}
+
+/// The result of one fault-free run.
+pub(crate) struct FaultFree {
+    pub(crate) state: State,
+    /// The state after one more message, if the run was asked for it.
+    pub(crate) later: Option<State>,
+    /// The calls that were made for the first message.
+    pub(crate) calls: Vec<AnsweredCall>,
+    /// Whether a delayed message was still in a queue at the end.
+    pub(crate) leaves_delayed: bool,
+    assessment: Assessment,
+}
+
+/// The description of one fault-free run.
+#[derive(Clone)]
+pub(crate) struct Serial {
+    /// The numbers of the messages, in the order of submission.
+    pub(crate) order: Vec<u32>,
+    /// Whether to submit one more message after the state has been read.
+    pub(crate) has_extra: bool,
+    /// Whether to restart all processes before the last message of `order`.
+    pub(crate) has_restart: bool,
+    /// See [`Context::plan`].
+    pub(crate) variant: u8,
+    /// How long to watch for late work after each message.
+    pub(crate) observe: Duration,
+}
+
+/// Runs all controls. Sends the routine to `routine` as it becomes known.
+pub(crate) async fn run_controls(
+    context: &Context,
+    routine: &watch::Sender<Arc<Routine>>,
+) -> Result<Controls, ExploreError> {
+    let request = &context.request;
+    let counts = request.fault_kinds.iter();
+    let counts: BTreeSet<u32> = counts.map(|fault| request.messages_for(*fault)).collect();
+    let runs = counts.iter().flat_map(|count| {
+        [0, 1].map(|variant| Serial {
+            order: (1..=*count).collect(),
+            has_extra: variant == 0 && *count > 1,
+            has_restart: false,
+            variant,
+            observe: context.manifest().limits.observe,
+        })
+    });
+    let runs: Vec<Serial> = runs.collect();
+    if context.manifest().is_serial() {
+        return run_controls_in_turn(context, &runs, routine).await;
+    }
+    let idle = [("idle", 0), ("restart", 1)].map(|(name, variant)| (name.to_owned(), 0, variant));
+    let all = idle.into_iter().chain(runs.iter().map(Serial::setup));
+    let mut deployments = start_all(context, all).await?;
+    let observed = observe_controls(context, &deployments, &runs, routine).await;
+    let fault_free = deployments.split_off(2);
+    let (states, results) = match observed {
+        Ok((states, results)) => (Ok(states), Ok(results)),
+        Err(error) => (Err(()), Err(error)),
+    };
+    let end_idle = deployments
+        .into_iter()
+        .map(|it| it.end(Conclusion::Passed, Vec::new()));
+    let (_, results) = tokio::join!(join_all(end_idle), end_all(fault_free, results));
+    let mut fault_free: BTreeMap<u32, Vec<FaultFree>> = BTreeMap::new();
+    for (run, result) in runs.iter().zip(results?) {
+        fault_free.entry(run.count()).or_default().push(result);
+    }
+    let [idle, restarted] = states.unwrap_or_default();
+    Ok(Controls {
+        idle,
+        restarted,
+        fault_free,
+    })
+}
+
+/// Runs the controls one at a time. A short idle run comes first, because the others need the
+/// routine to tell when their work is finished. The last idle run lasts as long as any of them.
+async fn run_controls_in_turn(
+    context: &Context,
+    runs: &[Serial],
+    routine: &watch::Sender<Arc<Routine>>,
+) -> Result<Controls, ExploreError> {
+    let observe_idle = async |name, period, others: &[(Incarnation, ProcessCalls)]| {
+        run_alone(context, name, 0, async |idle| {
+            let (started_up, first) = (now(), idle.state().await?);
+            sleep(period).await;
+            let last = idle.state().await?;
+            routine.send_replace(learn_routine(idle, started_up, others));
+            Ok([first, last])
+        })
+        .await
+    };
+    let mut period = context.manifest().limits.observe;
+    observe_idle("first-idle", period, &[]).await?;
+    let graceful = context.request.fault_kinds.contains(&FaultKind::Terminate);
+    let mut others = Vec::new();
+    let (before_restart, restarted) = run_alone(context, "restart", 1, async |restart| {
+        others.extend(restart.calls().running.clone());
+        let mut confirmed = Routine::clone(&restart.routine());
+        confirm_routine(&mut confirmed, &others);
+        routine.send_replace(Arc::new(confirmed));
+        let before = restart.state().await?;
+        let mut states = restart_all(restart, graceful).await?;
+        sleep(period).await;
+        states.push(restart.state().await?);
+        others.splice(..0, restart.calls().running.clone());
+        Ok((before, states))
+    })
+    .await?;
+    let mut fault_free: BTreeMap<u32, Vec<FaultFree>> = BTreeMap::new();
+    for run in runs {
+        let started = now();
+        let results = run_together(context, std::slice::from_ref(run)).await?;
+        fault_free.entry(run.count()).or_default().extend(results);
+        period = period.max(now() - started);
+    }
+    let [first, last] = observe_idle("idle", period, &others).await?;
+    Ok(Controls {
+        idle: vec![first, before_restart, last],
+        restarted,
+        fault_free,
+    })
+}
+
+/// Starts a deployment that gets no messages, and calls `observe` after its startup.
+async fn run_alone<T>(
+    context: &Context,
+    name: &str,
+    variant: u8,
+    observe: impl AsyncFnOnce(&Deployment) -> Result<T, RehearsalError>,
+) -> Result<T, RehearsalError> {
+    let mut deployments =
+        start_all(context, std::iter::once((name.to_owned(), 0, variant))).await?;
+    let observed = match wait_for_startup(&deployments).await {
+        Ok(()) => observe(&deployments[0]).await,
+        Err(error) => Err(error),
+    };
+    deployments
+        .remove(0)
+        .end(Conclusion::Passed, Vec::new())
+        .await;
+    observed
+}
+
+/// Runs more fault-free runs, after the routine is known.
+pub(crate) async fn run_serial(
+    context: &Context,
+    runs: &[Serial],
+) -> Result<Vec<FaultFree>, ExploreError> {
+    let at_once = if context.manifest().is_serial() {
+        1
+    } else {
+        usize::MAX
+    };
+    let mut results = Vec::new();
+    for runs in runs.chunks(at_once) {
+        results.extend(run_together(context, runs).await?);
+    }
+    Ok(results)
+}
+
+async fn run_together(context: &Context, runs: &[Serial]) -> Result<Vec<FaultFree>, ExploreError> {
+    let deployments = start_all(context, runs.iter().map(Serial::setup)).await?;
+    let results = deployments.iter().zip(runs).map(async |(deployment, run)| {
+        deployment.watch(async |_, _| Ok(true)).await?;
+        if run.variant == 1 {
+            sleep(STAGGER).await;
+        }
+        run.submit(deployment).await
+    });
+    let results = try_join_all(results).await;
+    end_all(deployments, results).await
+}
+
+impl Serial {
+    fn count(&self) -> u32 {
+        self.order.iter().copied().max().unwrap_or_default()
+    }
+
+    /// Returns the name, the number of messages and the variant of the deployment.
+    fn setup(&self) -> (String, u32, u8) {
+        let order: Vec<String> = self.order.iter().map(|it| format!("M{it}")).collect();
+        let order = match &order[..] {
+            // The name becomes a directory, so it must stay short with many messages.
+            [first, second, third, _, _, ..] => {
+                format!("{first}-{second}-{third}-of-{}", order.len())
+            }
+            order => order.join("-"),
+        };
+        let name = format!("fault-free-{order}-{}", self.variant + 1);
+        (name, self.count() + u32::from(self.has_extra), self.variant)
+    }
+
+    async fn submit(&self, deployment: &Deployment) -> Result<FaultFree, RehearsalError> {
+        let mut assessment = Assessment::default();
+        let (mut calls, mut leaves_delayed) = (None, false);
+        // Late work shows at the first message. The others need to be watched only that long.
+        let mut pause = self.observe;
+        for number in &self.order {
+            if self.has_restart && self.order.last() == Some(number) {
+                restart_all(deployment, false).await?;
+            }
+            let first = deployment.calls().answered.len();
+            if let Some(rejection) = deployment.submit(*number).await? {
+                assessment.add_rejection(&rejection);
+                break;
+            }
+            leaves_delayed |= finish_message(deployment, *number, pause, &mut assessment).await?;
+            let calls = calls.get_or_insert_with(|| deployment.calls().answered[first..].to_vec());
+            let pace = Pace {
+                observe: pause,
+                longest_pause: longest_pause(calls, &deployment.routine()),
+            };
+            pause = pace.message_pause();
+            if !assessment.is_empty() {
+                break;
+            }
+        }
+        let state = deployment.state().await?;
+        let mut later = None;
+        let mut is_extra_rejected = false;
+        if self.has_extra && assessment.is_empty() {
+            // The user did not ask for this message, so the fixtures may not allow its submission.
+            is_extra_rejected = deployment.submit(self.count() + 1).await?.is_some();
+            if !is_extra_rejected {
+                finish_message(deployment, self.count() + 1, pause, &mut assessment).await?;
+                later = Some(deployment.state().await?);
+            }
+        }
+        if assessment.is_empty() && !is_extra_rejected {
+            deployment.rehearsal().record_idle().await?;
+        }
+        Ok(FaultFree {
+            state,
+            later,
+            calls: calls.unwrap_or_default(),
+            leaves_delayed,
+            assessment,
+        })
+    }
+}
+
+/// Waits after a submission until no work has been done for `pause`. Returns whether a delayed
+/// message stayed in a queue.
+async fn finish_message(
+    deployment: &Deployment,
+    number: u32,
+    pause: Duration,
+    assessment: &mut Assessment,
+) -> Result<bool, RehearsalError> {
+    let is_done = async |pending: &[Reason], quiet| {
+        // A relay with a slow timer has done nothing yet, although the work is not finished.
+        let may_be_slow = || number == 1 && deployment.activity(|it| it.has_silent_process());
+        Ok(pending.is_empty() && quiet >= pause && !may_be_slow())
+    };
+    let Some(mut unfinished) = deployment.watch(is_done).await? else {
+        return Ok(false);
+    };
+    let pending = unfinished.reasons.len();
+    unfinished.reasons.retain(|reason| !is_only_delayed(reason));
+    assessment.add_unfinished(&unfinished, None, deployment.manifest());
+    Ok(unfinished.reasons.len() < pending)
+}
+
+async fn start_all(
+    context: &Context,
+    setups: impl Iterator<Item = (String, u32, u8)>,
+) -> Result<Vec<Deployment>, RehearsalError> {
+    let starting = setups.map(async |(name, messages, variant)| {
+        let mut plan = context.plan(messages, variant);
+        for (role, process) in &context.manifest().processes {
+            plan.set_instances(role.clone(), process.instances.min(1));
+        }
+        context
+            .start(&name, &format!("control run {name}"), &plan)
+            .await
+    });
+    let (mut deployments, mut failure) = (Vec::new(), None);
+    // Starting more deployments than there are cores can make a heavy process miss `ready_within`.
+    let cores = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
+    let starting = futures::stream::iter(starting).buffered(cores.get());
+    for result in starting.collect::<Vec<_>>().await {
+        match result {
+            Ok(deployment) => deployments.push(deployment),
+            Err(error) => failure = failure.or(Some(error)),
+        }
+    }
+    let Some(error) = failure else {
+        return Ok(deployments);
+    };
+    let ending = deployments.into_iter();
+    join_all(ending.map(|it| it.end(Conclusion::Error, vec![error.to_string()]))).await;
+    Err(error)
+}
+
+/// Ends the fault-free runs, and checks that they passed.
+async fn end_all(
+    deployments: Vec<Deployment>,
+    results: Result<Vec<FaultFree>, RehearsalError>,
+) -> Result<Vec<FaultFree>, ExploreError> {
+    let ending = deployments
+        .into_iter()
+        .enumerate()
+        .map(|(index, it)| match &results {
+            Ok(results) => {
+                let assessment = &results[index].assessment;
+                it.end(assessment.mark().conclusion(), assessment.describe())
+            }
+            Err(error) => it.end(Conclusion::Error, vec![error.to_string()]),
+        });
+    let ended = join_all(ending).await;
+    let mut results = results?;
+    for (result, ended) in results.iter_mut().zip(ended) {
+        result.assessment.add_check(&ended.check, false);
+        if result.assessment.mark() != Mark::Survived {
+            return Err(ExploreError::FailsWithoutFaults {
+                mark: result.assessment.mark(),
+                reasons: result.assessment.describe(),
+                history: ended.history,
+            });
+        }
+    }
+    Ok(results)
+}
+
+/// Drives the idle run, the restart run and the fault-free runs, which are in `deployments` in that
+/// order. Returns the idle and the restarted states, and the results of the fault-free runs.
+async fn observe_controls(
+    context: &Context,
+    deployments: &[Deployment],
+    runs: &[Serial],
+    routine: &watch::Sender<Arc<Routine>>,
+) -> Result<([Vec<State>; 2], Vec<FaultFree>), RehearsalError> {
+    let (idle, restart) = (&deployments[0], &deployments[1]);
+    wait_for_startup(deployments).await?;
+    let started_up = now();
+    let mut idle_states = vec![idle.state().await?, restart.state().await?];
+    let others = deployments[1..].iter();
+    let first_starts: Vec<_> = others.flat_map(|it| it.calls().running.clone()).collect();
+    let workloads = deployments[2..].iter().zip(runs);
+    let workloads = workloads.map(async |(deployment, run)| {
+        // Both runs end at the same time, and the first has had the whole observation period.
+        let stagger = STAGGER * u32::from(run.variant);
+        sleep(stagger).await;
+        let observe = run.observe.saturating_sub(stagger).max(run.observe / 2);
+        Serial {
+            observe,
+            ..run.clone()
+        }
+        .submit(deployment)
+        .await
+    });
+    let graceful = context.request.fault_kinds.contains(&FaultKind::Terminate);
+    // The fault-free runs need the routine to tell when they are finished.
+    let keep_learning = async {
+        loop {
+            routine.send_replace(learn_routine(idle, started_up, &first_starts));
+            sleep(5 * TICK).await;
+        }
+    };
+    let (mut restarted, results) = tokio::select! {
+        biased;
+        () = keep_learning => unreachable!("the loop never ends"),
+        done = async { tokio::try_join!(restart_all(restart, graceful), try_join_all(workloads)) } => done?,
+    };
+    idle_states.push(idle.state().await?);
+    restarted.push(restart.state().await?);
+    let restarts = restart.calls().running.clone().into_iter();
+    let others: Vec<_> = restarts.chain(first_starts).collect();
+    routine.send_replace(learn_routine(idle, started_up, &others));
+    Ok(([idle_states, restarted], results))
+}
+
+/// Learns the routine from the idle run, and confirms it with the processes of other runs.
+fn learn_routine(
+    idle: &Deployment,
+    started_up: Instant,
+    others: &[(Incarnation, ProcessCalls)],
+) -> Arc<Routine> {
+    let mut learned = Routine::default();
+    for (process, calls) in &idle.calls().running {
+        learned.learn(&process.role, calls, started_up, now());
+    }
+    confirm_routine(&mut learned, others);
+    Arc::new(learned)
+}
+
+fn confirm_routine(routine: &mut Routine, others: &[(Incarnation, ProcessCalls)]) {
+    for (process, calls) in others {
+        routine.confirm(&process.role, calls, process.start > 1);
+    }
+}
+
+/// Waits until the processes of all deployments have made their startup calls.
+async fn wait_for_startup(deployments: &[Deployment]) -> Result<(), RehearsalError> {
+    let manifest = deployments[0].manifest();
+    let deadline = now() + manifest.limits.idle;
+    while now() < deadline {
+        let is_over = {
+            let (now, calls) = (now(), deployments.iter().map(Deployment::calls));
+            let calls: Vec<_> = calls.collect();
+            is_started_up(
+                manifest,
+                &calls.iter().map(|it| &**it).collect::<Vec<_>>(),
+                now,
+            )
+        };
+        if is_over {
+            break;
+        }
+        // This fails if a process is in a crash loop.
+        deployments[0].pending().await?;
+        sleep(TICK).await;
+    }
+    Ok(())
+}
+
+/// Restarts every process with SIGKILL, and with SIGTERM too if `graceful`. Returns the state after
+/// each restart.
+async fn restart_all(
+    deployment: &Deployment,
+    graceful: bool,
+) -> Result<Vec<State>, RehearsalError> {
+    let mut states = Vec::new();
+    let signals = [Some(Signal::SIGKILL), graceful.then_some(Signal::SIGTERM)];
+    for signal in signals.into_iter().flatten() {
+        let mut processes = deployment.rehearsal().incarnations();
+        processes.retain(|it| deployment.manifest().processes[&it.role].restart != Restart::Never);
+        try_join_all(processes.iter().map(async |process| {
+            let rehearsal = deployment.rehearsal();
+            rehearsal.signal_one(process.clone(), signal).await?;
+            kill_if_slow_to_exit(deployment, process).await
+        }))
+        .await?;
+        deployment.disturb();
+        deployment.watch(async |_, _| Ok(true)).await?;
+        states.push(deployment.state().await?);
+    }
+    Ok(states)
+}

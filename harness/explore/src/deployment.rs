@@ -1,0 +1,327 @@
+//! One running rehearsal of an exploration. It collects the facts from which `activity` and `finish`
+//! decide.
+
+use std::cell::{Cell, OnceCell, Ref, RefCell};
+use std::collections::HashSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use rehearsal_checker::check::CheckResult;
+use rehearsal_checker::history::{Conclusion, Entry, Event};
+use rehearsal_core::ids::{Incarnation, MessageName};
+use rehearsal_engine::rehearsal::{
+    AnsweredCall, DependencyError, Environment, Plan, Reason, Rehearsal, RehearsalError,
+    RehearsalInfo, RejectionCause, Submission,
+};
+use rehearsal_manifest::Manifest;
+use rehearsal_manifest::protocol::ReceiveMode;
+use tokio::sync::watch;
+
+use crate::activity::{Activity, Calls};
+use crate::classify::{Rejection, is_retryable};
+use crate::clock::{now, sleep, wall_time};
+use crate::compare::State;
+use crate::finish::{TICK, TimeLimit, Unfinished, is_starting, poll_interval};
+use crate::request::Request;
+use crate::routine::Routine;
+
+/// How long the client waits before it submits a rejected message again. Without a delay, its
+/// retries would fill the history while the server restarts.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The value at which database sequences start. A generated ID of this size cannot be mistaken for
+/// a count or an amount in the same row.
+const FIRST_ID: i64 = 700_000;
+/// The distance between the sequences of two control runs. It exceeds the number of IDs that a run
+/// uses, so the runs share none.
+const ID_DISTANCE: i64 = 110_000;
+
+/// The routine as far as it is known. It changes only during the control runs.
+pub(crate) type SharedRoutine = watch::Receiver<Arc<Routine>>;
+
+/// The things that every rehearsal of an exploration needs.
+#[derive(Clone)]
+pub(crate) struct Context {
+    pub(crate) environment: Arc<Environment>,
+    pub(crate) request: Arc<Request>,
+    pub(crate) routine: SharedRoutine,
+}
+
+impl Context {
+    pub(crate) fn manifest(&self) -> &Arc<Manifest> {
+        self.environment.manifest()
+    }
+
+    pub(crate) fn routine(&self) -> Arc<Routine> {
+        Arc::clone(&self.routine.borrow())
+    }
+
+    /// Returns a plan that declares `messages` messages. Database sequences start at a different
+    /// high value for each `variant`, so that generated IDs differ between control runs.
+    pub(crate) fn plan(&self, messages: u32, variant: u8) -> Plan {
+        let mut plan = Plan::default();
+        let kinds = &self.manifest().messages.kinds;
+        let kind = kinds.keys().next().map_or("plain", String::as_str);
+        for number in 1..=messages {
+            plan.declare(&message(number), kind);
+        }
+        plan.enable_survey(FIRST_ID + ID_DISTANCE * i64::from(variant));
+        plan
+    }
+
+    /// Starts a deployment that writes its files to the subdirectory `name`.
+    pub(crate) async fn start(
+        &self,
+        name: &str,
+        title: &str,
+        plan: &Plan,
+    ) -> Result<Deployment, RehearsalError> {
+        let info = RehearsalInfo {
+            run: self.request.run.clone(),
+            scenario: title.to_owned(),
+            location: name.to_owned(),
+            seed: self.request.seed,
+            real_time: false,
+        };
+        let (started, clock) = (now(), wall_time());
+        let directory = self.request.directory.join(name);
+        Ok(Deployment {
+            rehearsal: Rehearsal::start(&self.environment, plan, &info, directory).await?,
+            routine: self.routine.clone(),
+            messages: plan.messages().count(),
+            started,
+            clock,
+            disturbed: Cell::new(started),
+            open_submissions: Cell::new(0),
+            uncertain_submission: OnceCell::new(),
+            calls: RefCell::default(),
+        })
+    }
+}
+
+fn message(number: u32) -> MessageName {
+    MessageName::new(format!("M{number}"))
+}
+
+/// A running rehearsal.
+pub(crate) struct Deployment {
+    rehearsal: Rehearsal,
+    routine: SharedRoutine,
+    messages: usize,
+    started: Instant,
+    clock: SystemTime,
+    /// When the harness last submitted a message or injected a fault.
+    disturbed: Cell<Instant>,
+    /// The number of submissions that are waiting for their result.
+    open_submissions: Cell<u32>,
+    /// Why the client first repeated a submission that may have succeeded.
+    uncertain_submission: OnceCell<String>,
+    calls: RefCell<Calls>,
+}
+
+/// The record of a rehearsal that has ended.
+pub(crate) struct Ended {
+    pub(crate) check: CheckResult,
+    /// The history entries from before the shutdown.
+    pub(crate) entries: Vec<Entry>,
+    pub(crate) history: PathBuf,
+    pub(crate) calls: Vec<AnsweredCall>,
+}
+
+impl Deployment {
+    pub(crate) fn rehearsal(&self) -> &Rehearsal {
+        &self.rehearsal
+    }
+
+    pub(crate) fn manifest(&self) -> &Manifest {
+        self.rehearsal.manifest()
+    }
+
+    pub(crate) fn routine(&self) -> Arc<Routine> {
+        Arc::clone(&self.routine.borrow())
+    }
+
+    /// Returns the calls up to now.
+    pub(crate) fn calls(&self) -> Ref<'_, Calls> {
+        {
+            let calls = &mut *self.calls.borrow_mut();
+            calls.set_running(&self.rehearsal.incarnations(), self.started, now());
+            for answered in self.rehearsal.answered_calls(calls.answered.len()) {
+                calls.record_answered(answered);
+            }
+            calls.set_open(self.rehearsal.open_calls(), now());
+        }
+        self.calls.borrow()
+    }
+
+    /// Asks a question about what the processes are doing now.
+    pub(crate) fn activity<T>(&self, question: impl FnOnce(&Activity<'_>) -> T) -> T {
+        // Read the time first. A delay in between could otherwise pass for silence.
+        let now = now();
+        question(&Activity {
+            manifest: self.manifest(),
+            routine: &self.routine(),
+            calls: &self.calls(),
+            disturbed: self.disturbed.get(),
+            now,
+        })
+    }
+
+    /// Reads the durable state. Waits if the system has locked a table.
+    pub(crate) async fn state(&self) -> Result<State, RehearsalError> {
+        let deadline = now() + self.manifest().limits.idle;
+        loop {
+            match self.rehearsal.state().await {
+                Err(RehearsalError::Dependency(DependencyError::State { .. }))
+                    if now() < deadline =>
+                {
+                    sleep(TICK).await;
+                }
+                stores => return Ok(State::new(stores?, self.clock, wall_time())),
+            }
+        }
+    }
+
+    /// Records that the harness has just acted on the system, which may cause more work.
+    pub(crate) fn disturb(&self) {
+        self.disturbed.set(now());
+    }
+
+    /// Submits a message. Like a real client, retries until the system accepts it.
+    pub(crate) async fn submit(&self, number: u32) -> Result<Option<Rejection>, RehearsalError> {
+        let message = message(number);
+        let mut deadline = None;
+        loop {
+            self.open_submissions.update(|count| count + 1);
+            let submission = self.rehearsal.submit(&message).await;
+            self.open_submissions.update(|count| count - 1);
+            self.disturb();
+            let Submission::Rejected { reason, status } = submission? else {
+                return Ok(None);
+            };
+            let limit = self.manifest().limits.idle;
+            let deadline = *deadline.get_or_insert_with(|| now() + limit);
+            let cause = self.rehearsal.rejection_cause(&message, status);
+            if cause == RejectionCause::Command {
+                let reason =
+                    format!("the `messages.submit` command failed without a fault: {reason}");
+                return Ok(Some(Rejection { reason, cause }));
+            }
+            if !is_retryable(status) || now() >= deadline {
+                return Ok(Some(Rejection {
+                    cause,
+                    reason: format!("the system did not accept {message}: {reason}"),
+                }));
+            }
+            if status.is_none() {
+                self.uncertain_submission.get_or_init(|| reason);
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    pub(crate) fn is_submitting(&self) -> bool {
+        self.open_submissions.get() > 0
+    }
+
+    pub(crate) fn uncertain_submission(&self) -> Option<String> {
+        self.uncertain_submission.get().cloned()
+    }
+
+    /// Like [`Self::submit`], but a restart may have removed the queue. Waits until a process
+    /// declares that queue again.
+    pub(crate) async fn submit_after_restart(
+        &self,
+        number: u32,
+    ) -> Result<Option<Rejection>, RehearsalError> {
+        let deadline = now() + self.manifest().limits.idle;
+        loop {
+            match self.submit(number).await {
+                Err(RehearsalError::Dependency(_)) if now() < deadline => {
+                    sleep(RETRY_DELAY).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// Returns whether a broker pushes messages to `process`, so that it does not have to poll.
+    fn is_pushed(&self, process: &Incarnation) -> bool {
+        let mut queues = self.manifest().processes[&process.role].consumes.iter();
+        queues.any(|(dependency, _)| {
+            self.manifest().protocol_of(dependency).receive_mode() == Some(ReceiveMode::Pushed)
+        })
+    }
+
+    /// Returns the work that the queues, the processes and the manifest's backlogs show.
+    pub(crate) async fn pending(&self) -> Result<Vec<Reason>, RehearsalError> {
+        let mut reasons = self.rehearsal.pending_work().await?;
+        // Other brokers report their in-flight messages themselves.
+        reasons.retain(|reason| match reason {
+            Reason::InFlight { owner, .. } => self.is_pushed(owner),
+            reason => !reason.suggests_manifest_error(),
+        });
+        let starting = self.activity(|it| it.starting()).into_iter();
+        reasons.extend(starting.map(|process| Reason::Starting {
+            process: process.to_string(),
+        }));
+        Ok(reasons)
+    }
+
+    /// Waits until `check` returns `true`. It is called whenever the processes follow their routine,
+    /// with the work that is still pending and the time since the last activity.
+    ///
+    /// Returns the unfinished work if the [`TimeLimit`] passes first.
+    pub(crate) async fn watch(
+        &self,
+        mut check: impl AsyncFnMut(&[Reason], Duration) -> Result<bool, RehearsalError>,
+    ) -> Result<Option<Unfinished>, RehearsalError> {
+        let mut limit = TimeLimit::new(&self.manifest().limits, now());
+        loop {
+            let (latest, was_steady) = self.activity(|it| (it.latest(), it.is_steady()));
+            let pending = self.pending().await?;
+            // The queues are read in several steps, so a message could move past them unnoticed.
+            let is_steady = was_steady && self.activity(|it| it.latest()) == latest;
+            if is_steady && !is_starting(&pending) && check(&pending, now() - latest).await? {
+                return Ok(None);
+            }
+            let unfinished = self.activity(|it| {
+                limit.check(
+                    pending,
+                    it.calls.most_starts(),
+                    it.progress(self.messages),
+                    it.now,
+                )
+            });
+            if unfinished.is_some() {
+                return Ok(unfinished);
+            }
+            sleep(poll_interval(now() - latest)).await;
+        }
+    }
+
+    /// Stops the deployment. `problems` are recorded in the history.
+    pub(crate) async fn end(mut self, conclusion: Conclusion, problems: Vec<String>) -> Ended {
+        let calls = self.calls().answered.clone();
+        let entries = self.rehearsal.history().entries();
+        self.rehearsal.conclude(conclusion, problems);
+        self.rehearsal.end().await;
+        // A timeline leaves out the calls that belong to no known message, unless they are cited.
+        let routine = self.routine();
+        let work = calls.iter().filter(|call| routine.is_work(call));
+        let work: HashSet<_> = work.map(|it| it.call.id).collect();
+        let cited = entries.iter().filter_map(|entry| match &entry.event {
+            Event::Called { call, .. } if work.contains(call) => Some(entry.seq),
+            _ => None,
+        });
+        let cited: Vec<u64> = cited.collect();
+        // The result does not depend on the timeline, and the report says if it is missing.
+        let _ = self.rehearsal.write_timeline(true, &cited);
+        Ended {
+            check: self.rehearsal.check(),
+            history: self.rehearsal.history().path().to_owned(),
+            entries,
+            calls,
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! The reasons why an exploration can produce no results.
+
+use std::path::PathBuf;
+
+use rehearsal_core::ids::RoleName;
+use rehearsal_engine::rehearsal::RehearsalError;
+use rehearsal_manifest::Manifest;
+use rehearsal_run::Exit;
+use rehearsal_run::accepted::FileError;
+
+use crate::compare::{Difference, ignore_hint};
+use crate::coverage::Gap;
+use crate::mark::Mark;
+
+/// The reason that an exploration produced no results.
+#[derive(Debug, thiserror::Error)]
+pub enum ExploreError {
+    /// A rehearsal could not be run.
+    #[error(transparent)]
+    Rehearsal(#[from] RehearsalError),
+    /// The results could not be saved.
+    #[error(transparent)]
+    Results(#[from] FileError),
+    /// A fault-free run did not pass.
+    #[error("even without faults, the system {}: {}\nhistory: {}", .mark.describe_without_faults(), .reasons.join("\n"), .history.display())]
+    FailsWithoutFaults {
+        mark: Mark,
+        reasons: Vec<String>,
+        history: PathBuf,
+    },
+    /// The fault-free runs did not write the same records, so there is no expected state.
+    #[error("the fault-free runs ended in different states; only one of them has:\n{}", .0.iter().take(10).map(|it| format!("{}: {}", it.store, it.record)).collect::<Vec<_>>().join("\n"))]
+    Unstable(Vec<Difference>),
+    /// `explore.ignore` contains an unknown name.
+    #[error("`explore.ignore` contains `{name}`, which is not a known table, column, key, queue or service{}", .nearest.as_ref().map(|nearest| format!("; did you mean `{nearest}`?")).unwrap_or_default())]
+    UnknownIgnore {
+        name: String,
+        /// The closest known name.
+        nearest: Option<String>,
+    },
+    /// No state can be compared, so every test would pass regardless of what the system does.
+    #[error(
+        "cannot detect lost messages: processing a message changed no table, key, queue, service \
+         or file that is compared, and the manifest has no terminal state"
+    )]
+    NothingToCompare,
+    /// There is nothing to test. The list explains why.
+    #[error("found nothing to test: {}", .0.iter().map(Gap::to_string).collect::<Vec<_>>().join("; "))]
+    NoPoints(Vec<Gap>),
+    /// The request names a process that the manifest does not have.
+    #[error("unknown process `{name}`")]
+    UnknownProcess { name: String, known: Vec<String> },
+    /// `--point` names no test.
+    #[error("no test has the ID `{0}`")]
+    UnknownPoint(String),
+    /// The run was interrupted before it had any results.
+    #[error("interrupted")]
+    Interrupted,
+}
+
+impl ExploreError {
+    /// Checks that `manifest` has each of the `processes` to test.
+    ///
+    /// # Errors
+    /// Returns [`Self::UnknownProcess`] for the first one that it lacks.
+    pub fn check_processes(processes: &[RoleName], manifest: &Manifest) -> Result<(), Self> {
+        match processes
+            .iter()
+            .find(|it| !manifest.processes.contains_key(*it))
+        {
+            None => Ok(()),
+            Some(name) => Err(Self::UnknownProcess {
+                name: name.to_string(),
+                known: manifest.processes.keys().map(RoleName::to_string).collect(),
+            }),
+        }
+    }
+
+    /// Returns the verdict of the exploration.
+    pub fn exit(&self) -> Exit {
+        match self {
+            Self::Rehearsal(_) | Self::Results(_) => Exit::HarnessError,
+            Self::FailsWithoutFaults { mark, .. } => mark.exit(),
+            Self::UnknownIgnore { .. } | Self::UnknownProcess { .. } | Self::UnknownPoint(_) => {
+                Exit::Invalid
+            }
+            Self::NothingToCompare | Self::Unstable(_) | Self::NoPoints(_) => Exit::Inconclusive,
+            Self::Interrupted => Exit::Interrupted,
+        }
+    }
+
+    /// Returns advice on how to fix the cause.
+    pub fn help(&self) -> Option<String> {
+        let help = match self {
+            Self::FailsWithoutFaults { .. } => {
+                "make the system pass without faults first, because `explore` uses that run as the \
+                 expected result"
+            }
+            Self::NothingToCompare => {
+                "write the result to a dependency or to `${scratch}`, remove entries from \
+                 `explore.ignore`, or define a state under `terminal`"
+            }
+            Self::UnknownPoint(_) => "copy the whole command from the `rerun:` line of the failure",
+            Self::Unstable(differences) => return ignore_hint(differences),
+            Self::UnknownProcess { name, known } => {
+                let nearest = rehearsal_manifest::nearest(name, known.iter().map(String::as_str));
+                return Some(match nearest {
+                    Some(nearest) => format!("did you mean `{nearest}`?"),
+                    None => format!("available processes: {}", known.join(", ")),
+                });
+            }
+            _ => return None,
+        };
+        Some(help.to_owned())
+    }
+
+    /// Returns whether the harness or its environment failed, and not the system under test.
+    pub(crate) fn is_harness_error(&self) -> bool {
+        self.exit() == Exit::HarnessError
+    }
+}

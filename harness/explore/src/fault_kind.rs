@@ -1,0 +1,132 @@
+//! The kinds of fault that `explore` can inject.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+/// A value of `--fault`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum FaultKind {
+    /// The process is killed with SIGKILL.
+    Kill,
+    /// The process receives SIGTERM.
+    Terminate,
+    /// The call never reaches its dependency.
+    LostRequest,
+    /// The call takes effect, but its reply is lost.
+    LostReply,
+    /// The dependency returns a transient error.
+    Rejected,
+    /// The dependency returns a transient error for the call and every retry, until the caller
+    /// gives up.
+    Unavailable,
+    /// The call and every retry take effect but get no reply, until the caller gives up.
+    Unanswered,
+    /// The dependency receives the call twice.
+    Duplicated,
+    /// The queue redelivers the message while the process is still working on it.
+    Redelivered,
+    /// The call is delayed while another instance processes the message.
+    Delayed,
+    /// The process is suspended while another instance processes the message.
+    Paused,
+    /// The dependency crashes and restarts.
+    Restart,
+}
+
+impl FaultKind {
+    /// All kinds, in the order in which reports list them.
+    pub const ALL: [Self; 12] = [
+        Self::Kill,
+        Self::Terminate,
+        Self::LostRequest,
+        Self::LostReply,
+        Self::Rejected,
+        Self::Unavailable,
+        Self::Unanswered,
+        Self::Duplicated,
+        Self::Redelivered,
+        Self::Delayed,
+        Self::Paused,
+        Self::Restart,
+    ];
+
+    /// Returns the name used on the command line.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Kill => "kill",
+            Self::Terminate => "terminate",
+            Self::LostRequest => "lost-request",
+            Self::LostReply => "lost-reply",
+            Self::Rejected => "rejected",
+            Self::Unavailable => "unavailable",
+            Self::Unanswered => "unanswered",
+            Self::Restart => "restart",
+            Self::Duplicated => "duplicated",
+            Self::Redelivered => "redelivered",
+            Self::Delayed => "delayed",
+            Self::Paused => "paused",
+        }
+    }
+
+    /// Returns whether the fault stops the process. For such a fault, two crash points are
+    /// equivalent if nothing is committed between them.
+    pub fn stops_process(self) -> bool {
+        matches!(self, Self::Kill | Self::Terminate)
+    }
+
+    /// Returns whether the fault holds one instance while another one gets its message.
+    pub fn overlaps(self) -> bool {
+        matches!(self, Self::Redelivered | Self::Delayed | Self::Paused)
+    }
+
+    /// Returns whether the fault also hits every retry of its call.
+    pub fn hits_retries(self) -> bool {
+        matches!(self, Self::Unavailable | Self::Unanswered)
+    }
+
+    /// Returns whether the fault is over at once. Only such a fault can be repeated every time, or
+    /// be the second of a pair.
+    pub fn can_follow(self) -> bool {
+        !self.overlaps() && !self.hits_retries() && self != Self::Restart
+    }
+}
+
+impl fmt::Display for FaultKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
+    }
+}
+
+impl FromStr for FaultKind {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let found = Self::ALL.into_iter().find(|fault| fault.name() == text);
+        found.ok_or_else(|| {
+            let known: Vec<&str> = Self::ALL.into_iter().map(Self::name).collect();
+            format!(
+                "unknown fault `{text}`; expected one of: {}",
+                known.join(", ")
+            )
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_fault_names() {
+        for fault in FaultKind::ALL {
+            assert_eq!(fault.name().parse(), Ok(fault));
+        }
+        let error = "kil"
+            .parse::<FaultKind>()
+            .expect_err("the name is misspelled");
+        assert!(error.contains("one of: kill"), "{error}");
+    }
+}

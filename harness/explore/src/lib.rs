@@ -1,0 +1,70 @@
+//! Crash-tests a system without stages, scenarios or message IDs.
+//!
+//! An exploration submits one known workload to a fresh deployment, so everything that differs from
+//! an idle deployment was caused by that workload.
+//!
+//! ```text
+//! control runs ─▶ routine (what an idle system does) ─▶ crash points ─▶ one test per point and fault
+//!       │                                                                        │
+//!       └───────▶ expected state ──────────────── compare ◀──────────────────────┘
+//!                                                    └─▶ mark ─▶ summary and reports
+//! ```
+//!
+//! A *test* injects a fault at one crash point in its own rehearsal. Its result, such as `survived`
+//! or `lost`, is called its *mark*.
+//!
+//! The modules form three layers:
+//!
+//! | Layer | Modules | Rule |
+//! |---|---|---|
+//! | data | `request`, `point`, `fault_kind`, `mark`, `outcome`, `coverage`, `error` | Text for people is derived from these types, and never read back. |
+//! | decisions | `routine`, `activity`, `finish`, `trace`, `plan`, `compare`, `classify` | They do no I/O and receive the time as a value, so their tests need no server. |
+//! | effects | `deployment`, `control`, `baseline`, `inject`, `trial`, `driver` | They start rehearsals and ask the decisions what to do. Only `clock` reads the time. |
+//!
+//! `results`, `gate` and `summary` save, check and format the outcomes.
+
+#![allow(
+    clippy::redundant_closure_for_method_calls,
+    reason = "a path such as `Activity::latest` is not generic over the lifetime of `Activity`"
+)]
+
+mod activity;
+mod baseline;
+mod classify;
+mod clock;
+mod compare;
+mod control;
+mod coverage;
+mod deployment;
+mod driver;
+mod error;
+mod fault_kind;
+mod finish;
+#[cfg(test)]
+mod for_tests;
+pub mod gate;
+mod inject;
+mod mark;
+mod outcome;
+mod plan;
+mod point;
+mod request;
+mod results;
+mod routine;
+mod summary;
+mod trace;
+mod trial;
+
+pub use compare::{Change, Difference, DifferenceKind, Direction, Expectation};
+pub use coverage::{Coverage, Gap, Obstacle};
+pub use driver::{Exploration, Progress, explore};
+pub use error::ExploreError;
+pub use fault_kind::FaultKind;
+pub use mark::Mark;
+pub use outcome::{FollowUp, MarkReason, Outcome, ReasonId};
+pub use plan::TestPlan;
+pub use point::{CrashPoint, Phase, Site, TestCase, TestKey};
+pub use request::Request;
+pub use results::{Outcomes, merge, resume, save_report};
+pub use summary::Summary;
+pub use trial::Inspection;

@@ -1,0 +1,688 @@
+//! The list of tests: which fault to inject at which crash point.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rand::SeedableRng as _;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom as _;
+use rehearsal_core::call::ReplyKind;
+use rehearsal_core::ids::{DependencyName, RoleName};
+use rehearsal_core::normalized::Signature;
+use rehearsal_engine::rehearsal::Plan;
+use rehearsal_manifest::Manifest;
+use rehearsal_run::Shard;
+use serde::{Deserialize, Serialize};
+
+use crate::coverage::{Coverage, Gap, Obstacle};
+use crate::fault_kind::FaultKind;
+use crate::point::{CrashPoint, Phase, Site, TestCase, TestKey};
+use crate::request::Request;
+use crate::routine::Routine;
+use crate::trace::{Merge, Step, Trace};
+
+/// The tests of an exploration.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TestPlan {
+    /// The tests that inject one fault, ordered by process and call.
+    pub tests: Vec<TestCase>,
+    /// The number of possible fault pairs. It is known once the single faults have been tested.
+    pub pairs: usize,
+    /// What the tests compare, and what they leave out.
+    pub coverage: Coverage,
+}
+
+/// The system and the options from which tests are planned.
+#[derive(Clone, Copy)]
+pub(crate) struct Scope<'a> {
+    pub(crate) manifest: &'a Manifest,
+    pub(crate) request: &'a Request,
+    pub(crate) routine: &'a Routine,
+}
+
+/// The crash points of one workload.
+pub(crate) struct Traces {
+    /// The points of the first message, if messages are submitted one at a time.
+    pub(crate) first_message: Trace,
+    /// The points of all messages, if they are submitted at once.
+    pub(crate) all_messages: Trace,
+    /// Whether the system writes files, which happens between calls.
+    pub(crate) has_files: bool,
+}
+
+impl TestPlan {
+    /// Builds the plan from the crash points of each workload.
+    pub(crate) fn new(
+        scope: Scope<'_>,
+        traces: &BTreeMap<u32, Traces>,
+        mut coverage: Coverage,
+    ) -> Self {
+        let (manifest, request) = (scope.manifest, scope.request);
+        let all = traces.values();
+        let all = all.flat_map(|it| [it.all_messages.points(), it.first_message.points()]);
+        let mut known: Vec<CrashPoint> = all.flatten().collect();
+        let idle = idle_points(scope);
+        known.extend(idle.iter().cloned());
+        let mut tests = Vec::new();
+        for fault in &request.fault_kinds {
+            let messages = request.messages_for(*fault);
+            let planner = Planner {
+                scope,
+                fault: *fault,
+                messages,
+                known: &known,
+            };
+            let found = planner.tests(&traces[&messages], &idle, &mut coverage.gaps);
+            tests.extend(found);
+        }
+        let position = |test: &TestCase| {
+            let point = test.site.crash_point();
+            let role = point.and_then(|point| manifest.processes.get_index_of(&point.process));
+            let index = known.iter().position(|it| Some(it) == point);
+            (role.is_none(), role, point.map(|point| point.phase), index)
+        };
+        tests.sort_by_cached_key(position);
+        Self {
+            tests,
+            pairs: 0,
+            coverage,
+        }
+    }
+
+    /// Returns the number of crash points, counted once for each fault that applies to them.
+    pub fn points(&self) -> usize {
+        self.tests.iter().map(|test| 1 + test.merged.len()).sum()
+    }
+
+    /// Returns the tests of one shard. Tests are divided in the order of their keys, because the
+    /// plan's own order can depend on timing.
+    pub fn for_shard(&self, shard: Option<Shard>) -> Vec<&TestCase> {
+        let Some(shard) = shard else {
+            return self.tests.iter().collect();
+        };
+        let keys: BTreeSet<TestKey> = self.tests.iter().map(TestCase::key).collect();
+        let own: BTreeSet<&TestKey> = keys
+            .iter()
+            .skip(shard.number - 1)
+            .step_by(shard.of)
+            .collect();
+        let tests = self.tests.iter();
+        tests.filter(|test| own.contains(&test.key())).collect()
+    }
+}
+
+/// Returns the coverage as far as the calls of the first message show it: the processes that did
+/// no visible work, and the calls that have no crash point.
+///
+/// `has_keys_in` returns whether keys of a dependency are compared. `has_stable_address` returns
+/// whether a dependency has the same URL for every process.
+pub(crate) fn trace_coverage(
+    Scope {
+        manifest,
+        request,
+        routine,
+    }: Scope<'_>,
+    traces: &Traces,
+    has_keys_in: impl Fn(&DependencyName) -> bool,
+    has_stable_address: impl Fn(&DependencyName) -> bool,
+) -> Coverage {
+    let (trace, mut coverage) = (&traces.first_message, Coverage::default());
+    let is_data_store =
+        |it: &DependencyName| manifest.protocol_of(it).is_database() || has_keys_in(it);
+    let processes = manifest.processes.iter();
+    for (role, process) in processes.filter(|(role, it)| it.instances > 0 && request.selects(role))
+    {
+        let own = || trace.steps.iter().filter(|it| it.point.process == *role);
+        let after = |kind| own().filter(move |it| it.point.reply == Some(kind));
+        // One call receives the message and one deletes it. Either can also write data.
+        let has_effect = traces.has_files
+            || after(ReplyKind::Data).any(|step| step.is_durable)
+            || after(ReplyKind::Empty).any(|step| step.is_durable)
+            || after(ReplyKind::Messages).count() > 2
+            || after(ReplyKind::Messages).any(|step| is_data_store(&step.point.call.dependency));
+        // A server that only answers requests, such as a status API, is expected to be silent.
+        if own().next().is_none() && (!process.listens || !process.consumes.is_empty()) {
+            coverage.gaps.push(Gap::NoCalls(role.clone()));
+        } else if !process.consumes.is_empty() && !has_effect {
+            coverage.gaps.push(Gap::NoEffect(role.clone()));
+        }
+    }
+    if !request.idle_points {
+        // A kill after an idle lock is tested in any case.
+        let only_kills = request.fault_kinds == [FaultKind::Kill];
+        let writes = trace.idle_writes.iter().filter(|(role, call)| {
+            request.selects(role) && !(only_kills && routine.is_idle_lock(role, call))
+        });
+        coverage.idle_writes = writes.map(|(_, call)| (**call).clone()).collect();
+    }
+    // In containers, a URL in a job leads the worker to the proxy of the submit command.
+    let is_service = |name: &&DependencyName| {
+        let dependency = manifest.dependencies.get(*name);
+        dependency.is_some_and(|it| it.protocol.is_service())
+    };
+    let points = trace.steps.iter().map(|step| &step.point);
+    let services: BTreeSet<&DependencyName> = points
+        .filter(|point| !manifest.processes.contains_key(&point.process))
+        .map(|point| &point.call.dependency)
+        .filter(|name| is_service(name) && !has_stable_address(name))
+        .collect();
+    coverage
+        .gaps
+        .extend(services.into_iter().cloned().map(Gap::SubmitUrl));
+    let irregular = trace
+        .irregular
+        .iter()
+        .filter(|it| request.selects(&it.process));
+    let calls: BTreeSet<_> = irregular.map(|it| it.call.clone()).collect();
+    if !calls.is_empty() {
+        coverage.gaps.push(Gap::Irregular(calls));
+    }
+    coverage
+}
+
+/// Returns the point at which to repeat a test that missed its own. The run that missed it had no
+/// fault, so its calls, `made`, show which of the test's equivalent points the system reaches.
+pub(crate) fn substitute<'t>(
+    test: &'t TestCase,
+    planned: &Trace,
+    made: &Trace,
+) -> Option<&'t CrashPoint> {
+    let reached = test.points().find(|point| made.contains(point))?;
+    let mut skipped = test.points().take_while(|it| *it != reached);
+    // A run that makes other calls has crash points that the plan lacks.
+    (planned.covers(made) && skipped.all(|it| planned.is_optional(it))).then_some(reached)
+}
+
+/// Returns the second faults that can follow `first`. `recovery` has the calls that came after it.
+/// The flag of each tells whether only recovery makes its call.
+pub(crate) fn second_faults(
+    scope: Scope<'_>,
+    first: &TestCase,
+    recovery: &Trace,
+    fault_free: &Traces,
+) -> Vec<(bool, TestCase)> {
+    let known = recovery.points();
+    let usual = |point: &CrashPoint| {
+        let mut steps = fault_free.all_messages.steps.iter();
+        steps.any(|it| it.point.call == point.call && it.point.reply == point.reply)
+    };
+    // The startup calls of a restarted process are tested by `--idle-points`.
+    let mut recovery = recovery.clone();
+    recovery
+        .steps
+        .retain(|step| !step.is_startup_reply || usual(&step.point));
+    let faults = scope.request.fault_kinds.iter();
+    let tests = faults.filter(|fault| fault.can_follow()).flat_map(|fault| {
+        let planner = Planner {
+            scope,
+            fault: *fault,
+            messages: first.messages,
+            known: &known,
+        };
+        let roles = planner.roles().into_iter();
+        let tests = roles.flat_map(|role| planner.at_calls(role, &recovery, fault_free.has_files));
+        tests.collect::<Vec<_>>()
+    });
+    let is_new = |test: &TestCase| test.site.crash_point().is_some_and(|point| !usual(point));
+    tests.map(|test| (is_new(&test), test)).collect()
+}
+
+/// Orders pairs of faults randomly, but with the calls that only recovery makes first.
+pub(crate) fn order_pairs(mut pairs: Vec<(bool, TestCase)>, seed: u64) -> Vec<TestCase> {
+    pairs.sort_by_cached_key(|(_, test)| test.key());
+    pairs.shuffle(&mut StdRng::seed_from_u64(seed));
+    pairs.sort_by_key(|(is_recovery_only, _)| !is_recovery_only);
+    pairs.into_iter().map(|(_, test)| test).collect()
+}
+
+/// Returns the points at startup and while idle, if they were requested. The point after a
+/// periodic lock is always included, because a kill at any other point hits that lock by chance
+/// (`periodic-lock`).
+fn idle_points(scope: Scope<'_>) -> Vec<CrashPoint> {
+    let routine = scope.routine;
+    let mut points = Vec::new();
+    for role in scope.manifest.processes.keys() {
+        let phases = [Phase::Startup, Phase::Idle].into_iter();
+        for (phase, replies) in phases.zip(routine.replies(role)) {
+            for (call, kind) in replies {
+                for reply in [None, Some(kind)] {
+                    let point = CrashPoint {
+                        process: role.clone(),
+                        call: (*call).clone(),
+                        reply,
+                        nth: 1,
+                        phase,
+                    };
+                    points.extend((!points.contains(&point)).then_some(point));
+                }
+            }
+        }
+    }
+    points.retain(|point| {
+        scope.request.idle_points
+            || point.reply == Some(ReplyKind::Data)
+                && routine.is_idle_lock(&point.process, &point.call)
+    });
+    points
+}
+
+/// Plans the tests of one kind of fault.
+struct Planner<'a> {
+    scope: Scope<'a>,
+    fault: FaultKind,
+    messages: u32,
+    /// All crash points, from which each location must be told apart.
+    known: &'a [CrashPoint],
+}
+
+impl Planner<'_> {
+    fn manifest(&self) -> &Manifest {
+        self.scope.manifest
+    }
+
+    /// Returns the tests. Adds the reasons for the tests that are impossible to `gaps`.
+    fn tests(&self, traces: &Traces, idle: &[CrashPoint], gaps: &mut Vec<Gap>) -> Vec<TestCase> {
+        let fault = self.fault;
+        if self.scope.request.every && !fault.can_follow() {
+            gaps.push(Gap::NotRepeatable(fault));
+            return Vec::new();
+        }
+        let (mut tests, mut reasons) = (Vec::new(), Vec::new());
+        for role in self.roles() {
+            // Such a test holds the first message before it submits the others.
+            let trace = if fault.overlaps() {
+                &traces.first_message
+            } else {
+                &traces.all_messages
+            };
+            match self.obstacle(role) {
+                Some(obstacle) => reasons.push(Gap::Impossible {
+                    fault,
+                    process: role.clone(),
+                    obstacle,
+                }),
+                None => tests.extend(self.at_calls(role, trace, traces.has_files)),
+            }
+            let idle = idle.iter().filter(|point| {
+                point.process == *role
+                    && (self.scope.request.idle_points || fault == FaultKind::Kill)
+                    && (fault.stops_process()
+                        || point.phase == Phase::Idle
+                            && fault.can_follow()
+                            && self.fits(point, true))
+            });
+            tests.extend(idle.map(|point| self.at_call(&[point])));
+        }
+        if fault == FaultKind::Restart {
+            self.add_restarts(&mut tests, &mut reasons);
+        }
+        if tests.is_empty() && reasons.is_empty() {
+            reasons.push(Gap::NotApplicable(fault));
+        }
+        gaps.extend(reasons);
+        tests
+    }
+
+    /// Returns the roles into whose calls the fault is injected.
+    fn roles(&self) -> Vec<&RoleName> {
+        let (manifest, request) = (self.manifest(), self.scope.request);
+        let roles = manifest.processes.iter().filter(|(role, process)| {
+            let consumes = !process.consumes.is_empty();
+            // An API that fails on every attempt accepts no message, so it cannot lose one. It has
+            // no lease either.
+            let only_accepts = manifest.messages.submit.role() == Some(role) && !consumes;
+            let is_pointless = only_accepts
+                && (request.every || self.fault.overlaps())
+                && request.processes.is_empty()
+                && manifest.processes.len() > 1;
+            request.selects(role) && process.instances > 0 && !is_pointless
+        });
+        roles.map(|(role, _)| role).collect()
+    }
+
+    /// Returns the reason why the fault cannot be injected into any call of `role`.
+    fn obstacle(&self, role: &RoleName) -> Option<Obstacle> {
+        let process = &self.manifest().processes[role];
+        let can_expire = process.consumes.iter().any(|(dependency, queue)| {
+            let config = &self.manifest().dependencies[dependency].config;
+            config.has_visibility(queue)
+        });
+        if self.fault.overlaps() && process.fixed_port.is_some() {
+            Some(Obstacle::FixedPort)
+        } else if self.fault.overlaps() && process.consumes.is_empty() && process.instances < 2 {
+            Some(Obstacle::SingleInstance)
+        } else if self.fault == FaultKind::Redelivered && !can_expire {
+            Some(Obstacle::NoLease)
+        } else {
+            None
+        }
+    }
+
+    /// Returns whether `role` can write temporary files, which the final state does not show.
+    fn has_scratch(&self, role: &RoleName) -> bool {
+        let command = &self.manifest().processes[role].command;
+        let mut templates = command.words.iter().chain(command.environment.values());
+        templates.any(|it| it.placeholders().any(|name| name == "scratch"))
+    }
+
+    fn at_calls(&self, role: &RoleName, trace: &Trace, has_files: bool) -> Vec<TestCase> {
+        if self.fault.stops_process() {
+            let merge = match self.fault {
+                _ if self.scope.request.unmerged => Merge::Never,
+                // The process keeps running, and its reaction depends on the call in flight.
+                FaultKind::Terminate => Merge::Never,
+                _ if has_files || self.has_scratch(role) => Merge::WithinCalls,
+                _ if self.manifest().processes[role].listens => Merge::ExceptLast,
+                _ => Merge::Fully,
+            };
+            let groups = trace.groups(role, merge).into_iter();
+            // A fault that fires every time cannot single out a later occurrence.
+            let groups = groups.filter(|group| !self.scope.request.every || group[0].nth == 1);
+            return groups.map(|group| self.at_call(&group)).collect();
+        }
+        let applies = |step: &&Step| {
+            step.point.process == *role
+                && self.fits(&step.point, step.is_durable)
+                && (self.fault != FaultKind::Redelivered || step.holds_message)
+        };
+        let steps = trace.steps.iter().filter(applies);
+        steps.map(|step| self.at_call(&[&step.point])).collect()
+    }
+
+    /// Returns whether a fault that does not stop the process can be injected at `point`.
+    fn fits(&self, point: &CrashPoint, is_durable: bool) -> bool {
+        let action = match &point.call.signature {
+            Signature::Action { action, .. } => Some(action.as_str()),
+            _ => None,
+        };
+        let protocol = self.manifest().protocol_of(&point.call.dependency);
+        match self.fault {
+            FaultKind::LostReply | FaultKind::Unanswered => point.reply.is_some(),
+            // A crash of the server can lose or keep a write, but does nothing to a read.
+            FaultKind::Restart => is_durable && point.reply.is_some(),
+            // Repeating a read changes nothing.
+            FaultKind::Duplicated => {
+                point.reply.is_none() && is_durable && protocol.check_duplication(action).is_ok()
+            }
+            _ => point.reply.is_none(),
+        }
+    }
+
+    /// Adds the restarts before and after the workload, and removes those that are impossible.
+    fn add_restarts(&self, tests: &mut Vec<TestCase>, reasons: &mut Vec<Gap>) {
+        for (name, dependency) in &self.manifest().dependencies {
+            if let Err(reason) = Plan::default().prepare_restart(self.manifest(), name) {
+                tests.retain(|test| test.site.dependency() != name);
+                // A service keeps no state for the system, and other faults cover its downtime.
+                if !dependency.protocol.is_service() {
+                    reasons.push(Gap::NoRestart {
+                        dependency: name.clone(),
+                        reason,
+                    });
+                }
+                continue;
+            }
+            let before = (Site::BeforeWorkload(name.clone()), "before the workload");
+            let after = (Site::AfterWorkload(name.clone()), "after the workload");
+            tests.extend([before, after].map(|(site, it)| self.at(site, it.to_owned())));
+        }
+    }
+
+    fn at_call(&self, group: &[&CrashPoint]) -> TestCase {
+        let location = |point: &&CrashPoint| point.location(self.known);
+        TestCase {
+            merged: group[1..].iter().map(location).collect(),
+            equivalents: group[1..].iter().copied().cloned().collect(),
+            ..self.at(Site::Call(group[0].clone()), location(&group[0]))
+        }
+    }
+
+    fn at(&self, site: Site, location: String) -> TestCase {
+        TestCase {
+            fault: self.fault,
+            site,
+            location,
+            merged: Vec::new(),
+            equivalents: Vec::new(),
+            messages: self.messages,
+            every: self.scope.request.every,
+            then: None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::PathBuf;
+
+    use rehearsal_engine::rehearsal::AnsweredCall;
+
+    use super::*;
+    use crate::for_tests::{
+        by, call, delete, manifest, normalized, poll, receive, routine, routine_of, worker,
+    };
+    use crate::trace::GeneratedNames;
+
+    fn request(faults: &[FaultKind]) -> Request {
+        Request {
+            fault_kinds: faults.to_vec(),
+            messages: Some(1),
+            ..Request::new(String::new(), PathBuf::new())
+        }
+    }
+
+    fn job() -> [AnsweredCall; 4] {
+        [
+            receive(200),
+            call("read", 300),
+            call("INSERT", 400),
+            delete(500),
+        ]
+    }
+
+    fn trace(calls: &[AnsweredCall]) -> Trace {
+        Trace::new(
+            calls,
+            &routine(),
+            &GeneratedNames::default(),
+            (Phase::Work, None),
+            1,
+        )
+    }
+
+    fn traces(calls: &[AnsweredCall]) -> Traces {
+        Traces {
+            first_message: trace(calls),
+            all_messages: trace(calls),
+            has_files: false,
+        }
+    }
+
+    fn plan_with(
+        request: &Request,
+        processes: &str,
+        routine: &Routine,
+        traces: Traces,
+    ) -> TestPlan {
+        let scope = Scope {
+            manifest: &manifest(processes),
+            request,
+            routine,
+        };
+        let coverage = trace_coverage(scope, &traces, |_| false, |_| true);
+        TestPlan::new(scope, &[(1, traces)].into(), coverage)
+    }
+
+    fn plan(request: &Request) -> TestPlan {
+        plan_with(request, "", &routine(), traces(&job()))
+    }
+
+    /// Lists the calls at which `tests` inject their faults. `>` means after the call.
+    fn sites<'t>(tests: impl IntoIterator<Item = &'t TestCase>) -> String {
+        let points = tests.into_iter().filter_map(|it| it.site.crash_point());
+        let site = |it: &CrashPoint| format!("{}{}", it.call, it.reply.map_or("", |_| ">"));
+        points.map(site).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn each_fault_is_planned_only_at_the_calls_that_it_can_affect() {
+        for (fault, expected) in [
+            (FaultKind::Kill, "poll> INSERT> DELETE>"),
+            (
+                FaultKind::Terminate,
+                "poll> read read> INSERT INSERT> DELETE DELETE>",
+            ),
+            (FaultKind::Rejected, "read INSERT DELETE"),
+            (FaultKind::LostReply, "poll> read> INSERT> DELETE>"),
+            (FaultKind::Redelivered, "read INSERT DELETE"),
+            (FaultKind::Restart, "poll> INSERT> DELETE>"),
+        ] {
+            assert_eq!(sites(&plan(&request(&[fault])).tests), expected, "{fault}");
+        }
+    }
+
+    #[test]
+    fn merging_loses_no_crash_point() {
+        let kill = request(&[FaultKind::Kill]);
+        let unmerged = plan(&Request {
+            unmerged: true,
+            ..kill.clone()
+        });
+        assert_eq!(plan(&kill).points(), unmerged.tests.len());
+    }
+
+    #[test]
+    fn does_not_merge_across_the_gaps_in_which_files_are_written() {
+        let traces = Traces {
+            has_files: true,
+            ..traces(&job())
+        };
+        let plan = plan_with(&request(&[FaultKind::Kill]), "", &routine(), traces);
+        assert_eq!(
+            sites(&plan.tests),
+            "poll> read INSERT INSERT> DELETE DELETE>"
+        );
+    }
+
+    #[test]
+    fn idle_lock_is_tested_without_being_requested() {
+        let mut lock = call("LOCK", 200);
+        lock.call.takes_permanent_lock = true;
+        let routine = routine_of(&[poll(150), lock, call("BEAT", 300)]);
+        let idle_sites = |request| {
+            let plan = plan_with(&request, "", &routine, traces(&[]));
+            sites(&plan.tests)
+        };
+        let kill = request(&[FaultKind::Kill]);
+        assert_eq!(idle_sites(kill.clone()), "LOCK>");
+        assert_eq!(
+            idle_sites(Request {
+                idle_points: true,
+                ..kill
+            }),
+            "BEAT BEAT> LOCK LOCK> poll poll>"
+        );
+    }
+
+    #[test]
+    fn fault_that_cannot_be_injected_is_a_gap() {
+        let every = Request {
+            every: true,
+            ..request(&[FaultKind::Paused])
+        };
+        assert_eq!(
+            plan(&every).coverage.gaps,
+            [Gap::NotRepeatable(FaultKind::Paused)]
+        );
+
+        let relay = rehearsal_core::ids::Incarnation {
+            role: "relay".into(),
+            ..worker(1, 1)
+        };
+        let calls = [&job()[..], &[by(relay, call("PUBLISH", 600))]].concat();
+        let paused = request(&[FaultKind::Paused]);
+        let plan = plan_with(
+            &paused,
+            "relay: { command: [relay] }",
+            &routine(),
+            traces(&calls),
+        );
+        let gap = Gap::Impossible {
+            fault: FaultKind::Paused,
+            process: "relay".into(),
+            obstacle: Obstacle::SingleInstance,
+        };
+        assert_eq!(plan.coverage.gaps, [gap]);
+    }
+
+    #[test]
+    fn silent_process_and_irregular_call_are_gaps() {
+        let kill = request(&[FaultKind::Kill]);
+        let gaps = |processes, traces| {
+            plan_with(&kill, processes, &routine(), traces)
+                .coverage
+                .gaps
+        };
+        assert_eq!(gaps("", traces(&job())), []);
+        assert_eq!(
+            gaps("relay: { command: [relay] }", traces(&job())),
+            [Gap::NoCalls("relay".into())]
+        );
+        assert_eq!(
+            gaps("", traces(&[call("read", 300)])),
+            [Gap::NoEffect("worker".into())]
+        );
+        let first_message = trace(&job()).intersect(&trace(&job()[..3]));
+        let irregular = Traces {
+            first_message,
+            ..traces(&job())
+        };
+        assert_eq!(
+            gaps("", irregular),
+            [Gap::Irregular([normalized("DELETE")].into())]
+        );
+    }
+
+    #[test]
+    fn shards_divide_the_tests_whatever_their_order() {
+        let plan = plan(&request(&[FaultKind::Kill, FaultKind::Rejected]));
+        let mut reversed = plan.clone();
+        reversed.tests.reverse();
+        let keys = |plan: &TestPlan, number| -> BTreeSet<TestKey> {
+            let tests = plan.for_shard(Some(Shard { number, of: 2 }));
+            tests.into_iter().map(TestCase::key).collect()
+        };
+        assert!(keys(&plan, 1).is_disjoint(&keys(&reversed, 2)));
+        assert_eq!(
+            keys(&plan, 1).len() + keys(&reversed, 2).len(),
+            plan.tests.len()
+        );
+    }
+
+    #[test]
+    fn missed_point_is_replaced_only_if_a_read_was_skipped() {
+        let planned = trace(&job()[1..]);
+        let kill = request(&[FaultKind::Kill]);
+        let test = &plan_with(&kill, "", &routine(), traces(&job()[1..])).tests[0];
+        let replacement =
+            |made: &[_]| substitute(test, &planned, &trace(made)).map(|it| it.call.to_string());
+        assert_eq!(replacement(&job()[2..]).as_deref(), Some("INSERT"));
+        assert_eq!(
+            replacement(&[call("INSERT", 400), call("OTHER", 500)]),
+            None
+        );
+        assert_eq!(replacement(&[]), None);
+    }
+
+    #[test]
+    fn pairs_start_with_the_calls_that_only_recovery_makes() {
+        let request = request(&[FaultKind::Rejected, FaultKind::Paused]);
+        let scope = Scope {
+            manifest: &manifest(""),
+            request: &request,
+            routine: &routine(),
+        };
+        let recovery = trace(&[call("SETUP", 100), call("INSERT", 200), call("REPAIR", 300)]);
+        let pairs = second_faults(scope, &plan(&request).tests[0], &recovery, &traces(&job()));
+        assert_eq!(sites(&order_pairs(pairs, 1)), "REPAIR INSERT");
+    }
+}

@@ -1,0 +1,481 @@
+//! What each process does when it has no work: its startup calls, polls and heartbeats. Any other
+//! call is caused by the workload.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use rehearsal_core::call::ReplyKind;
+use rehearsal_core::ids::{CallId, Incarnation, RoleName};
+use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_engine::rehearsal::{AnsweredCall, SurveyedCall};
+
+/// A call that takes longer than this waits for work, like a long poll. A query on a small
+/// table is far faster, and the shortest long poll of SQS takes a second.
+const BLOCKING: Duration = Duration::from_millis(200);
+/// Allows for a busy machine when a call is expected at a certain time.
+const SLACK: Duration = Duration::from_secs(1);
+
+/// An idle call with more distinct sets of values than this has values that vary by themselves.
+/// More than one set is allowed, because a worker can poll several queues with one statement.
+const MAX_CONSTANT_VALUES: usize = 4;
+
+pub(crate) type Call = Arc<NormalizedCall>;
+
+/// The calls that one incarnation has made so far.
+#[derive(Clone, Debug)]
+pub(crate) struct ProcessCalls {
+    started: Instant,
+    calls: HashMap<Call, Occurrences>,
+}
+
+#[derive(Clone, Debug)]
+struct Occurrences {
+    first: Instant,
+    /// When the last two occurrences began.
+    latest: [Instant; 2],
+    latest_id: CallId,
+    is_open: bool,
+    takes_permanent_lock: bool,
+    count: usize,
+    /// For each of the two digests of a request, up to one more than [`MAX_CONSTANT_VALUES`].
+    values: [BTreeSet<u64>; 2],
+    longest_gap: Duration,
+    longest_duration: Duration,
+    /// When each kind of reply last arrived.
+    replies: BTreeMap<ReplyKind, Instant>,
+}
+
+impl ProcessCalls {
+    pub(crate) fn new(started: Instant) -> Self {
+        let calls = HashMap::new();
+        Self { started, calls }
+    }
+
+    pub(crate) fn record_answered(&mut self, answered: &AnsweredCall) {
+        let occurrences = self.record(&answered.call, answered.answered);
+        occurrences.replies.insert(answered.kind, answered.answered);
+    }
+
+    /// Replaces the set of calls that are waiting for a reply.
+    pub(crate) fn set_open<'c>(
+        &mut self,
+        open: impl Iterator<Item = &'c SurveyedCall>,
+        now: Instant,
+    ) {
+        for occurrences in self.calls.values_mut() {
+            occurrences.is_open = false;
+        }
+        for call in open {
+            self.record(call, now).is_open = true;
+        }
+    }
+
+    fn record(&mut self, call: &SurveyedCall, until: Instant) -> &mut Occurrences {
+        let entry = self.calls.entry(Arc::clone(&call.normalized));
+        let occurrences = entry.or_insert_with(|| Occurrences {
+            first: call.began,
+            latest: [call.began; 2],
+            latest_id: call.id,
+            is_open: false,
+            takes_permanent_lock: call.takes_permanent_lock,
+            count: 1,
+            values: Default::default(),
+            longest_gap: Duration::ZERO,
+            longest_duration: Duration::ZERO,
+            replies: BTreeMap::new(),
+        });
+        for (seen, digest) in occurrences.values.iter_mut().zip(call.values) {
+            if seen.len() <= MAX_CONSTANT_VALUES {
+                seen.insert(digest);
+            }
+        }
+        if call.id > occurrences.latest_id {
+            occurrences.count += 1;
+            let previous = occurrences.latest[1];
+            occurrences.longest_gap = occurrences.longest_gap.max(call.began - previous);
+            (occurrences.latest, occurrences.latest_id) = ([previous, call.began], call.id);
+        }
+        occurrences.longest_duration = occurrences.longest_duration.max(until - call.began);
+        occurrences
+    }
+
+    pub(crate) fn distinct(&self) -> impl Iterator<Item = &Call> {
+        self.calls.keys()
+    }
+
+    pub(crate) fn first_call(&self) -> Option<Instant> {
+        self.calls.values().map(|it| it.first).min()
+    }
+
+    /// Returns when the process last made a call that it had not made before.
+    pub(crate) fn last_new_call(&self) -> Instant {
+        let firsts = self.calls.values().map(|it| it.first);
+        firsts.max().unwrap_or(self.started)
+    }
+}
+
+/// The behavior of an idle system.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Routine(BTreeMap<RoleName, RoleRoutine>);
+
+#[derive(Clone, Debug, Default)]
+struct RoleRoutine {
+    /// The calls that a new process makes before the workload is submitted.
+    startup: BTreeSet<Call>,
+    /// All calls that a restarted process makes, including those that come late.
+    restart: BTreeSet<Call>,
+    /// The replies that the process gets at startup.
+    startup_replies: BTreeSet<(Call, ReplyKind)>,
+    /// The calls that the process makes after startup, with the replies that they get.
+    idle: BTreeMap<Call, BTreeSet<ReplyKind>>,
+    /// For each idle call, those of its two digests that do not vary. With another digest, the call
+    /// carries work.
+    idle_values: BTreeMap<Call, [Option<BTreeSet<u64>>; 2]>,
+    periodic: BTreeMap<Call, Periodic>,
+    /// The idle calls that take a lock which a crash does not release.
+    locks: BTreeSet<Call>,
+    until_first_call: Duration,
+    /// The longest time between two calls that the process had not made before.
+    longest_pause: Duration,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Periodic {
+    interval: Duration,
+    blocks: bool,
+}
+
+impl Routine {
+    /// Learns the routine of `role` from a process that has had no work. `started_up` is the end of
+    /// its startup.
+    pub(crate) fn learn(
+        &mut self,
+        role: &RoleName,
+        process: &ProcessCalls,
+        started_up: Instant,
+        now: Instant,
+    ) {
+        let mut routine = RoleRoutine::default();
+        for (call, seen) in &process.calls {
+            routine.restart.insert(Arc::clone(call));
+            if seen.first < started_up {
+                routine.startup.insert(Arc::clone(call));
+                let replies = seen.replies.keys().map(|kind| (Arc::clone(call), *kind));
+                routine.startup_replies.extend(replies);
+            }
+            let later = seen.replies.iter().filter(|(_, at)| **at >= started_up);
+            let mut replies: BTreeSet<ReplyKind> = later.map(|(kind, _)| *kind).collect();
+            let blocks = seen.longest_duration > BLOCKING;
+            if seen.is_open && blocks {
+                // A poll without a timeout never gets a reply while there is no work.
+                replies.insert(ReplyKind::Empty);
+            } else if replies.is_empty() {
+                continue;
+            }
+            routine.idle.insert(Arc::clone(call), replies);
+            if seen.takes_permanent_lock {
+                routine.locks.insert(Arc::clone(call));
+            }
+            // Values count as constant only if they were seen twice on average. A counter would
+            // otherwise look constant in a short run.
+            let limit = MAX_CONSTANT_VALUES.min(seen.count / 2);
+            let values = seen.values.clone();
+            let constant = values.map(|digests| (digests.len() <= limit).then_some(digests));
+            routine.idle_values.insert(Arc::clone(call), constant);
+            let interval = seen.longest_gap;
+            // A burst of equal calls, such as the setup of a connection pool, is not periodic.
+            let recurs = !interval.is_zero() && now - seen.latest[1] < 2 * interval + SLACK;
+            if recurs || seen.is_open {
+                let periodic = Periodic { interval, blocks };
+                routine.periodic.insert(Arc::clone(call), periodic);
+            }
+        }
+        let firsts: BTreeSet<Instant> = process.calls.values().map(|it| it.first).collect();
+        let pauses = firsts.iter().zip(firsts.iter().skip(1));
+        let pauses = pauses.map(|(earlier, later)| *later - *earlier);
+        routine.longest_pause = pauses.max().unwrap_or_default();
+        let first = firsts.first().copied();
+        routine.until_first_call = first.unwrap_or(process.started) - process.started;
+        self.0.insert(role.clone(), routine);
+    }
+
+    /// Stops expecting the startup calls that another process with the same role did not make.
+    pub(crate) fn confirm(&mut self, role: &RoleName, other: &ProcessCalls, is_restart: bool) {
+        let Some(routine) = self.0.get_mut(role) else {
+            return;
+        };
+        let is_made = |call: &Call| other.calls.contains_key(call);
+        for (call, constant) in &mut routine.idle_values {
+            let seen = other.calls.get(call).into_iter().flat_map(|it| &it.values);
+            for (digests, seen) in constant.iter_mut().zip(seen) {
+                digests.take_if(|digests| !seen.is_subset(digests));
+            }
+        }
+        let startup = &routine.startup;
+        if is_restart {
+            // The restarted process may not have run long enough to make the late calls.
+            let restart = &mut routine.restart;
+            restart.retain(|call| is_made(call) || !startup.contains(call));
+        } else {
+            routine.startup.retain(is_made);
+        }
+    }
+
+    /// Returns whether a process has yet to make some of its usual startup calls. It may also have
+    /// taken another path, so the wait for them is limited.
+    pub(crate) fn is_starting(
+        &self,
+        incarnation: &Incarnation,
+        process: &ProcessCalls,
+        limit: Duration,
+        now: Instant,
+    ) -> bool {
+        self.0.get(&incarnation.role).is_some_and(|routine| {
+            // The factors allow for a machine that is busier than during the control runs. Loading
+            // gets the larger one, because it needs the CPU throughout (`outbox-slow-start`).
+            let timeout = if process.calls.is_empty() {
+                limit.max(3 * routine.until_first_call)
+            } else {
+                2 * routine.longest_pause + SLACK
+            };
+            let expected = match incarnation.start {
+                1 => &routine.startup,
+                _ => &routine.restart,
+            };
+            expected
+                .iter()
+                .any(|call| !process.calls.contains_key(call))
+                && now - process.last_new_call() < timeout
+        })
+    }
+
+    /// Returns whether a process has repeated each of its periodic calls after `since`. A call that
+    /// is long overdue is no longer awaited, because the fault may have ended its thread
+    /// (`dead-thread`).
+    pub(crate) fn has_polled(
+        &self,
+        role: &RoleName,
+        process: &ProcessCalls,
+        since: Instant,
+        now: Instant,
+    ) -> bool {
+        let mut missing = self.missing_polls(role, process, since);
+        missing.all(|interval| now - since > 2 * interval + SLACK)
+    }
+
+    /// Returns the interval of each periodic call that a process has not repeated after `since`.
+    fn missing_polls(
+        &self,
+        role: &RoleName,
+        process: &ProcessCalls,
+        since: Instant,
+    ) -> impl Iterator<Item = Duration> {
+        let routine = self.0.get(role).into_iter();
+        let calls =
+            routine.flat_map(|routine| routine.periodic.iter().map(move |it| (routine, it)));
+        calls.filter_map(move |(routine, (call, periodic))| {
+            let is_repeated = process.calls.get(call).is_some_and(|seen| {
+                let latest = seen.replies.iter().max_by_key(|(_, at)| **at);
+                let found_nothing =
+                    latest.is_some_and(|(kind, _)| routine.idle[call].contains(kind));
+                // A poll that found something may lead to more work, so wait for the next one.
+                let counted = usize::from(found_nothing && !seen.is_open);
+                (periodic.blocks && seen.is_open) || seen.latest[counted] > since
+            });
+            (!is_repeated).then_some(periodic.interval)
+        })
+    }
+
+    /// Returns whether an idle process uses `call` to take a lock that a crash does not release.
+    pub(crate) fn is_idle_lock(&self, role: &RoleName, call: &NormalizedCall) -> bool {
+        self.0.get(role).is_some_and(|it| it.locks.contains(call))
+    }
+
+    pub(crate) fn has_periodic_calls(&self, role: &RoleName) -> bool {
+        self.0.get(role).is_some_and(|it| !it.periodic.is_empty())
+    }
+
+    /// Returns whether any process looks at its state periodically, and not only at its queue.
+    pub(crate) fn has_timers(&self) -> bool {
+        let mut periodic = self.0.values().flat_map(|it| it.periodic.values());
+        periodic.any(|it| !it.blocks)
+    }
+
+    fn idle_replies(&self, call: &SurveyedCall) -> Option<&BTreeSet<ReplyKind>> {
+        self.0
+            .get(&call.incarnation.role)?
+            .idle
+            .get(&call.normalized)
+    }
+
+    /// If an idle process reaches a crash point too, returns the most specific digests by which its
+    /// requests can be recognized.
+    pub(crate) fn idle_values(
+        &self,
+        role: &RoleName,
+        call: &NormalizedCall,
+        reply: Option<ReplyKind>,
+    ) -> Option<&BTreeSet<u64>> {
+        let routine = self.0.get(role)?;
+        let is_reached =
+            reply.is_none_or(|kind| routine.idle.get(call).is_some_and(|it| it.contains(&kind)));
+        let constant = routine.idle_values.get(call).filter(|_| is_reached)?;
+        constant.iter().flatten().next()
+    }
+
+    /// Returns whether an idle process makes this call too.
+    pub(crate) fn is_idle_call(&self, call: &SurveyedCall) -> bool {
+        self.idle_replies(call).is_some()
+    }
+
+    /// Returns whether an idle process makes this call and gets the same kind of reply.
+    pub(crate) fn is_idle_reply(&self, answered: &AnsweredCall) -> bool {
+        let replies = self.idle_replies(&answered.call);
+        replies.is_some_and(|replies| replies.contains(&answered.kind))
+    }
+
+    /// Returns whether a process gets this reply at every start.
+    pub(crate) fn is_startup_reply(&self, answered: &AnsweredCall) -> bool {
+        let routine = self.0.get(&answered.call.incarnation.role);
+        let reply = (Arc::clone(&answered.call.normalized), answered.kind);
+        routine.is_some_and(|routine| routine.startup_replies.contains(&reply))
+    }
+
+    /// Returns whether a call changed something because of the workload.
+    pub(crate) fn is_work(&self, answered: &AnsweredCall) -> bool {
+        match answered.kind {
+            ReplyKind::Empty => false,
+            // Once there is data, a periodic call can keep finding it forever.
+            ReplyKind::Data => answered.is_durable && !self.is_idle_call(&answered.call),
+            ReplyKind::Messages => !self.is_idle_reply(answered),
+        }
+    }
+
+    /// Returns the startup calls of `role`, and its idle calls with their kinds of reply. A call with
+    /// a long period may have been seen only once.
+    pub(crate) fn replies(&self, role: &RoleName) -> [Vec<(Call, ReplyKind)>; 2] {
+        let Some(routine) = self.0.get(role) else {
+            return Default::default();
+        };
+        let startup = routine.startup_replies.iter();
+        let startup = startup
+            .filter(|(call, _)| routine.startup.contains(call) && !routine.idle.contains_key(call));
+        let idle = routine
+            .idle
+            .iter()
+            .flat_map(|(call, replies)| replies.iter().map(|kind| (Arc::clone(call), *kind)));
+        [startup.cloned().collect(), idle.collect()]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::for_tests::{at, call, poll, process, receive, routine, routine_of, worker};
+
+    const LIMIT: Duration = Duration::from_secs(10);
+
+    fn has_polled(calls: &[AnsweredCall], since: u64, now: u64) -> bool {
+        routine().has_polled(&"worker".into(), &process(calls), at(since), at(now))
+    }
+
+    fn with_values(digest: u64, mut call: AnsweredCall) -> AnsweredCall {
+        call.call.values = [digest; 2];
+        call
+    }
+
+    #[test]
+    fn work_is_a_change_that_an_idle_process_does_not_make() {
+        let routine = routine_of(&[poll(50), call("BEAT", 200), poll(550), call("BEAT", 700)]);
+        for (call, is_work) in [
+            (poll(2000), false),
+            (call("BEAT", 2000), false),
+            (call("select", 2000), false),
+            (call("INSERT", 2000), true),
+            (receive(2000), true),
+        ] {
+            assert_eq!(routine.is_work(&call), is_work, "{call:?}");
+        }
+    }
+
+    #[test]
+    fn startup_call_is_not_an_idle_call() {
+        let (routine, setup) = (routine(), call("SETUP", 2000));
+        assert!(routine.is_startup_reply(&setup) && !routine.is_idle_call(&setup.call));
+        assert!(routine.is_idle_reply(&poll(2000)) && !routine.is_idle_reply(&receive(2000)));
+    }
+
+    #[test]
+    fn burst_of_calls_is_not_periodic() {
+        let burst = [call("set", 200), call("set", 210), call("other", 5000)];
+        assert!(!routine_of(&burst).has_periodic_calls(&"worker".into()));
+        assert!(routine().has_periodic_calls(&"worker".into()) && routine().has_timers());
+    }
+
+    #[test]
+    fn long_poll_is_routine_before_its_first_reply() {
+        let (mut idle, mut routine) = (process(&[]), Routine::default());
+        idle.set_open([&poll(50).call].into_iter(), at(1000));
+        routine.learn(&"worker".into(), &idle, at(100), at(1000));
+        assert!(routine.is_idle_reply(&poll(2000)) && !routine.has_timers());
+        assert!(routine.has_polled(&"worker".into(), &idle, at(900), at(1000)));
+    }
+
+    #[test]
+    fn waits_for_a_poll_that_finds_nothing() {
+        assert!(!has_polled(&[poll(50)], 100, 700));
+        assert!(!has_polled(&[poll(50), receive(550)], 100, 700));
+        assert!(has_polled(&[poll(50), poll(550)], 100, 700));
+    }
+
+    #[test]
+    fn stops_waiting_for_an_overdue_poll() {
+        assert!(!has_polled(&[poll(50)], 100, 2050));
+        assert!(has_polled(&[poll(50)], 100, 2150));
+    }
+
+    #[test]
+    fn process_is_starting_until_its_usual_calls_are_made_or_overdue() {
+        let is_starting = |calls: &[_], now| {
+            routine().is_starting(&worker(1, 1), &process(calls), LIMIT, at(now))
+        };
+        assert!(is_starting(&[], 9900) && !is_starting(&[], 10_100));
+        let setup = [call("SETUP", 10)];
+        assert!(is_starting(&setup, 1000) && !is_starting(&setup, 1200));
+        assert!(!is_starting(&[call("SETUP", 10), poll(50)], 60));
+    }
+
+    #[test]
+    fn restart_need_not_repeat_a_call_that_only_the_first_start_makes() {
+        let (mut routine, restarted) = (routine(), process(&[poll(50)]));
+        assert!(routine.is_starting(&worker(1, 2), &restarted, LIMIT, at(60)));
+        routine.confirm(&"worker".into(), &restarted, true);
+        assert!(!routine.is_starting(&worker(1, 2), &restarted, LIMIT, at(60)));
+        assert!(routine.is_starting(&worker(1, 1), &restarted, LIMIT, at(60)));
+    }
+
+    #[test]
+    fn values_identify_an_idle_call_only_if_they_are_constant_in_every_run() {
+        let polls = |digests: [u64; 4]| -> Vec<_> {
+            let polls = [200, 700, 1200, 1700].map(poll).into_iter().zip(digests);
+            polls.map(|(poll, it)| with_values(it, poll)).collect()
+        };
+        let (role, call) = ("worker".into(), poll(0).call.normalized);
+        assert_eq!(
+            routine_of(&polls([1, 2, 3, 4])).idle_values(&role, &call, None),
+            None
+        );
+        let mut routine = routine_of(&polls([1, 2, 1, 2]));
+        assert_eq!(
+            routine.idle_values(&role, &call, None),
+            Some(&[1, 2].into())
+        );
+        assert_eq!(
+            routine.idle_values(&role, &call, Some(ReplyKind::Messages)),
+            None
+        );
+        routine.confirm(&role, &process(&polls([7; 4])), false);
+        assert_eq!(routine.idle_values(&role, &call, None), None);
+    }
+}

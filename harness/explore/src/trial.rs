@@ -1,0 +1,509 @@
+//! Runs one test on a fresh deployment: injects the fault, waits for the system to recover, and
+//! compares the state.
+
+use std::collections::BTreeSet;
+use std::sync::mpsc::Sender;
+use std::time::{Duration, Instant};
+
+use rehearsal_checker::history::Event;
+use rehearsal_checker::timeline;
+use rehearsal_core::ids::CallId;
+use rehearsal_core::text::short_list;
+use rehearsal_engine::rehearsal::{AnsweredCall, Hit, Reason, RehearsalError};
+use rehearsal_run::{Interrupt, Slot};
+
+use crate::baseline::{Baseline, Workload};
+use crate::classify::{Assessment, Observation, keep_only_duplicates};
+use crate::clock::{now, sleep};
+use crate::compare::{Comparison, Difference, State};
+use crate::deployment::{Context, Deployment, Ended};
+use crate::error::ExploreError;
+use crate::fault_kind::FaultKind;
+use crate::finish::{Memory, Next, TICK, Unfinished, is_unusual_work};
+use crate::inject::{FaultPhase, Injected, prepare};
+use crate::mark::Mark;
+use crate::outcome::{FollowUp, ReasonId};
+use crate::point::{Phase, TestCase};
+use crate::trace::Trace;
+
+/// A test that has been silent for this long is only waiting, so another test may start. A
+/// shorter silence is often just the gap between two calls.
+const WAITING: Duration = Duration::from_millis(500);
+/// The number of calls on each side of the fault that an excerpt shows. That is enough for the
+/// usual receive, write and delete, and the history has the rest.
+const EXCERPT_CALLS: usize = 3;
+
+/// A deployment that is kept running for the user to look at.
+#[derive(Debug)]
+pub struct Inspection {
+    /// The direct address of each dependency, with the name of its placeholder.
+    pub addresses: Vec<(String, String)>,
+    /// The differences from the fault-free runs.
+    pub differences: Vec<Difference>,
+}
+
+/// The setup of one rehearsal that submits all its messages at once.
+pub(crate) struct Trial<'a> {
+    pub(crate) context: &'a Context,
+    pub(crate) baseline: &'a Baseline,
+    pub(crate) messages: u32,
+    /// The test, or `None` for a run without faults.
+    pub(crate) test: Option<&'a TestCase>,
+    /// The name of the rehearsal's directory.
+    pub(crate) name: String,
+    /// If set, the deployment is sent here and keeps running until the interrupt.
+    pub(crate) inspect: Option<(Sender<Inspection>, Interrupt)>,
+}
+
+/// The result of a [`Trial`].
+pub(crate) struct TrialResult {
+    pub(crate) assessment: Assessment,
+    pub(crate) comparison: Comparison,
+    /// Facts that limit what a pass means, but do not fail the test.
+    pub(crate) notes: Vec<String>,
+    /// The crash points after the first fault, or of the whole workload if there is no fault.
+    pub(crate) trace: Trace,
+    pub(crate) excerpt: Vec<String>,
+    pub(crate) history: std::path::PathBuf,
+    /// Whether every fault was triggered.
+    pub(crate) is_reached: bool,
+    pub(crate) follow_up: Option<FollowUp>,
+}
+
+impl TrialResult {
+    /// Records that the control runs for the follow-up message ended with `error`.
+    fn skip_follow_up(&mut self, error: &ExploreError) {
+        self.follow_up = Some(FollowUp::Skipped);
+        let text = format!(
+            "no follow-up message was submitted, because a control run with more messages did not \
+             pass: {error}"
+        );
+        if error.is_harness_error() {
+            self.assessment
+                .add(Mark::Error, ReasonId::RehearsalFailed, text);
+        } else {
+            self.notes.push(text);
+        }
+    }
+}
+
+/// What a trial saw while its deployment was running.
+struct Observed<'a> {
+    submitted: Instant,
+    injected: Injected,
+    uncertain_submission: Option<String>,
+    hits: Vec<Option<Hit>>,
+    recovered: Settled<'a>,
+    /// When the follow-up message was submitted, and the state after it.
+    follow_up: Option<(Instant, Settled<'a>)>,
+}
+
+impl<'a> Observed<'a> {
+    /// Returns the state after the follow-up message, unless the recovery was already wrong.
+    fn after_follow_up(&self) -> Option<&Settled<'a>> {
+        let (_, settled) = self.follow_up.as_ref()?;
+        self.recovered
+            .compare()
+            .differences
+            .is_empty()
+            .then_some(settled)
+    }
+
+    /// Returns the state that decides the result.
+    fn decisive(&self) -> &Settled<'a> {
+        self.after_follow_up().unwrap_or(&self.recovered)
+    }
+}
+
+/// The state in which the system settled after a workload.
+struct Settled<'a> {
+    workload: &'a Workload,
+    state: State,
+    unfinished: Option<Unfinished>,
+    /// The reason why missing work is acceptable.
+    excuse: Option<String>,
+}
+
+impl Settled<'_> {
+    fn compare(&self) -> Comparison {
+        let mut comparison = self.workload.compare(&self.state);
+        if self.excuse.is_some() {
+            keep_only_duplicates(&mut comparison);
+        }
+        comparison
+    }
+
+    fn is_idle(&self) -> bool {
+        self.unfinished.iter().all(|it| it.reasons.is_empty())
+    }
+}
+
+impl<'a> Trial<'a> {
+    fn workload(&self) -> &'a Workload {
+        &self.baseline.workloads[&self.messages]
+    }
+
+    pub(crate) fn run(&self, slot: &Slot) -> Result<TrialResult, RehearsalError> {
+        let filter = &self.baseline.filter;
+        let with_follow_up = self
+            .needs_follow_up()
+            .then(|| self.workload().with_follow_up(self.context, filter, slot));
+        let rehearsed = slot.block_on(self.rehearse(slot, with_follow_up.and_then(Result::ok)));
+        let (observed, ended) = rehearsed.map_err(RehearsalError::Thread)??;
+        let mut result = TrialResult {
+            assessment: Assessment::default(),
+            comparison: Comparison::default(),
+            notes: Vec::new(),
+            trace: Trace::default(),
+            excerpt: Vec::new(),
+            history: ended.history.clone(),
+            is_reached: true,
+            follow_up: None,
+        };
+        let mut fault_time = None;
+        match observed {
+            Ok(observed) => {
+                let mut refine = |settled: &Settled<'_>| {
+                    if result.assessment.is_empty()
+                        && settled.workload.could_explain(&settled.compare())
+                        && let Err(error) = settled.workload.refine(self.context, filter, slot)
+                    {
+                        let text =
+                            format!("cannot check the differences with more control runs: {error}");
+                        result
+                            .assessment
+                            .add(Mark::Error, ReasonId::RehearsalFailed, text);
+                    }
+                };
+                refine(&observed.recovered);
+                refine(observed.decisive());
+                fault_time = observed.hits.iter().flatten().next().map(|hit| hit.at);
+                let phase = match fault_time {
+                    Some(at) => (Phase::Recovery, Some(at)),
+                    None => (Phase::Work, Some(observed.submitted)),
+                };
+                let routine = self.context.routine.borrow();
+                let followed_up = observed.follow_up.as_ref().map(|(at, _)| *at);
+                let is_tested = |it: &AnsweredCall| followed_up.is_none_or(|at| it.answered < at);
+                let calls = &ended.calls[..ended.calls.partition_point(is_tested)];
+                let generated = &self.baseline.generated_names;
+                result.trace = Trace::new(calls, &routine, generated, phase, self.messages);
+                self.assess(&observed, &mut result);
+                result.notes.extend(self.late_kill(&observed, calls));
+            }
+            Err(error) => result.assessment.add_error(&error, self.test),
+        }
+        result
+            .assessment
+            .add_check(&ended.check, self.test.is_some());
+        if let Some(Err(error)) = with_follow_up.filter(|_| result.assessment.is_empty()) {
+            result.skip_follow_up(error);
+        }
+        if result.assessment.mark() != Mark::Survived {
+            result.excerpt = self.excerpt(&ended, fault_time);
+        }
+        Ok(result)
+    }
+
+    async fn rehearse(
+        &self,
+        slot: &Slot,
+        with_follow_up: Option<&'a Workload>,
+    ) -> Result<(Result<Observed<'a>, RehearsalError>, Ended), RehearsalError> {
+        let manifest = self.context.manifest();
+        // The additional message is the follow-up message.
+        let mut plan = self.context.plan(self.messages + 1, 0);
+        if let Some(test) = self.test {
+            prepare(test, manifest, &mut plan);
+        }
+        let title = self
+            .test
+            .map_or_else(|| format!("control run {}", self.name), TestCase::to_string);
+        let deployment = self.context.start(&self.name, &title, &plan).await?;
+        let observed = self.observe(&deployment, slot, with_follow_up).await;
+        let (mut assessment, mut differences) = (Assessment::default(), Vec::new());
+        match &observed {
+            Ok(observed) => {
+                let settled = observed.decisive();
+                let comparison = settled.compare();
+                assessment.add_state(&comparison, settled.unfinished.as_ref(), manifest);
+                differences = comparison.differences;
+            }
+            Err(error) => assessment.add_error(error, self.test),
+        }
+        let mut problems = assessment.describe();
+        problems.extend(differences.iter().map(ToString::to_string));
+        if let Some((sender, interrupt)) = &self.inspect {
+            deployment.rehearsal().allow_direct_connections().await;
+            let addresses = deployment.rehearsal().addresses();
+            let _ = sender.send(Inspection {
+                addresses,
+                differences,
+            });
+            while !interrupt.is_raised() {
+                sleep(TICK).await;
+            }
+        }
+        let ended = deployment
+            .end(assessment.mark().conclusion(), problems)
+            .await;
+        Ok((observed, ended))
+    }
+
+    async fn observe(
+        &self,
+        deployment: &Deployment,
+        slot: &Slot,
+        with_follow_up: Option<&'a Workload>,
+    ) -> Result<Observed<'a>, RehearsalError> {
+        let rehearsal = deployment.rehearsal();
+        while !deployment.activity(|it| it.starting().is_empty()) {
+            sleep(TICK).await;
+        }
+        let injector = FaultPhase {
+            deployment,
+            slot,
+            pace: self.workload().pace,
+        };
+        let initial = deployment.state().await?;
+        let submitted = now();
+        let mut injected = injector.run(self.test, self.messages).await?;
+        let is_forgotten = || self.is_forgotten(deployment, &injected);
+        let recovered = self
+            .settle(deployment, slot, self.workload(), &initial, is_forgotten)
+            .await?;
+        let hits = injected.faults.iter();
+        let hits: Vec<_> = hits
+            .map(|it| rehearsal.hits(*it).into_iter().next())
+            .collect();
+        let may_pass = recovered.is_idle()
+            && hits.iter().all(Option::is_some)
+            && (self.workload().could_explain(&recovered.compare())
+                || recovered.compare().differences.is_empty());
+        let mut follow_up = None;
+        if let Some(workload) = with_follow_up.filter(|_| may_pass) {
+            let followed_up = now();
+            let rejection = deployment.submit_after_restart(workload.messages).await?;
+            injected.rejection = injected.rejection.or(rejection);
+            let settled = self.settle(deployment, slot, workload, &initial, || true);
+            follow_up = Some((followed_up, settled.await?));
+        }
+        if follow_up
+            .as_ref()
+            .map_or(&recovered, |(_, it)| it)
+            .is_idle()
+        {
+            rehearsal.record_idle().await?;
+        }
+        Ok(Observed {
+            submitted,
+            injected,
+            uncertain_submission: deployment.uncertain_submission(),
+            hits,
+            recovered,
+            follow_up,
+        })
+    }
+
+    /// Returns whether a process outlives the fault, so that it may be left unable to work
+    /// (`dead-thread`).
+    fn needs_follow_up(&self) -> bool {
+        let test = self.test.filter(|test| !test.every);
+        test.is_some_and(|test| test.parts().any(|it| !it.fault.stops_process()))
+    }
+
+    /// Watches the deployment until its state is final, or the time limit passes.
+    async fn settle(
+        &self,
+        deployment: &Deployment,
+        slot: &Slot,
+        workload: &'a Workload,
+        initial: &State,
+        is_forgotten: impl Fn() -> bool,
+    ) -> Result<Settled<'a>, RehearsalError> {
+        let mut final_state = None;
+        let is_final = async |pending: &[Reason], quiet: Duration| {
+            if quiet > WAITING {
+                slot.release();
+            }
+            let has_work = pending.iter().any(|reason| self.is_work(reason));
+            match workload.pace.next(has_work, quiet) {
+                Next::Wait => return Ok(false),
+                Next::ExpireDeliveries => {
+                    skip_visibility_timeouts(deployment).await;
+                    return Ok(false);
+                }
+                Next::Compare => {}
+            }
+            let state = deployment.state().await?.since(initial);
+            let mut comparison = workload.compare(&state);
+            if !comparison.differences.is_empty() && self.excuse(deployment).await?.is_some() {
+                keep_only_duplicates(&mut comparison);
+            }
+            let memory = Memory {
+                // No proxy sees a write to a file, so the calls do not show what was repeated.
+                is_forgotten: !state.has_files() && is_forgotten(),
+                are_all_restarted: deployment.activity(|it| it.are_all_restarted()),
+                // With several messages, the order of the times varies even without a fault.
+                may_act_on_order: workload.messages == 1 && deployment.routine().has_timers(),
+            };
+            let wait = workload.pace.remaining_wait(&comparison, memory);
+            final_state = wait.is_some_and(|wait| quiet >= wait).then_some(state);
+            Ok(final_state.is_some())
+        };
+        let mut unfinished = deployment.watch(is_final).await?;
+        if let Some(unfinished) = &mut unfinished {
+            unfinished.reasons.retain(|reason| self.is_work(reason));
+        }
+        // Another read could catch a periodic task in the middle of its writes.
+        let state = match final_state {
+            Some(state) => state,
+            None => deployment.state().await?.since(initial),
+        };
+        Ok(Settled {
+            workload,
+            state,
+            unfinished,
+            excuse: self.excuse(deployment).await?,
+        })
+    }
+
+    /// Returns whether no process can have a late effect of the fault in its memory. A process that
+    /// outlives its fault always can.
+    fn is_forgotten(&self, deployment: &Deployment, injected: &Injected) -> bool {
+        let Some(test) = self.test else { return true };
+        let first = injected.faults.iter().take(1);
+        let hit = first.flat_map(|it| deployment.rehearsal().hits(*it)).next();
+        test.then.is_none()
+            && test.fault.stops_process()
+            && hit.is_some_and(|hit| {
+                deployment.activity(|it| it.is_forgotten(&hit.incarnation.role, hit.at))
+            })
+    }
+
+    fn is_work(&self, reason: &Reason) -> bool {
+        let leaves_delayed = self.workload().runs[0].leaves_delayed;
+        is_unusual_work(reason, leaves_delayed, &self.baseline.filter)
+    }
+
+    /// Returns the reason why the system was allowed to give up on a message.
+    async fn excuse(&self, deployment: &Deployment) -> Result<Option<String>, RehearsalError> {
+        let (manifest, rehearsal) = (deployment.manifest(), deployment.rehearsal());
+        let allowed = rehearsal.ledger(|ledger| {
+            ledger.subscriber_accounts().find_map(|subscriber| {
+                let (_, state) = subscriber.account.terminals.last()?;
+                let is_allowed = manifest.explore.allowed.contains(state);
+                is_allowed.then(|| format!("{} ended as `{state}`", subscriber.message))
+            })
+        });
+        // A dead-letter queue is no excuse after a fault that a single retry would get past.
+        if allowed.is_some() || !self.test.is_some_and(TestCase::is_persistent) {
+            return Ok(allowed);
+        }
+        for (dependency, queue) in manifest.queues() {
+            if manifest.dependencies[dependency]
+                .config
+                .is_dead_letter(queue)
+                && rehearsal.visible_count(queue).await? > 0
+            {
+                return Ok(Some(format!(
+                    "a message moved to the dead-letter queue `{queue}`"
+                )));
+            }
+        }
+        Ok(None)
+    }
+
+    fn assess(&self, observed: &Observed<'_>, result: &mut TrialResult) {
+        let settled = observed.decisive();
+        let comparison = settled.compare();
+        result.is_reached = observed.hits.iter().all(Option::is_some);
+        let observation = Observation {
+            comparison: &comparison,
+            unfinished: settled.unfinished.as_ref(),
+            follow_up: observed.after_follow_up().map(|it| it.workload.messages),
+            rejection: observed.injected.rejection.as_ref(),
+            uncertain_submission: observed.uncertain_submission.as_deref(),
+            is_reached: result.is_reached,
+            shortfall: observed.injected.shortfall.as_deref(),
+        };
+        let manifest = self.context.manifest();
+        result.follow_up = result
+            .assessment
+            .add_observation(&observation, self.test, manifest);
+        let keys: BTreeSet<&String> = comparison.notes.iter().map(|it| &it.address).collect();
+        if !keys.is_empty() {
+            let keys = short_list(keys);
+            result
+                .notes
+                .push(format!("keys that expire differ: {keys}"));
+        }
+        let excuse = settled
+            .excuse
+            .as_ref()
+            .map(|it| format!("{it}, so only duplicates were checked"));
+        result.notes.extend(excuse);
+        result.notes.extend_from_slice(&observed.injected.notes);
+        result.comparison = comparison;
+    }
+
+    /// Describes a kill that came after further work, because the process did not wait for a reply
+    /// at the crash point.
+    fn late_kill(&self, observed: &Observed<'_>, calls: &[AnsweredCall]) -> Option<String> {
+        let test = self.test.filter(|test| test.fault == FaultKind::Kill)?;
+        let point = test.site.crash_point().filter(|it| it.reply.is_some())?;
+        let hit = observed.hits.first()?.as_ref()?;
+        let mut own = calls
+            .iter()
+            .filter(|it| it.call.incarnation == hit.incarnation);
+        let target = own
+            .clone()
+            .rfind(|it| point.call.covers(&it.call.normalized));
+        let target = target.filter(|it| !it.is_awaited)?;
+        let routine = self.context.routine.borrow();
+        let later =
+            own.find(|it| it.call.id > target.call.id && it.is_durable && routine.is_work(it))?;
+        Some(format!(
+            "the kill came after \"{}\", because the process did not wait for a reply",
+            later.call.normalized
+        ))
+    }
+
+    /// Returns the history lines of the faults, and of the work just before and after the first.
+    fn excerpt(&self, ended: &Ended, fault_time: Option<Instant>) -> Vec<String> {
+        let routine = self.context.routine.borrow();
+        let work = ended.calls.iter().filter(|call| routine.is_work(call));
+        let (after, before): (Vec<_>, Vec<_>) =
+            work.partition(|call| fault_time.is_some_and(|at| call.answered > at));
+        let before = before.into_iter().rev().take(EXCERPT_CALLS);
+        let shown = before.chain(after.into_iter().take(EXCERPT_CALLS));
+        let shown: Vec<CallId> = shown.map(|it| it.call.id).collect();
+        let (mut faults, mut has_exited) = (Vec::new(), false);
+        let cited = ended.entries.iter().filter(|entry| match &entry.event {
+            Event::Called { call, .. } => shown.contains(call),
+            Event::Triggered { fault, .. } if !faults.contains(fault) => {
+                faults.push(*fault);
+                true
+            }
+            Event::Exited { .. } => !std::mem::replace(&mut has_exited, true),
+            _ => false,
+        });
+        let cited: Vec<u64> = cited.map(|entry| entry.seq).collect();
+        timeline::failure_excerpt(&ended.entries, &cited)
+    }
+}
+
+/// Makes the messages that running processes have abandoned visible again. A real queue does the
+/// same later.
+async fn skip_visibility_timeouts(deployment: &Deployment) {
+    for process in deployment.rehearsal().incarnations() {
+        let consumes = &deployment.manifest().processes[&process.role].consumes;
+        let times_out = consumes.iter().any(|(dependency, _)| {
+            let mode = deployment.manifest().protocol_of(dependency).receive_mode();
+            mode != Some(rehearsal_manifest::protocol::ReceiveMode::Pushed)
+        });
+        if times_out && deployment.rehearsal().expire_deliveries(&process).await > 0 {
+            deployment.disturb();
+        }
+    }
+}
