@@ -6,6 +6,7 @@ use std::process::{Command, Output};
 use std::sync::Mutex;
 use std::{env, fs, thread};
 
+use rehearsal_explore::{Mark, Outcome};
 use tempfile::TempDir;
 
 use crate::mentions::assert_mentions;
@@ -69,8 +70,10 @@ impl Design {
 /// A row of the table in `designs/README.md`.
 struct Row<'a> {
     design: &'a str,
-    exit: i32,
     arguments: &'a str,
+    mark: Mark,
+    /// The start of the description of a test that must have `mark`. Empty for a correct design.
+    test: &'a str,
     reason: &'a str,
 }
 
@@ -79,21 +82,35 @@ impl<'a> Row<'a> {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
         Self {
             design: cells[1],
-            exit: cells[2].parse().unwrap(),
-            arguments: cells[3].trim_matches('`'),
-            reason: cells[4],
+            arguments: cells[2].trim_matches('`'),
+            mark: serde_json::from_value(cells[3].into()).unwrap(),
+            test: cells[4].trim_matches('`'),
+            reason: cells[5],
         }
     }
 
     /// Explores the design. Returns a description and the output if the verdict is wrong.
     fn wrong_verdict(&self) -> Option<String> {
-        let output = Design::new(self.design)?.explore(self.arguments);
-        (output.status.code() != Some(self.exit)).then(|| {
+        let design = Design::new(self.design)?;
+        let output = design.explore(self.arguments);
+        let is_expected = |outcome| {
+            let outcome: Outcome = serde_json::from_value(outcome).unwrap();
+            outcome.mark == self.mark && outcome.test.to_string().starts_with(self.test)
+        };
+        // A system that fails without faults also exits with 1, but has no outcomes.
+        let is_right = output.status.code() == Some(self.mark.exit().code().into())
+            && design
+                .directory
+                .join("reports/latest/points.jsonl")
+                .exists()
+            && outcomes(&design.directory).into_iter().any(is_expected);
+        (!is_right).then(|| {
             format!(
-                "{} {}: expected exit code {}, got {}. {}\n{}",
+                "{} {}: expected {} {}, got {}. {}\n{}",
                 self.design,
                 self.arguments,
-                self.exit,
+                self.mark,
+                self.test,
                 output.status,
                 self.reason,
                 output_text(&output)

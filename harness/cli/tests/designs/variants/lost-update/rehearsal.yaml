@@ -9,6 +9,5 @@ processes:
     command: [python3, ../../worker.py, work]
     environment: { VARIANT: lost-update, DATABASE_URL: "${database.url}", ORDERS: "${queue.orders.url}" }
     consumes: queue/orders
-    instances: 2
 messages:
   submit: { queue: queue/orders, body: { id: "${message.key}" } }
