@@ -19,7 +19,6 @@ pub mod message_filter;
 pub mod normalized;
 pub mod private_dir;
 pub mod redact;
-pub mod renamed;
 pub mod sql;
 pub mod state;
 pub mod text;

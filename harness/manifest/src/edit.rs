@@ -8,7 +8,6 @@ mod flow;
 use std::fmt::Write as _;
 
 use self::flow::{find_closing_bracket, insert_in_flow};
-use crate::old_keys;
 use crate::yaml::node::{Node, Value};
 use crate::yaml::source::Source;
 
@@ -42,8 +41,7 @@ pub struct EditError {
 
 /// An editor for the text of a manifest. It can add content, but never changes or removes any.
 ///
-/// A `path` argument is a sequence of keys, starting at the top level. If a key has been renamed,
-/// use its new name, even if the file still has the old one.
+/// A `path` argument is a sequence of keys, starting at the top level.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Editor {
     text: String,
@@ -249,9 +247,7 @@ impl Editor {
 
     fn tree(&self) -> Option<Node> {
         let source = Source::new(&self.text);
-        let mut tree = Node::parse(&source, &self.text).ok()?;
-        old_keys::upgrade(&mut tree, old_keys::MANIFEST);
-        Some(tree)
+        Node::parse(&source, &self.text).ok()
     }
 
     fn newline(&self) -> &'static str {

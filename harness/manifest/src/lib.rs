@@ -6,7 +6,6 @@
 //! | modules | purpose |
 //! |---|---|
 //! | `suggestion`, `keys`, `yaml` | spelling suggestions, the `keys!` macro, YAML parsing |
-//! | `old_keys` | support for the old spellings of renamed keys |
 //! | `values` | templates, JSON paths, command lines and other value types |
 //! | `protocol`, `lookup` | protocol descriptions; finding IDs in message content |
 //! | `error` | every error that a manifest can have |
@@ -21,7 +20,6 @@ mod error;
 mod keys;
 pub mod lookup;
 mod manifest;
-mod old_keys;
 pub mod presets;
 pub mod protocol;
 mod reader;

@@ -11,7 +11,6 @@
 #![warn(missing_docs)]
 
 mod api;
-mod deprecation;
 #[allow(missing_docs, reason = "internal")]
 mod durability;
 mod exploration_report;
@@ -34,9 +33,6 @@ pub mod internal {
     pub use crate::exploration_report::to_results;
     pub use crate::logging::init as init_logging;
 
-    pub mod deprecation {
-        pub use crate::deprecation::*;
-    }
     pub mod serve_queue {
         pub use crate::serve_queue::*;
     }

@@ -4,7 +4,6 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
-use rehearsal::internal::deprecation::load_manifest;
 use rehearsal_checker::check;
 use rehearsal_checker::check::{CheckResult, Evidence, Finding, FindingKind, Verdict};
 use rehearsal_checker::history;
@@ -12,6 +11,7 @@ use rehearsal_checker::history::{Entry, Event};
 use rehearsal_checker::model::Model;
 use rehearsal_core::redact::printable;
 use rehearsal_core::warning;
+use rehearsal_manifest::Manifest;
 use rehearsal_run::{Exit, explain_hints};
 
 use super::{CommandError, Console, ManifestArgument, VerboseArgument};
@@ -31,7 +31,7 @@ pub(super) fn analyze(
     arguments: &AnalyzeArguments,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
-    let manifest = load_manifest(&arguments.manifest.path()).map_err(CommandError::invalid)?;
+    let manifest = Manifest::load(&arguments.manifest.path()).map_err(CommandError::invalid)?;
     let entries = history::read(&arguments.history)
         .map_err(|error| CommandError::invalid(miette::miette!("{error}")))?;
     if let Some(Event::Began { system, .. }) = entries.first().map(|entry| &entry.event)

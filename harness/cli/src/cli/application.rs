@@ -1,12 +1,14 @@
 //! The default [`Application`], which loads manifests and uses the built-in steps.
 
 use std::ffi::OsString;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
+use std::sync::Once;
 use std::{env, io};
 
 use miette::Report;
-use rehearsal::internal::deprecation::{load_manifest, warn_once};
 use rehearsal::internal::suite::{Machine, Suite};
+use rehearsal_core::warning;
 use rehearsal_engine::rehearsal::{EnvironmentError, clean_cache};
 use rehearsal_gherkin::{StepError, new_run_id};
 use rehearsal_manifest::{Manifest, Provide};
@@ -63,7 +65,7 @@ impl Application for DefaultApplication {
     type Project = Suite;
 
     fn load(&self, manifest: &Path) -> Result<Suite, Report> {
-        self.suite_from_manifest(load_manifest(manifest)?)
+        self.suite_from_manifest(Manifest::load(manifest)?)
     }
 
     fn placeholder_project(&self) -> Result<Suite, Report> {
@@ -76,7 +78,13 @@ impl Application for DefaultApplication {
     }
 
     fn suite_from_manifest(&self, manifest: Manifest) -> Result<Suite, Report> {
-        warn_once(manifest.serial_warning().as_slice());
+        // `record` loads the manifest once for each round.
+        static WARNED: Once = Once::new();
+        if let Some(warning) = manifest.serial_warning() {
+            WARNED.call_once(|| {
+                let _ = writeln!(io::stderr(), "{}", warning::format(&warning));
+            });
+        }
         Ok(Suite::new(manifest, self.machine.clone()))
     }
 

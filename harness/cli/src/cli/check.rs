@@ -35,10 +35,7 @@ pub(super) fn check<A: Application>(
         Picked::Scenarios(scenarios, _) => scenarios,
         Picked::EmptyRerunList(path) => return Ok(report_empty_rerun_list(&path, console)),
     };
-    let plan = Plan::new(&scenarios, &library, 0).map_err(CommandError::invalid)?;
-    for warning in plan.warnings() {
-        let _ = writeln!(console.err, "{}", rehearsal_core::warning::format(warning));
-    }
+    Plan::new(&scenarios, &library, 0).map_err(CommandError::invalid)?;
     let lint_errors = project.lint_errors();
     if !lint_errors.is_empty() {
         return Err(CommandError::invalid(miette::miette!(

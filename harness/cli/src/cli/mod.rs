@@ -25,7 +25,6 @@ mod options;
 mod output;
 mod profile;
 mod record;
-mod renamed;
 mod report;
 mod run;
 mod selection;
@@ -391,11 +390,6 @@ pub fn main<A: Application>(
     arguments: impl IntoIterator<Item = OsString>,
     console: &mut Console,
 ) -> Exit {
-    let env = |name: &str| std::env::var_os(name);
-    let rewritten = renamed::rewrite(&Arguments::command(), arguments, env);
-    for warning in &rewritten.warnings {
-        console.eprint(&format!("{}\n", rehearsal_core::warning::format(warning)));
-    }
     let color = if console.use_color_on_err() {
         ColorChoice::Always
     } else {
@@ -406,7 +400,7 @@ pub fn main<A: Application>(
             .color(color)
             .term_width(console.width.unwrap_or(100).min(100))
     };
-    let parsed = profile::parse(application, command, rewritten.args);
+    let parsed = profile::parse(application, command, arguments.into_iter().collect());
     let arguments = match parsed {
         Ok(arguments) => arguments,
         Err(ParseError::Profile(CommandError { exit, report })) => {

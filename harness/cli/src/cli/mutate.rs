@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use rehearsal::internal::deprecation::warn_once;
 use rehearsal::internal::suite::Suite;
 use rehearsal_gherkin::report::terminal::results::plural;
 use rehearsal_gherkin::report::update_latest;
@@ -334,8 +333,7 @@ pub(super) fn mutate<A: Application>(
     let library = suite.step_library().compile();
     let library =
         library.map_err(|errors| CommandError::harness_error(miette::miette!("{errors}")))?;
-    let plan = Plan::new(&scenarios, &library, info.seed).map_err(CommandError::invalid)?;
-    warn_once(plan.warnings());
+    Plan::new(&scenarios, &library, info.seed).map_err(CommandError::invalid)?;
     if let Some(list) = &arguments.current {
         let list = accepted_file::<MutantKind>(list, manifest);
         return check_current(arguments, &suite, &scenarios, &list, console);

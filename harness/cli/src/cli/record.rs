@@ -6,7 +6,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use clap::Args;
-use rehearsal::internal::deprecation::warn_once;
 use rehearsal_gherkin::{RunInfo, new_run_id};
 use rehearsal_manifest::Manifest;
 use rehearsal_run::Exit;
@@ -133,10 +132,6 @@ pub(super) fn record_rounds<A: Application>(
     console: &mut Console,
 ) -> Result<(Recording, Manifest, Vec<ObservedRun>), CommandError> {
     let mut recording = Recording::new(path, text);
-    // Warn before the first round, because each round edits the text and moves the keys.
-    if let Ok(manifest) = recording.manifest() {
-        warn_once(&manifest.rename_warnings);
-    }
     let mut round = 0;
     loop {
         round += 1;

@@ -128,9 +128,6 @@ pub(super) fn run<A: Application>(
         fail_fast: arguments.fail_fast,
         ..RunOptions::new(arguments.jobs, project.limits())
     };
-    for warning in plan.warnings() {
-        let _ = writeln!(console.err, "{}", rehearsal_core::warning::format(warning));
-    }
     check_writable(&reports_directory)?;
     if let Some(earlier) = &arguments.resume {
         let earlier = arguments.system.run_directory(earlier);

@@ -5,7 +5,6 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use rehearsal::internal::deprecation::load_manifest;
 use rehearsal_checker::check;
 use rehearsal_checker::check::Evidence;
 use rehearsal_checker::history;
@@ -279,7 +278,7 @@ fn cited(path: &Path, entries: &[Entry], manifest: &Path) -> BTreeSet<u64> {
     let Some(Event::Began { system, .. }) = entries.first().map(|entry| &entry.event) else {
         return BTreeSet::new();
     };
-    match load_manifest(manifest) {
+    match Manifest::load(manifest) {
         Ok(manifest) if *system == manifest.name => {
             let check_result = check::check_history(Evidence {
                 manifest: &manifest,

@@ -14,7 +14,6 @@ mod cli_interrupt;
 mod cli_run;
 mod database_server;
 mod demo;
-mod deprecation;
 mod docs_proxies;
 mod driver_conformance;
 mod driver_leftovers;

@@ -10,9 +10,7 @@ pub(crate) mod signature;
 pub(crate) mod similarity;
 #[cfg(test)]
 mod tests;
-mod upgrade;
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use regex::{RegexSet, RegexSetBuilder};
@@ -199,7 +197,6 @@ impl<W> CompiledLibrary<W> {
 
     /// Returns a step's category and the process or dependency that it targets.
     pub fn category(&self, step: &StepText) -> (StepCategory, Option<String>) {
-        let (step, _) = self.upgrade(step);
         let Lookup::Match {
             step: index,
             arguments,
@@ -218,7 +215,6 @@ impl<W> CompiledLibrary<W> {
 
     /// Returns the manifest names that a step refers to, as pairs such as `("stage", "packed")`.
     pub fn names_in(&self, step: &StepText) -> Vec<(&str, &str)> {
-        let (step, _) = self.upgrade(step);
         let Lookup::Match { step: index, .. } = self.find(step.kind, &step.text) else {
             return Vec::new();
         };
@@ -326,18 +322,6 @@ impl<W> CompiledLibrary<W> {
             Lookup::Match { step, .. } => Some(&self.steps[step].expression),
             _ => None,
         }
-    }
-
-    /// Rewrites any deprecated wording in a step. Returns the updated step and one warning per
-    /// change.
-    ///
-    /// Text that already matches a definition is never rewritten, so user-defined steps can reuse
-    /// deprecated wording.
-    pub(crate) fn upgrade<'s>(&self, step: &'s StepText) -> (Cow<'s, StepText>, Vec<String>) {
-        upgrade::apply(step, |text| match self.find(step.kind, text) {
-            Lookup::Match { arguments, .. } => Some(arguments),
-            _ => None,
-        })
     }
 
     /// Reports duplicate expressions. Steps that were created with [`Step::custom`] are skipped. If

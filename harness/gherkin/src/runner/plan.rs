@@ -21,7 +21,6 @@ use crate::{
 pub struct Plan<W> {
     /// The scenarios in start order.
     pub(crate) scenarios: Vec<Arc<PlannedScenario<W>>>,
-    warnings: Vec<String>,
     /// The results that are taken from an earlier run.
     pub(crate) reused: BTreeMap<ScenarioId, ScenarioOutcome>,
 }
@@ -65,14 +64,10 @@ impl<W> Plan<W> {
     ) -> Result<Self, Problems> {
         let mut problems: Vec<Problem> = Vec::new();
         let mut planned = Vec::new();
-        let mut warnings = Vec::new();
         for (number, scenario) in scenarios.iter().enumerate() {
             let mut steps = Vec::new();
             let mut expressions = Vec::new();
             for step in &scenario.steps {
-                let (step, renames) = library.upgrade(step);
-                let step = step.as_ref();
-                warnings.extend(renames);
                 match library.find(step.kind, &step.text) {
                     Lookup::Match {
                         step: index,
@@ -124,12 +119,9 @@ impl<W> Plan<W> {
             planned.push(Arc::new(PlannedScenario { info, steps }));
         }
         if problems.is_empty() {
-            let mut distinct = HashSet::new();
-            warnings.retain(|warning| distinct.insert(warning.clone()));
             return Ok(Self {
                 scenarios: planned,
                 reused: BTreeMap::new(),
-                warnings,
             });
         }
         let mut reported = HashSet::new();
@@ -168,11 +160,6 @@ impl<W> Plan<W> {
     /// Reports `outcome` for a scenario instead of running it.
     pub fn reuse(&mut self, scenario: ScenarioId, outcome: ScenarioOutcome) {
         self.reused.insert(scenario, outcome);
-    }
-
-    /// Returns one warning for each distinct step that uses deprecated wording.
-    pub fn warnings(&self) -> &[String] {
-        &self.warnings
     }
 
     /// Runs all steps on an existing [`World`](crate::World) and stops at the first error.

@@ -90,12 +90,6 @@ pub enum ManifestErrorKind {
     #[error("duplicate key `{key}` in {table}")]
     #[diagnostic(help("remove one of them"))]
     DuplicateKey { key: String, table: String },
-    #[error("both `{new}` and its old name `{old}` are set")]
-    #[diagnostic(help("remove `{old}`"))]
-    BothSpellings {
-        old: &'static str,
-        new: &'static str,
-    },
     #[error("missing key `{key}` in {table}")]
     #[diagnostic(help("{}", help::for_missing_key(key)))]
     MissingKey { key: &'static str, table: String },

@@ -12,6 +12,7 @@ use super::warnings::{subscriber_mismatches, unverified_totals, warnings};
 use crate::error::problem::{ManifestErrorKind, ManifestProblem};
 use crate::error::{InvalidManifest, ManifestError};
 use crate::keys::keys;
+use crate::presets;
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
@@ -38,7 +39,6 @@ use crate::sections::totals::{
 };
 use crate::yaml::node::{Node, Value};
 use crate::yaml::source::Source;
-use crate::{old_keys, presets};
 
 pub(super) fn read_mutants_file(
     path: &Path,
@@ -47,20 +47,9 @@ pub(super) fn read_mutants_file(
         path: path.to_owned(),
         source,
     })?;
-    read_file(path, &content, old_keys::MUTANTS_FILE, |cx, node| {
+    read_file(path, &content, FileKind::Mutants, |cx, node| {
         read_named_mutants(cx, node, "the mutants file")
     })
-}
-
-/// Returns a warning for each deprecated key name in a mutants file.
-///
-/// Errors in the file are ignored here. They are reported later, when a command loads the mutants.
-fn mutants_file_warnings(path: &Path) -> Option<Vec<String>> {
-    let text = std::fs::read_to_string(path).ok()?;
-    let source = Source::new(&text);
-    let mut file = Node::parse(&source, &text).ok()?;
-    let found = old_keys::upgrade(&mut file, old_keys::MUTANTS_FILE);
-    Some(found.iter().map(|it| it.warning(path, &source)).collect())
 }
 
 /// The supported version of the manifest format.
@@ -264,7 +253,6 @@ pub(super) fn read_manifest<'n>(
         uses_scratch: cx.used_placeholders.contains("scratch"),
         uses_host_router: cx.used_placeholders.contains("http_proxy.url"),
         warnings,
-        rename_warnings: Vec::new(),
         lint_errors: Vec::new(),
         queries: std::mem::take(&mut cx.queries),
         text: cx.source.masked(SecretsKeys::ALL.names),
@@ -279,15 +267,6 @@ fn read_build<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Vec<Command>> 
 
 /// Adds the warnings that depend on the whole manifest.
 fn add_warnings<'n>(cx: &mut Context<'n>, table: &Table<'n>, manifest: &mut Manifest) {
-    manifest
-        .rename_warnings
-        .extend(cx.rename_warnings.drain(..));
-    if let Some(file) = &manifest.mutants.file {
-        let warnings = mutants_file_warnings(&manifest.root.join(file));
-        manifest
-            .rename_warnings
-            .extend(warnings.unwrap_or_default());
-    }
     let misplaced = subscriber_mismatches(cx, table, manifest);
     manifest.warnings.extend(misplaced);
     if let Some(reason) = manifest.idle_detection_warning() {
@@ -348,12 +327,19 @@ fn find_version(file: &Node) -> Option<(&Node, &str)> {
         })
 }
 
+/// The kinds of file that [`read_file`] reads. Only a manifest can use presets.
+#[derive(Clone, Copy)]
+pub(super) enum FileKind {
+    Manifest,
+    Mutants,
+}
+
 /// Parses `text` as YAML and passes the tree to `read`. If `read` reports any errors, returns all
 /// of them.
 pub(super) fn read_file<T>(
     path: &Path,
     text: &str,
-    scope: &[&str],
+    kind: FileKind,
     read: impl for<'n> FnOnce(&mut Context<'n>, &'n Node) -> Option<T>,
 ) -> Result<T, ManifestError> {
     let source = Source::new(text);
@@ -369,14 +355,13 @@ pub(super) fn read_file<T>(
             conflict: None,
         }])
     })?;
-    let old_keys = old_keys::upgrade(&mut file, scope);
     let root = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent.to_owned(),
         _ => PathBuf::from("."),
     };
-    let libraries = match scope {
+    let libraries = match kind {
         // The other sections would only report the queues that a broken preset did not declare.
-        old_keys::MANIFEST => presets::expand(&mut file, &root).map_err(|problems| {
+        FileKind::Manifest => presets::expand(&mut file, &root).map_err(|problems| {
             let problems = problems.into_iter().map(|(span, kind)| ManifestProblem {
                 location: source.locate(span),
                 kind: *kind,
@@ -384,21 +369,10 @@ pub(super) fn read_file<T>(
             });
             invalid(problems.collect())
         })?,
-        _ => BTreeMap::new(),
+        FileKind::Mutants => BTreeMap::new(),
     };
     let mut cx = Context::new(&source, root, declared_names(&file), has_build(&file));
     cx.libraries = libraries;
-    for key in old_keys {
-        if let Some(conflict) = key.conflict {
-            let (old, new) = (key.rename.old, key.rename.new);
-            cx.report_conflict(
-                key.span,
-                conflict,
-                ManifestErrorKind::BothSpellings { old, new },
-            );
-        }
-        cx.rename_warnings.insert(key.warning(path, &source));
-    }
     match read(&mut cx, &file) {
         Some(value) if cx.problems.is_empty() => Ok(value),
         _ => Err(invalid(cx.problems)),

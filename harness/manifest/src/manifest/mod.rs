@@ -16,10 +16,9 @@ use rehearsal_core::redact::Redactor;
 use rehearsal_core::text::short_list;
 use rehearsal_core::url::match_path;
 
-use self::load::{read_file, read_manifest, read_mutants_file};
+use self::load::{FileKind, read_file, read_manifest, read_mutants_file};
 use crate::error::problem::ManifestProblem;
 use crate::error::{InvalidManifest, ManifestError};
-use crate::old_keys;
 use crate::presets::{self, Library};
 use crate::protocol::http::{HTTP, Route};
 use crate::protocol::{Protocol, ReceiveMode};
@@ -102,8 +101,6 @@ pub struct Manifest {
     pub uses_host_router: bool,
     /// Warnings about the manifest, each prefixed with its location.
     pub warnings: Vec<String>,
-    /// One warning for each use of an old key name, prefixed with its location.
-    pub rename_warnings: Vec<String>,
     /// Problems that make `rehearse check` fail but do not prevent a run. Each starts with its
     /// location.
     pub lint_errors: Vec<String>,
@@ -136,7 +133,7 @@ impl Manifest {
     /// # Errors
     /// Returns all validation errors together.
     pub fn parse(path: &Path, text: &str) -> Result<Self, ManifestError> {
-        read_file(path, text, old_keys::MANIFEST, |cx, file| {
+        read_file(path, text, FileKind::Manifest, |cx, file| {
             read_manifest(cx, file, path)
         })
     }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use indexmap::{IndexMap, IndexSet};
+use indexmap::IndexMap;
 
 use super::placeholders::Placeholders;
 use super::query::Query;
@@ -26,9 +26,6 @@ pub(crate) struct Context<'n> {
     pub(crate) root: PathBuf,
     pub(crate) names: DeclaredNames<'n>,
     pub(crate) problems: Vec<ManifestProblem>,
-    /// The warnings about keys that still use an old name. Each warning includes the key's
-    /// location.
-    pub(crate) rename_warnings: IndexSet<String>,
     /// The queries read so far.
     pub(crate) queries: Vec<Query>,
     /// The placeholders read so far.
@@ -101,7 +98,6 @@ impl<'n> Context<'n> {
             root,
             names,
             problems: Vec::new(),
-            rename_warnings: IndexSet::new(),
             queries: Vec::new(),
             used_placeholders: BTreeSet::new(),
             queues_without_insert: BTreeSet::new(),

@@ -16,7 +16,6 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::fault::{self, Fault, Outage};
 use super::history::HistoryEntry;
-use crate::deprecation::warn_once;
 use crate::steps::{self, ScenarioWorld};
 
 type StepResult<T = ()> = Result<T, StepError>;
@@ -183,7 +182,6 @@ impl Rehearsal {
             let library = steps::checked_at_run_time(world.manifest()).compile();
             let library = library.map_err(StepError::harness_error)?;
             let plan = Plan::new(&feature.scenarios, &library, 0).map_err(invalid)?;
-            warn_once(plan.warnings());
             plan.run_steps(world).await
         })
         .await;

@@ -20,12 +20,12 @@ use rehearsal_gherkin::{
     FeatureText, Listener as _, Parameters, Plan, Problems, Project as _, RunOptions, RunResult,
     StepDefinition, StepLibrary,
 };
+use rehearsal_manifest::Manifest;
 use rehearsal_run::Interrupt;
 
 use super::custom_steps;
 use super::handle::{Rehearsal, serve};
 use super::outcome::{Outcome, Verdict};
-use crate::deprecation::load_manifest;
 use crate::steps::{ScenarioWorld, Step};
 use crate::suite::{Machine, Suite};
 use crate::test_target::{self, Target};
@@ -260,7 +260,7 @@ impl Harness {
             let directories = self.programs.iter().cloned().chain(env::split_paths(path));
             *path = env::join_paths(directories).into_diagnostic()?;
         }
-        Ok(Suite::new(load_manifest(&self.manifest)?, machine))
+        Ok(Suite::new(Manifest::load(&self.manifest)?, machine))
     }
 }
 

@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use rehearsal_core::renamed;
 use rehearsal_gherkin::{CompiledLibrary, FeatureText, Plan, StepKind};
 use rehearsal_manifest::Manifest;
 
@@ -16,37 +15,15 @@ fn library() -> CompiledLibrary<ScenarioWorld> {
     library.compile().unwrap()
 }
 
-/// Plans a scenario that ends with `steps` and returns its warnings.
-fn warnings(library: &CompiledLibrary<ScenarioWorld>, steps: &str) -> Result<Vec<String>, String> {
+/// Plans a scenario that ends with `steps`.
+fn plan(library: &CompiledLibrary<ScenarioWorld>, steps: &str) -> Result<(), String> {
     let text = format!(
         "Feature: f\nScenario: s\nGiven the messages M1 to M3\nWhen M1 is submitted\n{steps}\n"
     );
     let feature = rehearsal_gherkin::read(&FeatureText::new("test.feature", &text)).unwrap();
     let plan = Plan::new(&feature.scenarios, library, 0);
-    let plan = plan.map_err(|error| format!("{steps}: {}", error.problems[0]))?;
-    Ok(plan.warnings().to_vec())
-}
-
-#[test]
-fn old_steps_resolve_and_warn_once() {
-    let library = library();
-    for rename in renamed::STEPS {
-        let old = rename.scope;
-        let pattern = regex::Regex::new(rename.old).unwrap();
-        let mut texts = old.lines().map(|line| line.split_once(' ').unwrap().1);
-        assert!(
-            texts.any(|text| pattern.is_match(text.trim_end_matches(" |"))),
-            "{old}"
-        );
-
-        let twice = warnings(&library, &format!("{old}\n{old}")).unwrap();
-        assert_eq!(twice.len(), 1, "{old}: {twice:?}");
-
-        // The warning quotes the old spelling and then the new one.
-        let quoted: Vec<&str> = twice[0].split('`').collect();
-        let new = old.replace(quoted[1], quoted[3]);
-        assert_eq!(warnings(&library, &new), Ok(Vec::new()), "{new}");
-    }
+    plan.map(drop)
+        .map_err(|error| format!("{steps}: {}", error.problems[0]))
 }
 
 #[test]
@@ -91,7 +68,7 @@ fn accepts_natural_variants() {
         "Then M1 reached processing at least twice",
         "Then the worker was killed exactly 3 times",
     ] {
-        assert_eq!(warnings(&library, step), Ok(Vec::new()), "{step}");
+        assert_eq!(plan(&library, step), Ok(()), "{step}");
     }
 }
 

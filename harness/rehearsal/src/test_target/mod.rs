@@ -57,13 +57,6 @@ impl Target {
         self.reports = directory.into();
         self
     }
-
-    /// Sets the seed.
-    #[must_use]
-    pub fn seed(mut self, seed: u64) -> Self {
-        self.seed = seed;
-        self
-    }
 }
 
 /// Runs a test target with the process's arguments and standard streams, and handles Ctrl-C.
@@ -113,7 +106,7 @@ pub fn run<P: Project>(
             return Exit::Invalid;
         }
     };
-    let result = try_run(target, &arguments, project, interrupt, out, err);
+    let result = try_run(target, &arguments, project, interrupt, out);
     result.unwrap_or_else(|(exit, report)| {
         let _ = write!(err, "{}", diagnostic(&report, false, None));
         exit
@@ -126,7 +119,6 @@ fn try_run<P: Project>(
     project: impl FnOnce() -> Result<P, miette::Report>,
     interrupt: &Interrupt,
     out: &mut (dyn Write + Send),
-    err: &mut dyn Write,
 ) -> Result<Exit, (Exit, miette::Report)> {
     let invalid = |report: miette::Report| (Exit::Invalid, report);
     let write_error = |error: io::Error| {
@@ -173,9 +165,6 @@ fn try_run<P: Project>(
         .map_err(|errors| (Exit::HarnessError, miette::miette!("{errors}")))?;
     let plan =
         Plan::new(&running, &library, target.seed).map_err(|problems| invalid(problems.into()))?;
-    for warning in plan.warnings() {
-        writeln!(err, "{}", rehearsal_core::warning::format(warning)).map_err(write_error)?;
-    }
     let run = new_run(
         target,
         project.system(),
