@@ -44,7 +44,7 @@ pub use runner::outcome::{
 };
 pub(crate) use runner::outcome::{from_seconds, seconds};
 pub use runner::plan::Plan;
-pub use runner::project::{Limits, ProfileOptions, Project, Shared};
+pub use runner::project::{Limits, Project, Shared};
 pub use runner::run_id::new_run_id;
 pub use runner::world::{Cell, Context, Notes, RunInfo, ScenarioInfo, World};
 pub use runner::{Listener, RunOptions, claim_panic, install_panic_hook, rehearse, with_shared};

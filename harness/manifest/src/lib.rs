@@ -53,7 +53,6 @@ pub use sections::mutants::{CodeMutant, Mutants};
 pub use sections::operator::{OPERATOR, Observation, OperatorCommand};
 pub use sections::pattern::{Pattern, RowChange};
 pub use sections::processes::{MAX_INSTANCES, Process, Ready, Restart};
-pub use sections::profiles::Profile;
 pub use sections::selector::{BindSelector, CaptureSource};
 pub use sections::settings::Setting;
 pub use sections::stages::{Stage, StageTrigger, similar_calls_hint};

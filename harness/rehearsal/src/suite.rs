@@ -203,13 +203,6 @@ impl Project for Suite {
         self.manifest.lint_errors.clone()
     }
 
-    fn profiles(&self) -> Vec<(String, Vec<(String, Vec<String>)>)> {
-        let profiles = self.manifest.profiles.iter().cloned();
-        profiles
-            .map(|profile| (profile.name, profile.options))
-            .collect()
-    }
-
     type World = ScenarioWorld;
 
     fn step_library(&self) -> StepLibrary<ScenarioWorld> {

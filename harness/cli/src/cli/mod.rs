@@ -23,7 +23,6 @@ mod mutate;
 mod number;
 mod options;
 mod output;
-mod profile;
 mod record;
 mod report;
 mod run;
@@ -39,11 +38,10 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use clap::{ColorChoice, CommandFactory as _, Parser, Subcommand};
+use clap::{ColorChoice, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use miette::Report;
 
 pub use self::console::Console;
-use self::profile::ParseError;
 pub use application::DefaultApplication;
 use rehearsal::internal::suite::Suite;
 use rehearsal_core::normalized::SqlDetail;
@@ -400,14 +398,12 @@ pub fn main<A: Application>(
             .color(color)
             .term_width(console.width.unwrap_or(100).min(100))
     };
-    let parsed = profile::parse(application, command, arguments.into_iter().collect());
+    let parsed = command()
+        .try_get_matches_from(arguments)
+        .and_then(|matches| Arguments::from_arg_matches(&matches));
     let arguments = match parsed {
         Ok(arguments) => arguments,
-        Err(ParseError::Profile(CommandError { exit, report })) => {
-            console.report(&report);
-            return exit;
-        }
-        Err(ParseError::Clap(error)) => {
+        Err(error) => {
             let text = error.render();
             let text = if color == ColorChoice::Always {
                 text.ansi().to_string()

@@ -32,10 +32,7 @@ pub(super) struct RunArguments {
     #[command(flatten)]
     selection: SelectionArguments,
     #[command(flatten)]
-    pub(super) system: SystemArguments,
-    /// Use the options from this profile, which the manifest defines under `profiles`
-    #[arg(long, value_name = "NAME")]
-    pub(super) profile: Option<String>,
+    system: SystemArguments,
     /// Number of scenarios to run in parallel [default: two per CPU core]
     ///
     /// If the CPU is idle, rehearse may exceed the default by four. It never exceeds a value that

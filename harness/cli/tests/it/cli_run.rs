@@ -234,24 +234,6 @@ fn color_flag_controls_color() {
 }
 
 #[test]
-fn profile_supplies_default_options() {
-    let sandbox = Sandbox::new(&[("features/delivery.feature", FEATURE)]);
-    sandbox.run(&["--profile", "fast"]);
-    assert_eq!(counts(&sandbox), json!({ "passed": 2 }));
-    sandbox.run(&["--profile", "fast", "--repeat", "1"]);
-    assert_eq!(counts(&sandbox), json!({ "passed": 1 }));
-    let output = sandbox.run(&["run", "--profile", "fast"]);
-    assert_eq!(
-        output.exit,
-        Exit::Invalid,
-        "options must follow the subcommand"
-    );
-    let output = sandbox.run(&["--profile", "fst"]);
-    assert_eq!(output.exit, Exit::Invalid);
-    assert_mentions(&output.err, &["`fst`", "`fast`"]);
-}
-
-#[test]
 fn rejects_empty_selection() {
     let sandbox = Sandbox::new(&[("features/delivery.feature", FEATURE)]);
     let output = sandbox.run(&["DIR/features", "--tags", "@unused"]);

@@ -11,9 +11,6 @@ use rehearsal_run::Interrupt;
 use super::world::{Notes, RunInfo, World};
 use crate::{StepError, StepLibrary};
 
-/// The command-line options of a profile. Each entry is an option's name and its values.
-pub type ProfileOptions = Vec<(String, Vec<String>)>;
-
 /// Everything that the runner needs to test one system: its world type, its steps, and the setup
 /// and teardown for a run.
 ///
@@ -52,11 +49,6 @@ pub trait Project: Send + Sync + 'static {
 
     /// Returns configuration problems that fail `rehearse check` but do not prevent a run.
     fn lint_errors(&self) -> Vec<String> {
-        Vec::new()
-    }
-
-    /// Returns the name and options of each profile. A flag has the value `true`.
-    fn profiles(&self) -> Vec<(String, ProfileOptions)> {
         Vec::new()
     }
 

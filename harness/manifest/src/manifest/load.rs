@@ -29,7 +29,6 @@ use crate::sections::messages::{MessagesKeys, read_messages};
 use crate::sections::mutants::{CodeMutant, MutantsKeys, read_mutants, read_named_mutants};
 use crate::sections::operator::{ObservationKeys, read_observations, read_operator};
 use crate::sections::processes::{ProcessKeys, read_processes};
-use crate::sections::profiles::{ProfileKeys, read_profiles};
 use crate::sections::secrets::{SecretsKeys, read_secrets};
 use crate::sections::settings::{SettingKeys, read_settings};
 use crate::sections::stages::{StageKeys, read_stages};
@@ -160,13 +159,6 @@ keys! {
     /// Runs your processes directly on this machine (`processes`) or in containers (`containers`).
     /// `--driver` overrides this.
     DRIVER("driver") { shape: Words(DRIVERS), default: Literal("processes"), example: "containers" }
-    /// Named sets of run options. Select one with `--profile` or `$REHEARSE_PROFILE`. See
-    /// `profile`.
-    PROFILES("profiles") {
-        shape: Map(&Table(ProfileKeys::ALL)),
-        default: Described("none"),
-        example: "{ ci: { jobs: 2, fail_fast: 3 } }",
-    }
     /// Values that logs and reports must not contain. See `secrets`.
     SECRETS("secrets") {
         shape: Table(SecretsKeys::ALL),
@@ -214,7 +206,6 @@ pub(super) fn read_manifest<'n>(
     let secrets = table.optional(cx, RootKeys::SECRETS, read_secrets);
     let limits = table.optional(cx, RootKeys::LIMITS, read_limits);
     let driver = read_driver(cx, &table);
-    let profiles = table.optional(cx, RootKeys::PROFILES, read_profiles);
     let (dependencies, processes, background) = (dependencies?, processes?, background?);
     let (terminal, subscribers) = terminal.unzip();
     let file_name = path.display().to_string();
@@ -248,7 +239,6 @@ pub(super) fn read_manifest<'n>(
         secrets: secrets?,
         limits: limits?,
         driver: driver?,
-        profiles: profiles?,
         unused_settings,
         uses_scratch: cx.used_placeholders.contains("scratch"),
         uses_host_router: cx.used_placeholders.contains("http_proxy.url"),

@@ -36,7 +36,6 @@ use crate::sections::mutants::{CodeMutant, Mutants};
 use crate::sections::operator::{Observation, OperatorCommand};
 use crate::sections::pattern::Pattern;
 use crate::sections::processes::Process;
-use crate::sections::profiles::Profile;
 use crate::sections::secrets::Secrets;
 use crate::sections::settings::Setting;
 use crate::sections::stages::{Stage, StageTrigger};
@@ -91,8 +90,6 @@ pub struct Manifest {
     pub limits: Limits,
     /// The default driver, which `--driver` overrides.
     pub driver: &'static str,
-    /// Named sets of run options for `--profile`.
-    pub profiles: Vec<Profile>,
     /// Settings that no placeholder refers to. Overriding one in a scenario would have no effect.
     pub unused_settings: Vec<String>,
     /// Whether any command refers to `${scratch}`.

@@ -15,7 +15,6 @@ pub(crate) mod mutants;
 pub(crate) mod operator;
 pub(crate) mod pattern;
 pub(crate) mod processes;
-pub(crate) mod profiles;
 pub(crate) mod secrets;
 pub(crate) mod selector;
 pub(crate) mod settings;

@@ -118,12 +118,6 @@ impl Default for ToyProject {
 impl Project for ToyProject {
     type World = Toy;
 
-    fn profiles(&self) -> Vec<(String, Vec<(String, Vec<String>)>)> {
-        let options = [("tags", "@fast"), ("repeat", "2"), ("quiet", "false")];
-        let options = options.map(|(name, value)| (name.to_owned(), vec![value.to_owned()]));
-        vec![("fast".to_owned(), options.to_vec())]
-    }
-
     fn step_library(&self) -> StepLibrary<Toy> {
         let names = Parameters::new()
             .with("stage", ["attempt-recorded", "processing", "request sent"])
