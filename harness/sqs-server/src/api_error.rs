@@ -1,5 +1,5 @@
-//! SQS API errors. Each has a type name for the JSON protocol, a code for the query protocol, an
-//! HTTP status and a message.
+//! SQS API errors. Each has a type name for the JSON protocol, a legacy code, an HTTP status
+//! and a message.
 
 use std::fmt;
 
@@ -74,7 +74,7 @@ impl ErrorCode {
         }
     }
 
-    /// Returns the code for the query protocol, which also appears in `x-amzn-query-error`.
+    /// Returns the legacy code, which SDKs read from the header `x-amzn-query-error`.
     pub(crate) fn query_code(self) -> &'static str {
         match self {
             Self::BatchEntryIdsNotDistinct => "AWS.SimpleQueueService.BatchEntryIdsNotDistinct",

@@ -1,5 +1,4 @@
-//! Detects whether an HTTP request uses the SQS JSON protocol, the SQS query protocol or the admin
-//! API, and responds in the same format.
+//! Routes an HTTP request to the SQS JSON protocol or to the admin API.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -17,7 +16,6 @@ use crate::api_error::{ApiError, ErrorCode};
 use crate::callers::{self, CALLER};
 use crate::context::{Probe, Shared};
 use crate::json;
-use crate::query;
 
 /// The maximum request size. JSON escaping can make a 1 MiB message up to six times larger.
 const MAX_REQUEST_LEN: usize = 8 << 20;
@@ -41,7 +39,6 @@ pub(crate) async fn handle(
     let client = Client {
         base: base(head.headers.get(HOST), shared),
         probe: Arc::clone(probe),
-        path: path.clone(),
     };
     let body = if body.size_hint().lower() > MAX_REQUEST_LEN as u64 {
         Err(too_large())
@@ -65,14 +62,7 @@ pub(crate) async fn handle(
     let port = (!callers::is_from_harness(&head.headers)).then_some(probe.port);
     let form = header("content-type").starts_with("application/x-www-form-urlencoded");
     if target.is_empty() && (form || parameters.contains("Action=")) {
-        let result = match body {
-            Ok(body) => {
-                let query_future = query::handle(shared, &client, &parameters, &body);
-                CALLER.scope(port, query_future).await
-            }
-            Err(api_error) => Err(api_error),
-        };
-        return Ok(query_response(result));
+        return Ok(reject_query_protocol());
     }
     if head.method == Method::GET && target.is_empty() {
         return Ok(about());
@@ -86,7 +76,7 @@ pub(crate) async fn handle(
         (_, None) => Err(ApiError::new(
             ErrorCode::InvalidAction,
             "The request does not specify an action. Send X-Amz-Target: AmazonSQS.<Action> with \
-             a JSON body, or a form with Action=<Action>.",
+             a JSON body.",
         )),
     };
     Ok(json_response(result))
@@ -137,15 +127,13 @@ fn json_response(result: Result<ActionResponse, ApiError>) -> Response<Full<Byte
     response
 }
 
-fn query_response(result: Result<query::Reply, ApiError>) -> Response<Full<Bytes>> {
-    let id = Uuid::new_v4().to_string();
-    let (status, body) = match result {
-        Ok(reply) => (200, query::render(&reply, &id)),
-        Err(error) => (error.code.status(), query::error(&error, &id)),
-    };
-    let mut response = respond(status, "text/xml", body.into_bytes());
-    insert(&mut response, "x-amzn-requestid", &id);
-    response
+/// Rejects a request in the legacy query protocol. The error is XML, because a client of that
+/// protocol cannot show the message of a JSON error.
+fn reject_query_protocol() -> Response<Full<Bytes>> {
+    let body = "<?xml version=\"1.0\"?>\n<ErrorResponse><Error><Type>Sender</Type>\
+                <Code>UnsupportedOperation</Code><Message>this server only supports the SQS JSON \
+                protocol; use an SDK from 2024 or later</Message></Error></ErrorResponse>\n";
+    respond(400, "text/xml", body.into())
 }
 
 fn admin_response(result: Result<Vec<u8>, admin::AdminError>) -> Response<Full<Bytes>> {

@@ -1,7 +1,7 @@
 //! An embedded SQS server with standard and FIFO queues, for use in rehearsals.
 //!
 //! ```text
-//!  SDK ── HTTP ──▶ http ──▶ json (JSON 1.0) or query (form, XML) ──▶ action
+//!  SDK ── HTTP ──▶ http ──▶ json (the AWS JSON 1.0 protocol) ──────▶ action
 //!                                                                    │
 //!  harness ──────▶ admin (/_rehearsal/) ─────────────────────────▶ broker ──▶ journal
 //!                                                                    │ one lock
@@ -31,7 +31,6 @@ mod error;
 mod http;
 mod journal;
 mod json;
-mod query;
 mod receipt;
 mod server;
 mod settings;

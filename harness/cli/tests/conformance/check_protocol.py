@@ -1,12 +1,8 @@
-"""Invalid requests, headers and the legacy query protocol."""
+"""Invalid requests and headers."""
 
 import json
-import xml.etree.ElementTree as xml
-from urllib.parse import urlencode
 
 from kit import check, expect, expect_equal
-
-NAMESPACE = "{http://queue.amazonaws.com/doc/2012-11-05/}"
 
 
 @check("protocol")
@@ -85,92 +81,3 @@ def modeled_exceptions(k):
     except k.sqs.exceptions.QueueDoesNotExist:
         return
     expect(False, "expected QueueDoesNotExist")
-
-
-def query_request(k, **parameters):
-    status, _, body = k.raw(
-        None,
-        urlencode(parameters),
-        {"Content-Type": "application/x-www-form-urlencoded; charset=utf-8"},
-    )
-    return status, xml.fromstring(body)
-
-
-@check("query protocol")
-def query_protocol_round_trip(k):
-    """Create, send, receive and delete work over the query protocol."""
-    name = k.name()
-    status, reply = query_request(
-        k,
-        Action="CreateQueue",
-        QueueName=name,
-        **{"Attribute.1.Name": "DelaySeconds", "Attribute.1.Value": "0"},
-    )
-    expect_equal(status, 200, "status")
-    url = reply.find(f".//{NAMESPACE}QueueUrl").text
-    k.created.append(url)
-    status, reply = query_request(
-        k,
-        Action="SendMessage",
-        QueueUrl=url,
-        MessageBody="a<b&ü",
-        **{
-            "MessageAttribute.1.Name": "kind",
-            "MessageAttribute.1.Value.DataType": "String",
-            "MessageAttribute.1.Value.StringValue": "x",
-        },
-    )
-    expect_equal(status, 200, "status")
-    sent = reply.find(f".//{NAMESPACE}MessageId").text
-    status, reply = query_request(
-        k,
-        Action="ReceiveMessage",
-        QueueUrl=url,
-        MaxNumberOfMessages="10",
-        **{"AttributeName.1": "All", "MessageAttributeName.1": "All"},
-    )
-    expect_equal(status, 200, "status")
-    message = reply.find(f".//{NAMESPACE}Message")
-    expect_equal(message.find(f"{NAMESPACE}MessageId").text, sent, "id")
-    expect_equal(message.find(f"{NAMESPACE}Body").text, "a<b&ü", "body")
-    expect_equal(
-        message.find(f"{NAMESPACE}MessageAttribute/{NAMESPACE}Name").text, "kind", "attribute"
-    )
-    handle = message.find(f"{NAMESPACE}ReceiptHandle").text
-    status, _ = query_request(k, Action="DeleteMessage", QueueUrl=url, ReceiptHandle=handle)
-    expect_equal(status, 200, "status")
-    expect_equal(k.counts(url), (0, 0, 0), "counts")
-
-
-@check("query protocol")
-def query_protocol_batch(k):
-    """A query protocol batch reports success or failure for each entry."""
-    url = k.queue()
-    status, reply = query_request(
-        k,
-        Action="SendMessageBatch",
-        QueueUrl=url,
-        **{
-            "SendMessageBatchRequestEntry.1.Id": "a",
-            "SendMessageBatchRequestEntry.1.MessageBody": "x",
-            "SendMessageBatchRequestEntry.2.Id": "b",
-            "SendMessageBatchRequestEntry.2.MessageBody": "y",
-            "SendMessageBatchRequestEntry.2.DelaySeconds": "901",
-        },
-    )
-    expect_equal(status, 200, "status")
-    ids = [
-        e.find(f"{NAMESPACE}Id").text for e in reply.iter(f"{NAMESPACE}SendMessageBatchResultEntry")
-    ]
-    expect_equal(ids, ["a"], "successful")
-    ids = [e.find(f"{NAMESPACE}Id").text for e in reply.iter(f"{NAMESPACE}BatchResultErrorEntry")]
-    expect_equal(ids, ["b"], "failed")
-
-
-@check("query protocol")
-def query_protocol_errors(k):
-    """An error is XML with a type, a code and a message."""
-    status, reply = query_request(k, Action="GetQueueUrl", QueueName=k.name("missing"))
-    expect_equal(status, 400, "status")
-    code = [e.text for e in reply.iter() if e.tag.rsplit("}", 1)[-1] == "Code"]
-    expect_equal(code, ["AWS.SimpleQueueService.NonExistentQueue"], "code")

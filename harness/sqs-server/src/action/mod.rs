@@ -26,9 +26,6 @@ pub(crate) struct Client {
     pub(crate) base: String,
     /// A probe that detects whether the client is still connected.
     pub(crate) probe: Arc<Probe>,
-    /// The request path. In the AWS query protocol, a client can name the queue in the path instead
-    /// of in `QueueUrl`.
-    pub(crate) path: String,
 }
 
 impl Client {

@@ -130,10 +130,9 @@ async fn serves_home_page() {
 }
 
 #[tokio::test]
-async fn query_protocol_gets_xml_response() {
+async fn query_protocol_is_rejected_in_xml() {
     let server = server().await;
-    let body =
-        "Action=CreateQueue&QueueName=jobs&Attribute.1.Name=DelaySeconds&Attribute.1.Value=901";
+    let body = "Action=CreateQueue&QueueName=jobs";
     let request = format!(
         "POST / HTTP/1.1\r\nHost: h\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
@@ -142,13 +141,13 @@ async fn query_protocol_gets_xml_response() {
     assert_eq!(status, 400);
     assert!(head.contains("content-type: text/xml"), "{head}");
     assert!(
-        response.contains("<Code>InvalidAttributeValue</Code>"),
+        response.contains("<Code>UnsupportedOperation</Code>"),
         "{response}"
     );
     let get = "GET /?Action=ListQueues HTTP/1.1\r\nHost: h\r\n\r\n";
     let (status, _, response) = exchange(server.address(), get.as_bytes()).await;
-    assert_eq!(status, 200);
-    assert!(response.contains("<ListQueuesResponse"), "{response}");
+    assert_eq!(status, 400);
+    assert!(response.contains("<ErrorResponse>"), "{response}");
     server.stop().await;
 }
 
