@@ -4,6 +4,9 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
+use rehearsal_core::text::hex;
+use sha2::{Digest as _, Sha256};
+
 use miette::NamedSource;
 
 /// The source text of a feature file.
@@ -123,6 +126,24 @@ pub(crate) struct LineRanges {
 }
 
 impl Scenario {
+    /// Returns a short digest of the name and the steps. It ignores the location, comments and
+    /// layout, so shards and resumed runs can check that they have the same scenarios.
+    pub fn fingerprint(&self) -> String {
+        let mut digest = Sha256::new();
+        let mut add = |text: &str| {
+            digest.update(text);
+            digest.update([0]);
+        };
+        add(&self.name);
+        for step in &self.steps {
+            add(&step.text);
+            let rows = step.table.iter().flat_map(|table| &table.rows);
+            rows.flatten().for_each(|cell| add(cell));
+            add(step.doc_string.as_ref().map_or("", |it| &it.content));
+        }
+        hex(&digest.finalize()[..4])
+    }
+
     /// Returns a modified copy of the scenario.
     ///
     /// Prepends `prefix` to the name, removes the steps that `keep_step` rejects, and inserts the

@@ -30,14 +30,8 @@ pub trait EntryKind: Clone + fmt::Debug + Serialize + DeserializeOwned {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(bound = "", deny_unknown_fields)]
 pub struct Accepted<S: EntryKind> {
-    /// A digest of the manifest at the time the results were saved.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub manifest: Option<String>,
     /// The results, keyed by the name of the test.
     pub results: BTreeMap<String, Entry<S>>,
-    /// The duration of the latest complete run for each kind of test.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub timings: Vec<Timing<S>>,
 }
 
 /// One accepted result.
@@ -49,16 +43,6 @@ pub struct Entry<S: EntryKind> {
     /// The rule or scenario that determined the result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
-    /// A digest of the scenario that produced the result.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub fingerprint: Option<String>,
-}
-
-/// The duration of a run that tested every entry in the categories listed in `kinds`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Timing<S> {
-    pub kinds: Vec<S>,
-    pub seconds: u64,
 }
 
 /// A result that is worse than the accepted one.
@@ -129,21 +113,18 @@ impl<S: EntryKind> Default for Accepted<S> {
 impl<S: EntryKind> FromIterator<(String, Entry<S>)> for Accepted<S> {
     fn from_iter<I: IntoIterator<Item = (String, Entry<S>)>>(results: I) -> Self {
         Self {
-            manifest: None,
             results: results.into_iter().collect(),
-            timings: Vec::new(),
         }
     }
 }
 
 impl<S: EntryKind> Entry<S> {
-    /// Creates an entry in which `by` and `fingerprint` are `None`.
+    /// Creates an entry in which `by` is `None`.
     pub fn new(kind: S, mark: S::Mark) -> Self {
         Self {
             kind,
             mark,
             by: None,
-            fingerprint: None,
         }
     }
 }

@@ -32,11 +32,6 @@ pub(super) struct MergeArguments {
     verbose: VerboseArgument,
     #[command(flatten)]
     gate: AcceptArguments,
-    /// Update the results table in this Markdown file
-    ///
-    /// This option applies only to the results of `mutate`, and requires --accept.
-    #[arg(long, value_name = "FILE", requires = "accept")]
-    results_page: Option<PathBuf>,
 }
 
 pub(super) fn merge(
@@ -54,14 +49,8 @@ pub(super) fn merge(
         ));
     }
     let requests = arguments.report.requests(&system.reports())?;
-    let (runs, results_page) = (shards.directories(), arguments.results_page.as_deref());
-    let is_mutate = shards.command() == Command::Mutate;
-    if results_page.is_some() && !is_mutate {
-        return Err(CommandError::invalid(miette::miette!(
-            "`--results-page` can only be used when merging the results of `mutate`"
-        )));
-    }
-    if !requests.is_empty() && is_mutate {
+    let runs = shards.directories();
+    if !requests.is_empty() && shards.command() == Command::Mutate {
         return Err(CommandError::invalid(miette::miette!(
             "`--report` cannot be used when merging the results of `mutate`"
         )));
@@ -94,7 +83,7 @@ pub(super) fn merge(
             let (gate, sql) = (gate.open(&system.manifest)?, arguments.verbose.sql());
             explore::merge(all, system, &gate, options, sql, console)?
         }
-        Command::Mutate => mutate::merge(&shards, system, &gate, results_page, console)?,
+        Command::Mutate => mutate::merge(&shards, system, &gate, console)?,
     };
     for problem in problems {
         console.print(&format!("{}: {}\n", problem.verdict, problem.message));

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::fs;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,20 +14,17 @@ use rehearsal_gherkin::report::update_latest;
 use rehearsal_gherkin::{
     PathFilter, Plan, Project as _, RunInfo, RunOptions, Scenario, Selection, SelectionError,
 };
-use rehearsal_run::accepted::{FileError, write_file};
+use rehearsal_run::accepted::FileError;
 use rehearsal_run::shards::{Command, ShardFile, Shards};
 use rehearsal_run::{Exit, Shard};
 
 use super::options::{
-    AcceptArguments, AcceptedFiles, DEFAULT_FILE, SystemArguments, accepted_file,
+    AcceptArguments, AcceptedFiles, SystemArguments,
     report_regressions,
 };
-use super::{Application, CommandError, Console, FEATURES, ManifestArgument};
+use super::{Application, CommandError, Console, FEATURES};
 use crate::mutate::gate::{self, AcceptedMutants};
-use crate::mutate::{
-    MutantKind, MutateError, Progress, Request, Results, Summary, fingerprint,
-    manifest_fingerprint, mutate as run, static_mutants, unused, update_page,
-};
+use crate::mutate::{MutantKind, MutateError, Progress, Request, Results, Summary, mutate as run};
 
 /// The values of `--only`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -39,10 +35,6 @@ enum Category {
     Code,
     /// Make the proxy skip, repeat or corrupt the system's calls
     Protocol,
-    /// Change each numeric setting by 1
-    Settings,
-    /// Add 1 to each total (a named count) that the system reports
-    Totals,
 }
 
 impl Category {
@@ -51,8 +43,6 @@ impl Category {
             Self::Controls => &[MutantKind::Control, MutantKind::Line],
             Self::Code => &[MutantKind::Code],
             Self::Protocol => &[MutantKind::Protocol],
-            Self::Settings => &[MutantKind::Setting],
-            Self::Totals => &[MutantKind::Total],
         }
     }
 }
@@ -98,28 +88,10 @@ pub(super) struct MutateArguments {
     /// Reuse the results of the interrupted run in the directory RUN, and test only the rest
     ///
     /// Pass the same selection and options as for that run.
-    #[arg(long, value_name = "RUN", conflicts_with = "current")]
+    #[arg(long, value_name = "RUN")]
     resume: Option<PathBuf>,
     #[command(flatten)]
     gate: AcceptArguments,
-    /// Test only mutants whose saved result is missing or out of date (requires --accept)
-    ///
-    /// A result is out of date if its scenario or the manifest has changed. Missed mutants are
-    /// always tested again.
-    #[arg(long, requires = "accept")]
-    stale: bool,
-    /// Check that the results saved in FILE are up to date, without running any tests
-    ///
-    /// FILE has the same default as for --check.
-    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = DEFAULT_FILE,
-        group = "accepted-results", conflicts_with_all = ["check", "shard", "paths", "only", "mutant", "tags"])]
-    current: Option<PathBuf>,
-    /// Markdown file that contains a table of the results
-    ///
-    /// --accept updates the table, and --current checks that it is up to date. Mark the table's
-    /// position with `<!-- mutation results: SYSTEM -->` and `<!-- end of mutation results -->`.
-    #[arg(long, value_name = "FILE", requires = "accepted-results")]
-    results_page: Option<PathBuf>,
     /// Seed for the random number generator
     #[arg(long, value_name = "N",
         value_parser = super::number::parse_unsigned, default_value_t = 1)]
@@ -136,13 +108,6 @@ impl MutateArguments {
     }
 }
 
-/// Applies `--check`, `--accept` and `--results-page` to the results.
-struct AcceptedResultsUpdater<'a> {
-    gate: AcceptedFiles<MutantKind>,
-    manifest: &'a ManifestArgument,
-    results_page: Option<&'a Path>,
-}
-
 /// Describes which mutants a run was meant to test. This distinguishes a removed mutant from one
 /// that was just not selected.
 struct Coverage {
@@ -152,94 +117,53 @@ struct Coverage {
     generated: Option<(Vec<MutantKind>, BTreeSet<String>)>,
 }
 
-impl<'a> AcceptedResultsUpdater<'a> {
-    /// Validates the `--check`, `--accept` and `--results-page` files before the run starts, so
-    /// that a wrong path is reported immediately.
-    fn new(
-        gate: &AcceptArguments,
-        manifest: &'a ManifestArgument,
-        results_page: Option<&'a Path>,
-        system: &str,
-    ) -> Result<Self, CommandError> {
-        let updater = Self {
-            gate: gate.open(manifest)?,
-            manifest,
-            results_page,
-        };
-        if let (Some(list), Some(page)) = (updater.load_output()?, results_page) {
-            render_results_page(&list, system, page)?;
-        }
-        Ok(updater)
-    }
-
-    /// Loads the results that `--accept` will update. They are empty if the file does not exist
-    /// yet.
-    fn load_output(&self) -> Result<Option<AcceptedMutants>, CommandError> {
-        let Some(file) = &self.gate.output else {
-            return Ok(None);
-        };
-        let list = file
-            .exists()
-            .then(|| AcceptedMutants::read(file))
-            .transpose();
-        let mut list = list.map_err(CommandError::invalid)?.unwrap_or_default();
-        gate::set_manifest(&mut list, &manifest_digest(self.manifest)?);
-        Ok(Some(list))
-    }
-
-    /// Checks and saves the results as requested, and returns the exit status.
-    fn apply(
-        &self,
-        results: &Results,
-        Coverage {
-            complete_kinds,
-            generated,
-        }: &Coverage,
-        console: &mut Console,
-    ) -> Result<Exit, CommandError> {
-        let found = gate::to_accepted(results);
-        let exit = match &self.gate.accepted {
-            Some(accepted) => {
-                let regressions =
-                    accepted.regressions(&found, |_, kind| complete_kinds.contains(kind));
-                report_regressions(&regressions, console)
-            }
-            None => Summary { results }.exit(),
-        };
-        if let (Some(mut list), Some(file)) = (self.load_output()?, &self.gate.output) {
-            gate::update(&mut list, found, complete_kinds, results.duration);
-            if let Some((kinds, names)) = generated {
-                list.results
-                    .retain(|name, entry| !kinds.contains(&entry.kind) || names.contains(name));
-            }
-            list.write(file).map_err(CommandError::harness_error)?;
-            if let Some(page) = self.results_page {
-                let (_, text) = render_results_page(&list, &results.system, page)?;
-                write_file(page, &text).map_err(CommandError::harness_error)?;
-            }
-            console.print(&format!("wrote accepted results to {}\n", file.display()));
-        }
-        Ok(exit)
+/// Loads the results that `--accept` will update. They are empty if the file does not exist yet.
+fn load_output(files: &AcceptedFiles<MutantKind>) -> Result<AcceptedMutants, CommandError> {
+    match &files.output {
+        Some(file) if file.exists() => AcceptedMutants::read(file).map_err(CommandError::invalid),
+        _ => Ok(AcceptedMutants::default()),
     }
 }
 
-fn manifest_digest(manifest: &ManifestArgument) -> Result<String, CommandError> {
-    let path = manifest.path();
-    let text = fs::read_to_string(&path).map_err(|error| {
-        CommandError::invalid(miette::miette!("cannot read {}: {error}", path.display()))
-    })?;
-    Ok(manifest_fingerprint(&text))
+/// Applies `--check` and `--accept` to the results, and returns the exit status.
+fn apply_gate(
+    files: &AcceptedFiles<MutantKind>,
+    results: &Results,
+    Coverage {
+        complete_kinds,
+        generated,
+    }: &Coverage,
+    console: &mut Console,
+) -> Result<Exit, CommandError> {
+    let found = gate::to_accepted(results);
+    let exit = match &files.accepted {
+        Some(accepted) => {
+            let regressions = accepted.regressions(&found, |_, kind| complete_kinds.contains(kind));
+            report_regressions(&regressions, console)
+        }
+        None => Summary { results }.exit(),
+    };
+    if let Some(file) = &files.output {
+        let mut list = load_output(files)?;
+        gate::update(&mut list, found, complete_kinds);
+        if let Some((kinds, names)) = generated {
+            list.results
+                .retain(|name, entry| !kinds.contains(&entry.kind) || names.contains(name));
+        }
+        list.write(file).map_err(CommandError::harness_error)?;
+        console.print(&format!("wrote accepted results to {}\n", file.display()));
+    }
+    Ok(exit)
 }
 
 /// Writes the results into a run's directory and prints them.
 fn report(results: &Results, run: &Path, console: &mut Console) -> Result<(), CommandError> {
-    let file = results.write(run).map_err(CommandError::harness_error)?;
+    let file = results.save(run).map_err(CommandError::harness_error)?;
     let summary = Summary { results };
-    let mut text = format!("\n{}{}{}", summary.gaps(), summary.slow(), summary.unused());
+    let mut text = format!("\n{}{}{}", summary.gaps(), summary.slow(), summary.skipped());
     text += &summary.table();
     text += &summary.score();
     let _ = writeln!(text, "results: {}", file.display());
-    let _ = writeln!(text, "report:  {}", run.join("report.html").display());
     console.print(&text);
     Ok(())
 }
@@ -269,7 +193,7 @@ impl Journal {
     ) -> Result<Self, CommandError> {
         let mut shard = ShardFile::new(Command::Mutate, &info.system, arguments.shard)
             .with_sources(&arguments.system.manifest.path());
-        let mut selection: Vec<String> = scenarios.iter().map(|it| fingerprint(it)).collect();
+        let mut selection: Vec<String> = scenarios.iter().map(|it| it.fingerprint()).collect();
         selection.extend(arguments.mutant.iter().cloned());
         let mut results = Results::default();
         if let Some(earlier) = &arguments.resume {
@@ -280,7 +204,7 @@ impl Journal {
         }
         results.system.clone_from(&info.system);
         let (directory, reports) = (info.directory.clone(), arguments.system.reports());
-        let written = results.save(&directory).and_then(|()| {
+        let written = results.save(&directory).and_then(|_| {
             shard.write(&directory)?;
             update_latest(&reports, info.id.as_str())
                 .map_err(|error| FileError::new("write to", &reports, error))
@@ -304,7 +228,7 @@ impl Journal {
                 let mutants = &mut self.results.mutants;
                 mutants.retain(|mutant| mutant.key() != result.key());
                 mutants.push((*result).clone());
-                self.results.save(&self.directory)
+                self.results.save(&self.directory).map(drop)
             }
             _ => Ok(()),
         }
@@ -323,9 +247,9 @@ pub(super) fn mutate<A: Application>(
     let info = arguments
         .system
         .new_run(&suite.manifest().name, arguments.seed);
-    let results_page = arguments.results_page.as_deref();
-    let updater =
-        AcceptedResultsUpdater::new(&arguments.gate, manifest, results_page, &info.system)?;
+    let files = arguments.gate.open(manifest)?;
+    // Report a wrong `--accept` file now, and not after a long run.
+    load_output(&files)?;
     let mut scenarios = selection(arguments)?
         .select()
         .map_err(CommandError::invalid)?;
@@ -334,11 +258,7 @@ pub(super) fn mutate<A: Application>(
     let library =
         library.map_err(|errors| CommandError::harness_error(miette::miette!("{errors}")))?;
     Plan::new(&scenarios, &library, info.seed).map_err(CommandError::invalid)?;
-    if let Some(list) = &arguments.current {
-        let list = accepted_file::<MutantKind>(list, manifest);
-        return check_current(arguments, &suite, &scenarios, &list, console);
-    }
-    let mut request = build_request(arguments, updater.load_output()?);
+    let mut request = build_request(arguments);
     let mut journal = Journal::start(arguments, &info, &scenarios)?;
     request.done.clone_from(&journal.results.mutants);
     console.print(&format!(
@@ -367,11 +287,6 @@ pub(super) fn mutate<A: Application>(
     let results = Results {
         system: suite.manifest().name.clone(),
         baseline: mutation_run.baseline,
-        unused: if arguments.is_full_suite() {
-            unused(suite.manifest(), &scenarios, &library)
-        } else {
-            Vec::new()
-        },
         mutants: mutation_run.results,
         not_applicable: mutation_run.not_applicable,
         duration: mutation_run.duration,
@@ -383,7 +298,7 @@ pub(super) fn mutate<A: Application>(
     }
     ShardFile::finish(&info.directory).map_err(CommandError::harness_error)?;
     let is_full_suite = arguments.is_full_suite();
-    let is_partial = arguments.shard.is_some() || !arguments.mutant.is_empty() || arguments.stale;
+    let is_partial = arguments.shard.is_some() || !arguments.mutant.is_empty();
     let coverage = Coverage {
         complete_kinds: if is_full_suite && !is_partial {
             request.kinds.clone()
@@ -392,7 +307,7 @@ pub(super) fn mutate<A: Application>(
         },
         generated: is_full_suite.then_some((request.kinds, mutation_run.all_keys)),
     };
-    updater.apply(&results, &coverage, console)
+    apply_gate(&files, &results, &coverage, console)
 }
 
 fn parallel_jobs(suite: &Suite, requested: NonZeroUsize) -> NonZeroUsize {
@@ -408,13 +323,11 @@ pub(super) fn merge(
     shards: &Shards,
     system: &SystemArguments,
     gate: &AcceptArguments,
-    results_page: Option<&Path>,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     let mut results = Results::merge(&shards.directories()).map_err(CommandError::invalid)?;
     results.incomplete = shards.gaps();
-    let updater =
-        AcceptedResultsUpdater::new(gate, &system.manifest, results_page, &results.system)?;
+    let files = gate.open(&system.manifest)?;
     let (reports, id) = (system.reports(), rehearsal_gherkin::new_run_id());
     report(&results, &reports.join(id.as_str()), console)?;
     update_latest(&reports, id.as_str()).map_err(|error| {
@@ -424,7 +337,8 @@ pub(super) fn merge(
     let has_results = |kind: &MutantKind| results.mutants.iter().any(|one| one.kind == *kind);
     let complete_kinds = MutantKind::ALL.into_iter().filter(has_results);
     let complete_kinds = complete_kinds.filter(|_| is_complete).collect();
-    updater.apply(
+    apply_gate(
+&files,
         &results,
         &Coverage {
             complete_kinds,
@@ -463,7 +377,7 @@ fn selection(arguments: &MutateArguments) -> Result<Selection, CommandError> {
     })
 }
 
-fn build_request(arguments: &MutateArguments, accepted: Option<AcceptedMutants>) -> Request {
+fn build_request(arguments: &MutateArguments) -> Request {
     let only = if arguments.only.is_empty() {
         Category::value_variants()
     } else {
@@ -477,7 +391,6 @@ fn build_request(arguments: &MutateArguments, accepted: Option<AcceptedMutants>)
         idle_timeout: arguments.idle_timeout,
         shard: arguments.shard,
         try_other_scenarios: !arguments.targeted_only,
-        skip_current: accepted.filter(|_| arguments.stale),
         done: Vec::new(),
     }
 }
@@ -547,83 +460,4 @@ fn to_command_error(error: &MutateError) -> CommandError {
         }
         MutateError::Invalid(_) => CommandError::invalid(miette::miette!("{error}")),
     }
-}
-
-/// Checks that the accepted results are up to date, without running anything (`--current`).
-fn check_current(
-    arguments: &MutateArguments,
-    suite: &Suite,
-    scenarios: &[Arc<Scenario>],
-    file: &Path,
-    console: &mut Console,
-) -> Result<Exit, CommandError> {
-    let mut list = AcceptedMutants::read(file).map_err(CommandError::invalid)?;
-    let (name, page) = (file.display(), arguments.results_page.as_deref());
-    if list.results.is_empty() {
-        return Err(CommandError::invalid(miette::miette!(
-            help = "create the results with `rehearse mutate --accept`",
-            "{name} contains no mutants"
-        )));
-    }
-    let known = static_mutants(suite, scenarios).map_err(|error| to_command_error(&error))?;
-    let mut stale = gate::stale(&list, &known, scenarios);
-    if gate::set_manifest(&mut list, &manifest_digest(&arguments.system.manifest)?) {
-        stale.push("all results: the manifest has changed".to_owned());
-    }
-    if let Some(page) = page {
-        let (text, updated) = render_results_page(&list, &suite.manifest().name, page)?;
-        if text != updated {
-            stale.push(format!(
-                "{}: the table does not match the accepted results",
-                page.display()
-            ));
-        }
-    }
-    if stale.is_empty() {
-        let count = list.results.len();
-        console.print(&format!("{name} is up to date: {count} mutants\n"));
-        return Ok(Exit::Passed);
-    }
-    for line in &stale {
-        console.print(&format!("stale: {line}\n"));
-    }
-    let results_page = page.map(|page| format!(" --results-page {}", page.display()));
-    console.print(&format!(
-        "to update, run: rehearse mutate --only {} --stale --accept {name}{}\n",
-        only_flag_value(&list),
-        results_page.unwrap_or_default(),
-    ));
-    Ok(Exit::Failed)
-}
-
-/// Returns a value for `--only` that selects every kind of mutant that occurs in `list`.
-fn only_flag_value(list: &AcceptedMutants) -> String {
-    let listed = Category::value_variants().iter();
-    let listed = listed.filter(|category| {
-        category
-            .kinds()
-            .iter()
-            .any(|kind| gate::has_kind(list, *kind))
-    });
-    let names =
-        listed.filter_map(|category| Some(category.to_possible_value()?.get_name().to_owned()));
-    names.collect::<Vec<_>>().join(",")
-}
-
-/// Returns two versions of the Markdown file `page`: its current text, and its text after updating
-/// the results table.
-fn render_results_page(
-    list: &AcceptedMutants,
-    system: &str,
-    page: &Path,
-) -> Result<(String, String), CommandError> {
-    let name = page.display();
-    let text = fs::read_to_string(page)
-        .map_err(|error| CommandError::invalid(miette::miette!("cannot read {name}: {error}")))?;
-    let updated = update_page(list, &text, system).map_err(|markers| {
-        CommandError::invalid(miette::miette!(
-            "cannot find the results table in {name}: add the markers {markers}"
-        ))
-    })?;
-    Ok((text, updated))
 }

@@ -10,9 +10,9 @@ use rehearsal_run::accepted::{Accepted, EntryKind, Regression};
 
 use super::{CommandError, Console, ManifestArgument, REPORTS};
 
-/// The value that `--check`, `--accept` and `--current` get when they are used without a file name.
+/// The value that `--check` and `--accept` get when they are used without a file name.
 /// `accepted_file` replaces it with the command's default path.
-pub(super) const DEFAULT_FILE: &str = "<default>";
+const DEFAULT_FILE: &str = "<default>";
 
 /// Options that select the system, its driver and the reports directory.
 #[derive(Clone, Debug, Default, Args)]
@@ -88,7 +88,7 @@ pub(super) struct AcceptArguments {
     /// Save the results to FILE, for later comparison with --check
     ///
     /// FILE has the same default as for --check.
-    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = DEFAULT_FILE, group = "accepted-results")]
+    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = DEFAULT_FILE)]
     pub(super) accept: Option<PathBuf>,
 }
 
@@ -115,7 +115,7 @@ pub(super) struct AcceptedFiles<S: EntryKind> {
     pub(super) output: Option<PathBuf>,
 }
 
-pub(super) fn accepted_file<S: EntryKind>(file: &Path, manifest: &ManifestArgument) -> PathBuf {
+fn accepted_file<S: EntryKind>(file: &Path, manifest: &ManifestArgument) -> PathBuf {
     if file == Path::new(DEFAULT_FILE) {
         manifest.sibling(S::DEFAULT_FILE)
     } else {

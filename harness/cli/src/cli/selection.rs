@@ -10,7 +10,6 @@ use rehearsal_run::Exit;
 use rehearsal_run::shards::{Command, ShardFile};
 
 use super::{CommandError, Console, FEATURES, ManifestArgument};
-use crate::mutate::fingerprint;
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct SelectionArguments {
@@ -84,7 +83,7 @@ impl SelectionArguments {
             .with_sources(&manifest.path());
         selection.order = Order::Defined;
         let all = selection.select().map_err(to_command_error)?;
-        Ok(shard.with_work(all.iter().map(|scenario| fingerprint(scenario))))
+        Ok(shard.with_work(all.iter().map(|scenario| scenario.fingerprint())))
     }
 
     fn selection(&self, default_dir: &Path) -> Result<Selection, CommandError> {

@@ -54,7 +54,7 @@ pub(super) fn code_mutant(
             .filter(|index| !indexes.contains(index))
             .collect(),
         targeted: indexes,
-        build_change: Some(BuildChange::Code {
+        build_change: Some(BuildChange {
             build: definition.build.clone().unwrap_or_default(),
             prepare: if definition.prepares {
                 variables

@@ -13,14 +13,10 @@ use rehearsal_run::{Interrupt, Shard};
 
 use super::code::code_mutant;
 use super::control::controls;
-use super::fingerprint::fingerprint;
-use super::gate::{self, AcceptedMutants};
 use super::mutant::{Mark, Mutant, MutantKind};
 use super::results::MutantResult;
 use super::rounds::test_all;
 use super::runner::Runner;
-use super::setting::setting_mutants;
-use super::total::total_mutants;
 
 /// The options of a mutation run.
 pub struct Request {
@@ -36,9 +32,6 @@ pub struct Request {
     pub shard: Option<Shard>,
     /// Whether to try the remaining scenarios when a mutant's targeted scenarios miss it.
     pub try_other_scenarios: bool,
-    /// Results saved by an earlier run. If this is set, mutants whose saved result is up to date
-    /// are skipped.
-    pub skip_current: Option<AcceptedMutants>,
     /// The results of the run that is being resumed. These mutants are not tested again.
     pub done: Vec<MutantResult>,
 }
@@ -155,10 +148,6 @@ pub fn mutate(
     if let Some(shard) = request.shard {
         mutants = for_shard(mutants, shard);
     }
-    if let Some(list) = &request.skip_current {
-        let current = runner.scenarios.iter().map(|it| fingerprint(it)).collect();
-        mutants.retain(|mutant| !gate::is_up_to_date(list, mutant, &current));
-    }
     let mut done = request.done.clone();
     done.retain(|result| mutants.iter().any(|mutant| mutant.key() == result.key()));
     mutants.retain(|mutant| done.iter().all(|result| result.key() != mutant.key()));
@@ -198,20 +187,6 @@ fn for_shard(mutants: Vec<Mutant>, shard: Shard) -> Vec<Mutant> {
     numbered.filter(is_in_shard).map(|(_, it)| it).collect()
 }
 
-/// Returns the mutants that are known without running the system. This excludes protocol mutants,
-/// which are derived from observed calls.
-///
-/// # Errors
-/// If a mutant is invalid.
-pub fn static_mutants(
-    suite: &Suite,
-    scenarios: &[Arc<Scenario>],
-) -> Result<Vec<Mutant>, MutateError> {
-    let library = suite.step_library().compile();
-    let library = library.map_err(|errors| MutateError::Invalid(errors.to_string()))?;
-    generate(suite.manifest(), scenarios, &library, &MutantKind::ALL)
-}
-
 /// Generates the mutants of these kinds, except protocol mutants.
 fn generate(
     manifest: &Manifest,
@@ -232,12 +207,6 @@ fn generate(
         for (name, definition) in &definitions {
             mutants.push(code_mutant(manifest, scenarios, name, definition)?);
         }
-    }
-    if wants(MutantKind::Setting) {
-        mutants.extend(setting_mutants(manifest, scenarios));
-    }
-    if wants(MutantKind::Total) {
-        mutants.extend(total_mutants(manifest, scenarios));
     }
     Ok(mutants)
 }

@@ -18,21 +18,15 @@ pub enum MutantKind {
     Code,
     /// A call that the proxy skips, repeats or alters.
     Protocol,
-    /// A setting that is off by one.
-    Setting,
-    /// A reported total that is off by one.
-    Total,
 }
 
 impl MutantKind {
     /// All kinds, in report order.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 4] = [
         Self::Control,
         Self::Line,
         Self::Code,
         Self::Protocol,
-        Self::Setting,
-        Self::Total,
     ];
 
     /// Returns whether this kind changes the scenario instead of the system.
@@ -47,8 +41,6 @@ impl MutantKind {
             Self::Line => "single-step controls",
             Self::Code => "code mutants",
             Self::Protocol => "protocol mutants",
-            Self::Setting => "setting mutants",
-            Self::Total => "total mutants",
         }
     }
 }
@@ -62,7 +54,7 @@ pub struct Mutant {
     pub description: String,
     /// The steps to insert before a scenario's own steps.
     pub given: Vec<String>,
-    /// The names of the variables, settings or calls that the mutant changes. Two mutants that
+    /// The names of the variables or calls that the mutant changes. Two mutants that
     /// change the same item cannot be enabled in the same run.
     pub changes: Vec<String>,
     /// The indexes of the steps to remove.
@@ -71,26 +63,21 @@ pub struct Mutant {
     pub targeted: Vec<usize>,
     /// The indexes of the scenarios to try if the `targeted` scenarios miss the mutant.
     pub fallback_scenarios: Vec<usize>,
-    /// The change to the build or manifest, if the mutant needs one.
+    /// The change to the build, if the mutant needs one.
     pub build_change: Option<BuildChange>,
     /// Whether the mutant corrupts text in a call. Such a mutant is skipped if the call contains no
     /// text.
     pub needs_text: bool,
 }
 
-/// A change to the build or manifest. Mutants can be tested with the same build and servers only if
-/// they need the same change.
+/// How to build the system with a code mutant. Mutants can be tested with the same build and
+/// servers only if they need the same change.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum BuildChange {
-    /// Builds the system with a code mutant.
-    Code {
-        /// The build commands. If empty, `mutants.build` from the manifest is used.
-        build: Vec<String>,
-        /// Extra environment variables for the `prepare` commands.
-        prepare: BTreeMap<String, String>,
-    },
-    /// Adds 1 to the reported total with this name.
-    Total(String),
+pub struct BuildChange {
+    /// The build commands. If empty, `mutants.build` from the manifest is used.
+    pub build: Vec<String>,
+    /// Extra environment variables for the `prepare` commands.
+    pub prepare: BTreeMap<String, String>,
 }
 
 impl Mutant {
@@ -196,8 +183,6 @@ impl fmt::Display for MutantKind {
             Self::Line => "line",
             Self::Code => "code",
             Self::Protocol => "protocol",
-            Self::Setting => "setting",
-            Self::Total => "total",
         })
     }
 }

@@ -4,18 +4,15 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use rehearsal_core::redact::printable;
-use rehearsal_run::accepted::{FileError, read_json, replace_json, write_file};
+use rehearsal_run::accepted::{FileError, read_json, replace_json};
 use rehearsal_run::shards::ShardFile;
 use serde::{Deserialize, Serialize};
 
 use super::detection::Detection;
-use super::fingerprint::fingerprint;
 use super::mutant::{Mark, Mutant, MutantKind};
-use super::{html, protocol};
+use super::protocol;
 
 const FILE: &str = "mutants.json";
-const PAGE: &str = "report.html";
 /// A mutant is not tested any further after it has caused this many timeouts. Without this limit, a
 /// mutant that keeps the system busy forever would cause a timeout in every scenario.
 const MAX_TIMEOUTS: usize = 4;
@@ -65,8 +62,6 @@ pub struct Results {
     /// The protocol mutants that were skipped because their call has no text to corrupt.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub not_applicable: Vec<String>,
-    /// The manifest entries that no scenario uses, grouped under headings such as `stages`.
-    pub unused: Vec<(String, Vec<String>)>,
     /// The shards that were missing or unfinished when the results were merged.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub incomplete: Vec<String>,
@@ -75,23 +70,14 @@ pub struct Results {
 }
 
 impl Results {
-    /// Writes the JSON and HTML reports into a run's directory, and returns the path of the JSON
-    /// file.
-    ///
-    /// # Errors
-    /// If a file cannot be written.
-    pub fn write(&self, directory: &Path) -> Result<PathBuf, FileError> {
-        self.save(directory)?;
-        write_file(&directory.join(PAGE), &printable(&html::page(self)))?;
-        Ok(directory.join(FILE))
-    }
-
-    /// Writes only the JSON file.
+    /// Writes the results into a run's directory, and returns the path of the file.
     ///
     /// # Errors
     /// If the file cannot be written.
-    pub fn save(&self, directory: &Path) -> Result<(), FileError> {
-        replace_json(&directory.join(FILE), self)
+    pub fn save(&self, directory: &Path) -> Result<PathBuf, FileError> {
+        let file = directory.join(FILE);
+        replace_json(&file, self)?;
+        Ok(file)
     }
 
     /// Reads the results of a run. If the run did not finish, leaves out the mutants that it had not
@@ -111,7 +97,7 @@ impl Results {
     /// Keeps the results that a resumed run can reuse. `scenarios` has the digests of the current
     /// scenarios.
     pub fn retain_reusable(&mut self, scenarios: &[String]) {
-        let discovery = fingerprint(&protocol::discovery_scenario());
+        let discovery = protocol::discovery_scenario().fingerprint();
         let is_current =
             |run: &MutantRun| run.fingerprint == discovery || scenarios.contains(&run.fingerprint);
         self.mutants
@@ -134,9 +120,6 @@ impl Results {
             merged.duration = merged.duration.max(shard.duration);
             merged.mutants.extend(shard.mutants);
             merged.not_applicable.extend(shard.not_applicable);
-            if merged.unused.is_empty() {
-                merged.unused = shard.unused;
-            }
         }
         merged.mutants.sort_by_key(|it| (it.kind, it.name.clone()));
         Ok(merged)

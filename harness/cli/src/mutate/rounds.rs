@@ -10,7 +10,6 @@ use rehearsal_run::Exit;
 
 use super::detection::RunOutcome;
 use super::driver::{MutateError, Progress};
-use super::fingerprint::fingerprint;
 use super::mutant::{BuildChange, Mark, Mutant, MutantKind};
 use super::protocol;
 use super::results::{MutantResult, MutantRun};
@@ -226,7 +225,7 @@ fn classify_run(
         let run = MutantRun {
             scenario: scenario.location(),
             name: scenario.name.clone(),
-            fingerprint: fingerprint(scenario),
+            fingerprint: scenario.fingerprint(),
             mark,
             verdict: result.verdict.to_string(),
             detection: result.detection,

@@ -21,7 +21,7 @@ use rehearsal_run::{Exit, Interrupt};
 
 use super::driver::{MutateError, Progress};
 use super::mutant::{BuildChange, Mutant};
-use super::{protocol, total};
+use super::protocol;
 
 /// A callback that is called whenever a scenario finishes.
 pub(super) type OnFinished<'e> =
@@ -151,12 +151,8 @@ impl Runner<'_> {
             limits.idle = limits.idle.min(idle_timeout);
             limits.step = limits.step.min(idle_timeout.mul_f64(4.0 / 3.0));
         }
-        match build_change {
-            Some(BuildChange::Code { build, prepare }) => {
-                apply_code_mutant(&mut manifest, &build, &prepare);
-            }
-            Some(BuildChange::Total(name)) => total::increment(&mut manifest, &name),
-            None => {}
+        if let Some(BuildChange { build, prepare }) = build_change {
+            apply_code_mutant(&mut manifest, &build, &prepare);
         }
         let suite = Arc::new(self.suite.with_manifest(manifest));
         let plan = Plan::new(scenarios, &self.library, self.info.seed)

@@ -111,10 +111,10 @@ fn add_to_group(groups: &mut Vec<Vec<usize>>, index: usize, mutants: &[Mutant]) 
 mod tests {
     use super::*;
 
-    fn setting(changes: &str) -> Mutant {
+    fn changing(changes: &str) -> Mutant {
         Mutant {
             changes: vec![changes.to_owned()],
-            ..Mutant::new(MutantKind::Setting)
+            ..Mutant::new(MutantKind::Protocol)
         }
     }
 
@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn rounds_grow_until_settled_or_exhausted() {
-        let mutants = [setting("limit")];
+        let mutants = [changing("limit")];
         let mut all = schedule(&mutants, 30);
         let sizes: Vec<usize> = (0..5).map(|_| all.next_round(|_| true).len()).collect();
         assert_eq!(sizes, [1, 4, 16, 9, 0]);
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn survivors_share_a_run_unless_they_conflict() {
-        let mutants = [setting("limit"), setting("limit"), setting("batch")];
+        let mutants = [changing("limit"), changing("limit"), changing("batch")];
         let mut schedule = schedule(&mutants, 2);
         assert_eq!(members(&schedule.next_round(|_| true)), [[0], [1], [2]]);
         assert_eq!(members(&schedule.next_round(|_| true)), [&[0, 2][..], &[1]]);
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn failed_batch_is_split_before_next_round() {
-        let mutants = [setting("a"), setting("b"), setting("c")];
+        let mutants = [changing("a"), changing("b"), changing("c")];
         let mut schedule = schedule(&mutants, 9);
         schedule.next_round(|_| true);
         let together = schedule.next_round(|_| true);

@@ -110,18 +110,14 @@ impl Summary<'_> {
         text
     }
 
-    /// Lists the protocol mutants that were skipped, and the manifest entries that no scenario
-    /// uses.
-    pub fn unused(&self) -> String {
+    /// Lists the protocol mutants that were skipped.
+    pub fn skipped(&self) -> String {
         let mut text = String::new();
         for name in &self.results.not_applicable {
             let _ = writeln!(
                 text,
                 "skipped, because the call has no text to corrupt: {name}"
             );
-        }
-        for (kind, names) in &self.results.unused {
-            let _ = writeln!(text, "{kind} that no scenario uses: {}", names.join(", "));
         }
         text
     }

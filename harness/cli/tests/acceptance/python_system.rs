@@ -100,31 +100,6 @@ fn catches_all_protocol_mutants() {
 }
 
 #[test]
-fn detects_stale_mutation_results() {
-    let Some(desk) = Desk::new() else { return };
-    let current = ["mutate", "--current"];
-    assert_eq!(desk.rehearse(&current).status.code(), Some(0));
-    desk.patch(
-        "features/once.feature",
-        &[(
-            "    Then the response has the job ID of M1\n    And",
-            "    Then",
-        )],
-    );
-    let output = desk.rehearse(&current);
-    let printed = output_text(&output);
-    assert_eq!(output.status.code(), Some(1), "{printed}");
-    assert_wording("stale_after_scenario_change", &printed);
-    assert!(
-        printed.contains("--only protocol --stale --accept"),
-        "{printed}"
-    );
-    desk.patch("rehearsal.yaml", &[(", requires_write: true", "")]);
-    let printed = output_text(&desk.rehearse(&current));
-    assert_wording("stale_after_manifest_change", &printed);
-}
-
-#[test]
 fn explore_without_stages_finds_set_aside_orders() {
     let Some(desk) = Desk::new() else { return };
     let manifest = "without-stages.yaml";

@@ -213,34 +213,6 @@ impl<W> CompiledLibrary<W> {
         (self.steps[index].category, target)
     }
 
-    /// Returns the manifest names that a step refers to, as pairs such as `("stage", "packed")`.
-    pub fn names_in(&self, step: &StepText) -> Vec<(&str, &str)> {
-        let Lookup::Match { step: index, .. } = self.find(step.kind, &step.text) else {
-            return Vec::new();
-        };
-        let mut matchers = self.matchers.iter().filter(|matcher| matcher.step == index);
-        let found =
-            matchers.find_map(
-                |matcher| match matcher.values(&step.text, &matcher.strict) {
-                    MatchResult::Valid(arguments) => Some((matcher, arguments)),
-                    _ => None,
-                },
-            );
-        let Some((matcher, arguments)) = found else {
-            return Vec::new();
-        };
-        let values = matcher.parameters.iter().zip(arguments.values());
-        values
-            .filter_map(|(parameter, value)| match (parameter, value) {
-                (Parameter::Name { kind, known }, Value::Name(name)) => {
-                    let name = known.iter().find(|known_name| *known_name == name)?;
-                    Some((kind.as_str(), name.as_str()))
-                }
-                _ => None,
-            })
-            .collect()
-    }
-
     pub(crate) fn find(&self, kind: StepKind, text: &str) -> Lookup {
         let matching: Vec<&Matcher> = self
             .regex_set
