@@ -22,9 +22,8 @@ use base64::Engine as _;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use ring::hmac;
 
-/// The wildcard that a scenario writes in an expected table row to match any non-null value. The
-/// wildcard is never replaced with a digest.
-pub const ANY: &str = "<any>";
+/// The text that `explore` shows for a value that may vary. It is never replaced with a digest.
+const ANY: &str = "<any>";
 const MASK: &str = "***";
 const DIGEST_PREFIX: &str = "digest:";
 /// The marker for truncated text.

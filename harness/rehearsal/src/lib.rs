@@ -11,8 +11,6 @@
 #![warn(missing_docs)]
 
 mod api;
-#[allow(missing_docs, reason = "internal")]
-mod durability;
 mod exploration_report;
 mod helper;
 mod logging;

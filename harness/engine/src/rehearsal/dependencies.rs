@@ -10,12 +10,11 @@ use std::time::Duration;
 
 use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::DependencyName;
-use rehearsal_core::redact::{Source, redactor};
 use rehearsal_manifest::Manifest;
 use rehearsal_proxy::dependency::stub::Stub;
 use rehearsal_proxy::dependency::{
     Expiry, MessageTimer, QueryFailure, QueueCounts, QueueFailure, Queues, RedriveStep,
-    SqlDatabase, StoredWork, TableContents,
+    SqlDatabase, StoredWork,
 };
 use serde_json::{Map, Value};
 
@@ -370,19 +369,6 @@ impl Dependencies {
         rows.iter().map(parse).collect()
     }
 
-    /// Returns every table of a database with its rows.
-    pub(super) async fn tables(
-        &self,
-        dependency: &DependencyName,
-    ) -> Result<Vec<TableContents>, DependencyError> {
-        let tables = self.database(dependency).tables().await;
-        let tables = tables.map_err(|failure| query_error(dependency, failure))?;
-        for table in &tables {
-            register_sensitive(&table.name, &table.rows);
-        }
-        Ok(tables)
-    }
-
     /// Advances all sequences in all databases by about `offset`, if their range allows.
     pub(super) async fn advance_sequences(&self, offset: i64) -> Result<(), DependencyError> {
         for dependency in self.databases() {
@@ -448,19 +434,5 @@ impl Dependencies {
                 Value::String(text) => Some(text),
                 other => Some(other.to_string()),
             }))
-    }
-}
-
-/// Tells the redactor about the values in sensitive columns. Values that the database computed
-/// itself may not have appeared in any call.
-fn register_sensitive(table: &str, rows: &[Map<String, Value>]) {
-    for name in redactor().names(Source::Column) {
-        let (owner_table, column) = name.rsplit_once('.').unwrap_or((table, &name));
-        if owner_table.rsplit('.').next() != table.rsplit('.').next() {
-            continue;
-        }
-        for value in rows.iter().filter_map(|row| row.get(column)?.as_str()) {
-            redactor().add_digested(value);
-        }
     }
 }

@@ -18,7 +18,6 @@ mod consumption;
 mod coordinator;
 mod correlation;
 mod dependencies;
-mod durable;
 mod environment;
 mod error;
 mod external_requests;
@@ -69,7 +68,6 @@ use self::client::Client;
 use self::consumption::ConsumptionMode;
 use self::coordinator::{Coordinator, CoordinatorSlot, Injector};
 use self::dependencies::Dependencies;
-use self::durable::DurableReader;
 use self::external_requests::ExternalRequests;
 use self::forwarders::{Forwarders, RunningForwarders};
 use self::idle::IdleWaiter;
@@ -92,7 +90,6 @@ pub use error::{BacklogError, RehearsalError};
 pub use coordinator::{AnsweredCall, ExpireError, Hit, RecordedCall, SurveyedCall};
 pub use correlation::search;
 pub use dependencies::DependencyError;
-pub use durable::{DurableState, Row, Write};
 pub use environment::{Environment, EnvironmentError, EnvironmentOptions, clean_cache};
 
 pub use not_idle::{Blame, ExplainedReason, IdleError, NotIdle, ProgressStatus, Reason};
@@ -139,7 +136,6 @@ pub struct Rehearsal {
     consumption: Arc<ConsumptionMode>,
     idle: IdleWaiter,
     accounting: Snapshotter,
-    durable: DurableReader,
     audit: BypassAudit,
     /// The latest snapshot, and the number of the last history entry at the time it was taken.
     snapshot: Option<(u64, Snapshot)>,
@@ -287,7 +283,6 @@ impl Rehearsal {
             Arc::clone(&queues),
             Arc::clone(&operator),
         );
-        let durable = DurableReader::new(&resources);
         let audit = BypassAudit::new(&resources);
         Self {
             manifest: resources.manifest,
@@ -302,7 +297,6 @@ impl Rehearsal {
             consumption,
             idle,
             accounting,
-            durable,
             audit,
             snapshot: None,
             _injector: injector,
@@ -1079,15 +1073,6 @@ impl Rehearsal {
         body: &str,
     ) -> Result<(), RehearsalError> {
         self.queues.put(message, queue, body).await
-    }
-
-    /// Reads the database rows, external writes and queue lengths. Call this method while the
-    /// system is idle.
-    ///
-    /// # Errors
-    /// Fails if a request to a dependency fails.
-    pub async fn durable(&self) -> Result<DurableState, RehearsalError> {
-        self.durable.read().await
     }
 
     /// Waits until the system is idle.

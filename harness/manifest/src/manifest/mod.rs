@@ -357,13 +357,6 @@ impl Manifest {
         )
     }
 
-    /// Returns the method and the normalized path of a request line.
-    pub fn normalize_request(&self, dependency: &DependencyName, request: &str) -> String {
-        let (method, path) = request.split_once(' ').unwrap_or((request, ""));
-        let path = path.split('?').next().unwrap_or_default();
-        format!("{method} {}", self.normalize_path(dependency, path))
-    }
-
     /// Returns all queues, each with its dependency.
     pub fn queues(&self) -> impl Iterator<Item = (&DependencyName, &String)> {
         self.dependencies.iter().flat_map(|(name, dependency)| {

@@ -17,7 +17,7 @@ use rehearsal_proxy::dependency::ProtocolRuntime;
 use rehearsal_proxy::dependency::server::read_log;
 use rehearsal_proxy::dependency::{
     ClientPorts, ConnectionLog, Lease, LeaseRequest, ProvideError, QueryFailure, QueueCounts,
-    QueueFailure, Queues, Server, SqlDatabase, TableContents,
+    QueueFailure, Queues, Server, SqlDatabase,
 };
 use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 use sqlx::postgres::{PgConnection, PgPool, PgPoolOptions};
@@ -34,12 +34,6 @@ use crate::proxy::{DatabaseState, PreparedTransactions, open_for_database};
 /// How long to wait for the container engine, such as Docker, to copy the server's output to the
 /// log file.
 const LOG_RELAY_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Selects the quoted names of all user tables.
-const TABLES_SQL: &str = "select format('%I.%I', n.nspname, c.relname) from pg_class c \
-    join pg_namespace n on n.oid = c.relnamespace \
-    where c.relkind in ('r', 'p') and not c.relispartition \
-    and n.nspname <> 'information_schema' and n.nspname not like 'pg\\_%' order by 1";
 
 /// Moves each sequence by `$1`, plus an offset that keeps two tables from generating the same IDs.
 ///
@@ -269,23 +263,6 @@ impl SqlDatabase for Database {
         job: Option<&'a str>,
     ) -> BoxFuture<'a, Result<Vec<String>, QueryFailure>> {
         Box::pin(self.query_strings(wrap_as_json(query).1, job))
-    }
-
-    fn tables(&self) -> BoxFuture<'_, Result<Vec<TableContents>, QueryFailure>> {
-        Box::pin(async {
-            let mut tables = Vec::new();
-            for quoted in self.query_strings(TABLES_SQL.to_owned(), None).await? {
-                let query = format!("select row_to_json(r)::text from {quoted} r");
-                let rows = self.query_strings(query, None).await?;
-                let rows = rows.iter().filter_map(|row| serde_json::from_str(row).ok());
-                let name = quoted.replace('"', "");
-                tables.push(TableContents {
-                    name: name.strip_prefix("public.").unwrap_or(&name).to_owned(),
-                    rows: rows.collect(),
-                });
-            }
-            Ok(tables)
-        })
     }
 
     fn advance_sequences(&self, amount: i64) -> BoxFuture<'_, Result<(), QueryFailure>> {

@@ -221,19 +221,9 @@ pub trait SqlDatabase: Send + Sync {
         job: Option<&'a str>,
     ) -> BoxFuture<'a, Result<Vec<String>, QueryFailure>>;
 
-    /// Reads all tables of the system under test.
-    fn tables(&self) -> BoxFuture<'_, Result<Vec<TableContents>, QueryFailure>>;
-
     /// Advances every sequence by about `amount`, or by less if its range is small. Each sequence
     /// is advanced by a different amount, so that two tables do not generate the same IDs.
     fn advance_sequences(&self, amount: i64) -> BoxFuture<'_, Result<(), QueryFailure>>;
-}
-
-/// All rows of a table.
-pub struct TableContents {
-    /// The table's name, qualified with its schema unless it is in the default schema.
-    pub name: String,
-    pub rows: Vec<Map<String, Value>>,
 }
 
 /// An error from a query that the harness ran.

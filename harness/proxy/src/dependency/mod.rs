@@ -23,7 +23,7 @@ pub use self::container::{BuiltinImage, ContainerSpec};
 pub use self::error::ProvideError;
 pub use self::lease::{
     ClientPorts, Expiry, Lease, MessageTimer, QueryFailure, QueueCounts, QueueFailure, Queues,
-    RedriveStep, SqlDatabase, StoredWork, TableContents, UndeclaredQueue,
+    RedriveStep, SqlDatabase, StoredWork, UndeclaredQueue,
 };
 pub use self::provider::{
     AddressOnly, DatabaseTemplate, LeaseRequest, ProgressFn, Provider, Relays, RunResources,

@@ -7,7 +7,6 @@ mod checks;
 mod client;
 mod consumption;
 mod count;
-mod durable;
 mod enqueue;
 mod expiry;
 mod fault;
@@ -138,7 +137,6 @@ fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
         ("calls", call_count::definitions(manifest)),
         ("operator", operator::definitions()),
         ("operator", observation::idle_steps()),
-        ("durability", durable::definitions(manifest)),
     ];
     groups.into_iter().flat_map(|(heading, definitions)| {
         definitions.into_iter().map(move |mut step| {

@@ -33,6 +33,8 @@ processes:
     container: { image: rehearsal/test-canary }
 operator:
   inspect: { command: [sh, -c, "echo $$OPERATOR_TOKEN; echo $$OPERATOR_TOKEN >&2"], environment: { OPERATOR_TOKEN: CANARYoperator } }
+observations:
+  row: { dependency: database, query: "select row_to_json(parcels)::text from parcels where $1::text is not null limit 1" }
 messages:
   submit: { queue: queue/orders, body: { id: "${message.key}", card: CANARYmessage } }
   correlate: { queue: [{ body: $.id }], database: any-bind, cache: any-value, partner: [{ body: $.order }] }

@@ -43,17 +43,6 @@ impl MessageTracker {
         id == message.as_str() || self.shared.state().correlator.message_of(id) == Some(message)
     }
 
-    /// Returns every known ID together with the message that it identifies.
-    pub(crate) fn ids(&self) -> Vec<(String, MessageName)> {
-        self.shared
-            .state()
-            .correlator
-            .known_ids()
-            .clone()
-            .into_iter()
-            .collect()
-    }
-
     /// Returns a map from every known ID to the message that it identifies.
     pub(crate) fn known_ids(&self) -> BTreeMap<String, MessageName> {
         self.shared.state().correlator.known_ids().clone()

@@ -11,8 +11,7 @@ Feature: Secrets stay out of reports
     When all messages are submitted
     And the operator runs inspect
     Then the system is idle
-    And the durable state is
-      | table parcels | {"note":"x","token":"y"} |
+    And the row of M1 is "another row"
 
   Scenario: A crashed worker is shown with its output
     Given the message M1
