@@ -66,7 +66,6 @@ fn at_submission<Param>(
 pub(super) fn submissions() -> Vec<Step> {
     vec![
         StepDefinition::given("the client gives up after {duration}")
-            .alias("the client times out after {duration}")
             .doc("Sets how long the client waits for the response to a submission.")
             .example("Given the client gives up after 500 ms")
             .run(async |world: &mut ScenarioWorld, timeout: Duration| {
@@ -86,7 +85,6 @@ pub(super) fn submissions() -> Vec<Step> {
             }),
         StepDefinition::when("the client submits {messages} again")
             .submission()
-            .alias("the client resubmits {messages}")
             .doc("Submits the messages again with the same idempotency keys. Each response must \
              contain a job ID.")
             .example("When the client submits M1 again")
@@ -110,7 +108,6 @@ pub(super) fn submissions() -> Vec<Step> {
             }),
         StepDefinition::when("the client submits {message} {int} times at once")
             .submission()
-            .alias("the client submits {message} {int} times concurrently")
             .doc("Sends N concurrent submissions with the same idempotency key.")
             .example("When the client submits M1 20 times at once")
             .run(async |world: &mut ScenarioWorld, message: MessageName, Occurrences(times): Occurrences| {

@@ -67,7 +67,6 @@ pub(super) fn definitions() -> Vec<Step> {
                 with_timeout(timeout, copied, format!("{message} was not delivered")).await
             }),
         StepDefinition::when("the queue {queue} is redriven to its source")
-            .alias("the messages of {queue} are redriven")
             .with_synonyms("redrive dead letter back moved source replayed return dlq")
             .doc("Waits until the dead-letter queue has messages, then moves them back to their \
              source queues. Each one is sent as a new message and then deleted.")

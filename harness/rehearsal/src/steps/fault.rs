@@ -31,8 +31,6 @@ pub(super) const KILL: Effect = Effect::Signal(Signal::SIGKILL);
 pub(super) fn effects(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         definition(PROCESS, KILLED)
-            .alias("the {process} is killed while {stage} {target}")
-            .alias("the {process} crashes while {stage} {target}")
             .with_synonyms("crashes crash dies die sigkill kill oom after before while during when")
             .doc("Sends SIGKILL to the process when it reaches the stage with the message. The \
              harness then restarts the process.")
@@ -153,7 +151,6 @@ pub(super) fn other_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
 pub(super) fn recoveries() -> Vec<Step> {
     vec![
         StepDefinition::when("the held {process} resumes")
-            .alias("the held {process} is released")
             .fault_follow_up()
             .doc(
                 "Waits until an instance of the process is held at a stage, then releases all held \
@@ -194,18 +191,13 @@ fn definition(subject: &str, effect: &str) -> StepDefinition {
 /// `location`, or without `{times}`. The form with a comma accepts `, if reached` without a count.
 #[track_caller]
 pub(super) fn fault_step(subject: &str, effect: &str, location: &str) -> StepDefinition {
-    let spellings = |effect: &str| {
-        [
-            format!("{subject} {effect} {location} {{times}}"),
-            format!("{subject} {effect} {{times}} {location}"),
-            format!("{subject} {effect} {location}"),
-            format!("{subject} {effect} {location}, {{times}}"),
-        ]
-    };
-    let [main, aliases @ ..] = spellings(effect);
-    let synonyms = (effect == KILLED).then(|| spellings("crashes/dies"));
-    let aliases = aliases.into_iter().chain(synonyms.into_iter().flatten());
-    aliases.fold(
+    let main = format!("{subject} {effect} {location} {{times}}");
+    let aliases = [
+        format!("{subject} {effect} {{times}} {location}"),
+        format!("{subject} {effect} {location}"),
+        format!("{subject} {effect} {location}, {{times}}"),
+    ];
+    aliases.into_iter().fold(
         StepDefinition::given(main).also(StepKind::When),
         StepDefinition::alias,
     )

@@ -25,14 +25,10 @@ pub(super) fn definitions() -> Vec<Step> {
                 suspension.await.map_err(StepError::harness_error)
             }),
         StepDefinition::when("the {process} is suspended")
-            .alias("the {process} is paused")
-            .alias("the {process} hangs/freezes")
-            .alias("the {process} stops responding")
             .doc("Sends SIGSTOP to one instance, or to all instances of the process. Undo it with `the worker resumes`.")
             .example("When the worker is suspended")
             .run(async |world: &mut ScenarioWorld, process: ProcessRef| send(world, process, Signal::SIGSTOP).await),
         StepDefinition::when("the {process} resumes")
-            .alias("the {process} is resumed")
             .fault_follow_up()
             .doc("Sends SIGCONT to a suspended process.")
             .example("When the worker-1 resumes")
@@ -52,7 +48,6 @@ pub(super) fn definitions() -> Vec<Step> {
                 suspension.await.map_err(StepError::harness_error)
             }),
         StepDefinition::when("the {process} holding {message} is killed")
-            .alias("the {process} holding {message} crashes")
             .doc("Sends SIGKILL to the instance that has the message in flight. The harness restarts it.")
             .example("When the worker holding M3 is killed")
             .run(async |world: &mut ScenarioWorld, process: ProcessRef, message: MessageName| {

@@ -13,7 +13,6 @@ pub(super) fn definitions() -> Vec<Step> {
     vec![
         StepDefinition::given(DECLARE_MESSAGES)
             .alias("the/a message {message}")
-            .alias("messages {messages}")
             .doc("Declares messages. By default, their content comes from the first entry of \
              `messages.kinds`.")
             .example("Given the messages M1 to M5")
@@ -31,8 +30,6 @@ pub(super) fn definitions() -> Vec<Step> {
             }),
         StepDefinition::when("all messages are submitted")
             .submission()
-            .alias("I submit all messages")
-            .alias("every message is submitted")
             .with_synonyms("submit send post enqueue everything i")
             .doc("Submits all declared messages in order. If there are more than 50, submits 16 at a \
              time. Messages are always submitted one at a time if a queue is FIFO or a fault \
@@ -41,7 +38,6 @@ pub(super) fn definitions() -> Vec<Step> {
             .run(async |world: &mut ScenarioWorld| submit(world, &world.declared(), Concurrency::Auto).await),
         StepDefinition::when("all messages are submitted one after the other")
             .submission()
-            .alias("all messages are submitted in order")
             .with_synonyms("submit send in order sequentially each")
             .doc("Submits all declared messages in order, waiting for each response before sending \
              the next.")
@@ -60,7 +56,6 @@ pub(super) fn definitions() -> Vec<Step> {
             }),
         StepDefinition::when("{messages} is/are submitted")
             .submission()
-            .alias("the client submits {messages}")
             .with_synonyms("submit send sent post posted enqueued")
             .doc("Submits these messages in order.")
             .example("When M1 and M2 are submitted")

@@ -9,7 +9,6 @@ use super::{ScenarioWorld, Step, StepResult, ensure};
 pub(super) fn definitions() -> Vec<Step> {
     vec![
         StepDefinition::when("the operator runs {command} for {message}")
-            .alias("the operator runs {command} on {message}")
             .with_synonyms("replays runs executes")
             .doc("Runs an operator command for the message. The command must succeed.")
             .example("When the operator runs replay for M3")
@@ -27,7 +26,6 @@ pub(super) fn definitions() -> Vec<Step> {
                 run_command(world, &command, Some(&message), Some(&argument)).await
             }),
         StepDefinition::then("the operator may not run {command} for {message}")
-            .alias("the operator cannot run {command} for {message}")
             .also(StepKind::When)
             .doc("Runs an operator command for the message. The command must fail.")
             .example("Then the operator may not run replay for M3")

@@ -36,9 +36,7 @@ pub(super) fn proxy_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
              If the scenario counts calls to this dependency, new connections are accepted and \
              then reset, so that they can be recorded.",
         )
-        .alias("the {dependency} is down/unavailable/unreachable/offline/stopped")
-        .alias("the {dependency} goes down/away/offline")
-        .alias("the {dependency} becomes unavailable/unreachable")
+        .alias("the {dependency} goes down")
         .with_synonyms(
             "down unavailable unreachable offline outage away stopped fails lost disconnected",
         )
@@ -57,8 +55,6 @@ pub(super) fn proxy_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
              heartbeats and pub/sub messages. An outage that selects or counts calls holds only \
              those calls.",
         )
-        .alias("the {dependency} stops responding")
-        .alias("the {dependency} is/becomes unresponsive")
         .with_synonyms("slow stuck unresponsive")
         .example("When the partner hangs")
         .read_and_run(manifest, outage_parser(|()| Effect::Hang), start_outage),
@@ -66,7 +62,6 @@ pub(super) fn proxy_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
             "drops all traffic",
             "Drops all requests. They get no reply, even after the outage ends.",
         )
-        .alias("the {dependency} times out")
         .with_synonyms("timeout times timed out silent drops blackhole hangs")
         .example("When the partner drops all traffic")
         .read_and_run(
@@ -91,7 +86,6 @@ pub(super) fn reply_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
             "responds/replies/fails with {int}",
             "Responds to every call with this HTTP status instead of forwarding it.",
         )
-        .alias("the {dependency} returns {int}")
         .with_synonyms(
             "returns return responds responding replies error errors fails status throttles",
         )
@@ -109,7 +103,6 @@ pub(super) fn reply_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
         .with_synonyms(
             "returns return responds responding replies error errors fails status throttles",
         )
-        .alias("the {dependency} returns {string}")
         .example("When the database responds with \"53300\"")
         .read_and_run(manifest, outage_parser(Effect::ErrorReply), start_outage),
         definition(
@@ -155,19 +148,16 @@ pub(super) fn reply_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
 pub(super) fn server_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         definition("freezes", "Suspends the dependency's server with SIGSTOP. The scenario gets a dedicated server.")
-            .alias("the {dependency} is frozen/paused/suspended")
             .with_synonyms("frozen paused pause")
             .example("When the database freezes")
             .read_and_run(manifest, outage_parser(|()| Effect::Freeze), start_outage),
         definition("crashes", "Kills the dependency's server. When the outage ends, the server restarts with the data \
          that it had acknowledged. The scenario gets a dedicated server.")
-            .alias("the {dependency} is killed")
             .alias("the {dependency} dies")
             .with_synonyms("crash kill sigkill")
             .example("When the database crashes")
             .read_and_run(manifest, outage_parser(|()| Effect::Crash), start_outage),
         StepDefinition::when(RESTARTS)
-            .alias("the {dependency} restarts")
             .doc("Kills the dependency's server, starts it again and waits until it answers again. Acknowledged writes survive. Any other outage of the dependency ends too.")
             .example("When the database is restarted")
             .read_and_run(manifest, |manifest: &Manifest, dependency: DependencyName| {
@@ -186,19 +176,11 @@ pub(super) fn server_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
                 Ok(())
             }),
         StepDefinition::when("the {dependency} recovers")
-            .alias("the {dependency} comes/is back( up)")
-            .alias("the {dependency} is up/available( again)")
-            .alias("the {dependency} is restored/started/resumed")
             .fault_follow_up()
             .doc("Ends all outages of the dependency and waits until it answers again.")
             .example("When the partner recovers")
             .run(end_outage),
         StepDefinition::when("the outage of the {dependency} has ended")
-            .alias("the outage of the {dependency} is over")
-            .alias("the {dependency} outage has ended")
-            .alias("the {dependency} outage is over")
-            .alias("the {dependency} has recovered")
-            .alias("I/we wait for the {dependency} to recover")
             .fault_follow_up()
             .doc("Waits until every outage of the dependency has met its `until` condition and the \
              dependency answers again.")

@@ -10,7 +10,6 @@ use super::{ScenarioWorld, Step};
 pub(super) fn definitions() -> Vec<Step> {
     vec![
         StepDefinition::when("the {process} is partitioned")
-            .alias("the {process} is partitioned from the network")
             .doc(
                 "Silently drops all traffic to and from every instance of the process. Requires \
              `--driver containers`, so tag the scenario `@containers`.",
@@ -25,7 +24,6 @@ pub(super) fn definitions() -> Vec<Step> {
                     .map_err(to_step_error)
             }),
         StepDefinition::when("the partition of the {process} heals")
-            .alias("the {process} is reconnected")
             .fault_follow_up()
             .doc("Ends the partition. Connections that survived it continue to work.")
             .example("When the partition of the worker heals")

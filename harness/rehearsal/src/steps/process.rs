@@ -14,12 +14,7 @@ pub(super) fn control() -> Vec<Step> {
     vec![
         StepDefinition::when("the {process} is stopped")
             .also(StepKind::Given)
-            .alias("the {process} is down/unavailable/offline")
-            .alias("the {process} goes down/offline")
-            .alias("the {process} becomes unavailable")
-            .alias("the {process} is shut down")
             .fault()
-            .alias("the {process} stops")
             .with_synonyms("stops shutdown terminated shut sigterm")
             .doc(
                 "Sends SIGTERM to every instance, then SIGKILL after the grace period. The process \
@@ -36,11 +31,7 @@ pub(super) fn control() -> Vec<Step> {
             }),
         StepDefinition::when("the {process} is started")
             .also(StepKind::Given)
-            .alias("the {process} recovers")
-            .alias("the {process} comes/is back( up)")
-            .alias("the {process} is up/available( again)")
             .fault_follow_up()
-            .alias("the {process} starts")
             .with_synonyms("starts boots")
             .doc("Starts every stopped instance and waits until it is ready.")
             .example("When the worker is started")
@@ -54,7 +45,6 @@ pub(super) fn control() -> Vec<Step> {
             }),
         StepDefinition::when("the {process} is restarted")
             .fault()
-            .alias("the {process} restarts")
             .with_synonyms("restarts restart redeployed deploy bounced")
             .doc("Stops every instance with SIGTERM, starts it again and waits until it is ready.")
             .example("When the worker is restarted")
@@ -71,7 +61,6 @@ pub(super) fn control() -> Vec<Step> {
             }),
         StepDefinition::when("the {process} is killed")
             .fault()
-            .alias("the {process} crashes/dies")
             .with_synonyms("crashes crash dies die sigkill oom kill")
             .doc(
                 "Sends SIGKILL to one instance (`worker-2`), or to all instances of the process. \
@@ -96,7 +85,6 @@ pub(super) fn crashes() -> Vec<Step> {
     vec![
         StepDefinition::given("the {process} is expected to crash")
             .fault_follow_up()
-            .alias("the {process} is expected to exit/die")
             .with_synonyms("may allowed dies crashes exits exit itself unexpected death crash")
             .also(StepKind::When)
             .doc(

@@ -60,8 +60,6 @@ pub(super) fn values(manifest: &Arc<Manifest>) -> Vec<Step> {
             })
             .with_check(manifest, |_: &Manifest, name: String, value: String| check_variable(&name, &value)),
         StepDefinition::given(instances::SET_INSTANCES)
-            .alias("{int} instance(s) of the {process} is/are running")
-            .alias("there is/are {int} {process} instance(s)")
             .with_synonyms("two three several workers parallel scale concurrent copies replicas")
             .doc("Sets the number of instances of a process.")
             .example("Given 2 instances of the worker run")

@@ -17,7 +17,6 @@ pub(super) const TOTALS: &str = "the totals are";
 pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         StepDefinition::when("the system is idle")
-            .alias("the system becomes idle")
             .with_synonyms("wait until done idle finished settled settles calm")
             .also(StepKind::Then)
             .doc("Waits until the system has no work left. Steps that check counts do this automatically.")
@@ -43,7 +42,6 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
             .run(check_deliveries),
         StepDefinition::then("{messages} finished as {state}")
             .alias("{messages} is/are {state}")
-            .alias("{messages} has/have finished as {state}")
             .with_synonyms("finished done finally processed exactly once dead-letter dlq")
             .doc("Checks that each message is in this terminal state and no other. States from \
              before the message's last replay are ignored.")

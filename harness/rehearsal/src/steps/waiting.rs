@@ -16,7 +16,6 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub(super) fn definitions() -> Vec<Step> {
     vec![
         StepDefinition::when("{messages} has/have reached {stage}")
-            .alias("{messages} reach/reaches {stage}")
             .doc("Waits until each message has reached the stage.")
             .example("When M1 has reached processing")
             .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName| wait_for_stage(world, messages, stage, 1).await),
@@ -44,9 +43,6 @@ pub(super) fn definitions() -> Vec<Step> {
                 expect_within(world, messages, stage, times, timeout).await
             }),
         StepDefinition::when("{duration} pass/passes/elapse/elapses")
-            .alias("{duration} has/have passed/elapsed")
-            .alias("I/we wait {duration}")
-            .alias("I/we wait for {duration}")
             .with_synonyms("sleep wait later seconds")
             .doc("Lets the system run for this long. The duration must be shorter than \
              `limits.step`. If you can wait for an event instead, the scenario is faster and more \
