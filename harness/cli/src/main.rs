@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::process::ExitCode;
 
-use rehearsal_cli::cli::{Console, DefaultApplication};
+use rehearsal_cli::cli::{self, Application, Console};
 use rehearsal_run::Exit;
 
 /// Uses mimalloc for speed, because the proxies and the checker allocate heavily. mimalloc also
@@ -16,7 +16,7 @@ fn main() -> ExitCode {
         let _ = writeln!(std::io::stderr(), "error: {error}");
         return Exit::Invalid.into();
     }
-    let application = match DefaultApplication::from_current_exe() {
+    let application = match Application::from_current_exe() {
         Ok(application) => application,
         Err(error) => {
             let _ = writeln!(
@@ -27,9 +27,9 @@ fn main() -> ExitCode {
         }
     };
     match Console::from_process() {
-        Ok(mut console) => application
-            .main(std::env::args_os().collect(), &mut console)
-            .into(),
+        Ok(mut console) => {
+            cli::main(&application, std::env::args_os().collect(), &mut console).into()
+        }
         Err(error) => {
             let _ = writeln!(std::io::stderr(), "cannot install signal handlers: {error}");
             Exit::HarnessError.into()

@@ -1,8 +1,7 @@
-//! The default [`Application`], which loads manifests and uses the built-in steps.
+//! The operations of the commands that depend on the machine, such as cleaning up.
 
-use std::ffi::OsString;
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Once;
 use std::{env, io};
 
@@ -16,9 +15,7 @@ use rehearsal_postgres::provider as postgres;
 use rehearsal_postgres::provider::Search;
 use rehearsal_process as deployment;
 use rehearsal_process::{RunError, RunGuard, RunOptions};
-use rehearsal_run::{Exit, Interrupt};
-
-use super::{Application, Console, QueryCheck};
+use rehearsal_run::Interrupt;
 
 /// A minimal manifest. `rehearse steps` uses it when the user has no manifest of their own.
 const PLACEHOLDER_MANIFEST: &str = "\
@@ -32,100 +29,46 @@ messages:
   submit: { queue: queue/jobs, body: { id: \"${message.key}\" } }
 ";
 
-/// The `Application` that the `rehearse` binary runs.
-pub struct DefaultApplication {
+/// The `rehearse` program on this machine.
+pub struct Application {
     machine: Machine,
 }
 
-impl DefaultApplication {
+impl Application {
     /// Creates an application that uses the current executable as the `rehearse` binary.
     ///
     /// # Errors
     /// Fails if the path of the current executable cannot be determined.
     pub fn from_current_exe() -> io::Result<Self> {
-        Ok(Self::with_program(env::current_exe()?))
+        let machine = Machine::with_program(env::current_exe()?);
+        Ok(Self { machine })
     }
 
-    /// Parses `arguments` and runs the command that they specify. Prefer this method to the generic
-    /// function [`main`](super::main). Calling the generic function makes the compiler instantiate
-    /// it in your crate, which adds about 30 seconds to the build.
-    pub fn main(&self, arguments: Vec<OsString>, console: &mut Console) -> Exit {
-        super::main(self, arguments, console)
+    /// Loads and validates a manifest without starting anything.
+    pub(super) fn suite(&self, manifest: &Path) -> Result<Suite, Report> {
+        Ok(self.suite_from_manifest(Manifest::load(manifest)?))
     }
 
-    /// Creates an application that uses the `rehearse` binary at `program`.
-    pub fn with_program(program: PathBuf) -> Self {
-        Self {
-            machine: Machine::with_program(program),
-        }
-    }
-}
-
-impl Application for DefaultApplication {
-    type Project = Suite;
-
-    fn load(&self, manifest: &Path) -> Result<Suite, Report> {
-        self.suite_from_manifest(Manifest::load(manifest)?)
-    }
-
-    fn placeholder_project(&self) -> Result<Suite, Report> {
+    /// Returns a suite for `rehearse steps` to use when there is no manifest.
+    pub(super) fn placeholder_suite(&self) -> Result<Suite, Report> {
         let manifest = Manifest::parse(Path::new("rehearsal.yaml"), PLACEHOLDER_MANIFEST)?;
         Ok(Suite::new(manifest, self.machine.clone()))
     }
 
-    fn suite(&self, manifest: &Path) -> Result<Suite, Report> {
-        self.load(manifest)
-    }
-
-    fn suite_from_manifest(&self, manifest: Manifest) -> Result<Suite, Report> {
-        // `record` loads the manifest once for each round.
+    pub(super) fn suite_from_manifest(&self, manifest: Manifest) -> Suite {
+        // `record` creates a suite for each round.
         static WARNED: Once = Once::new();
         if let Some(warning) = manifest.serial_warning() {
             WARNED.call_once(|| {
                 let _ = writeln!(io::stderr(), "{}", warning::format(&warning));
             });
         }
-        Ok(Suite::new(manifest, self.machine.clone()))
+        Suite::new(manifest, self.machine.clone())
     }
 
-    fn check_queries(&self, suite: &Suite, interrupt: &Interrupt) -> Result<QueryCheck, Report> {
-        let manifest = suite.manifest();
-        let queries = manifest.queries();
-        if queries.is_empty() {
-            return Ok(QueryCheck::NoQueries);
-        }
-        let not_embedded = manifest.dependencies.iter().find(|(_, dependency)| {
-            dependency.protocol.is_database() && !matches!(dependency.provide, Provide::Embedded)
-                || matches!(dependency.provide, Provide::Container { .. })
-        });
-        if let Some((name, _)) = not_embedded {
-            return Ok(QueryCheck::Skipped(format!("`{name}` is not embedded")));
-        }
-        let skipped = |error: &dyn std::fmt::Display| Ok(QueryCheck::Skipped(error.to_string()));
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .enable_all()
-            .build();
-        let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);
-        let directory = tempfile::Builder::new().permissions(private).tempdir();
-        let (runtime, directory) = match (runtime, directory) {
-            (Ok(runtime), Ok(directory)) => (runtime, directory),
-            (Err(error), _) | (_, Err(error)) => return skipped(&error),
-        };
-        let result = runtime.block_on(async {
-            tokio::select! {
-                result = suite.check_queries(directory.path().to_owned()) => Some(result),
-                () = interrupt.raised() => None,
-            }
-        });
-        match result {
-            None => Ok(QueryCheck::Interrupted),
-            Some(Ok(())) => Ok(QueryCheck::Valid(queries.len())),
-            Some(Err(EnvironmentError::Queries(error))) => Err((*error).into()),
-            Some(Err(error)) => skipped(&error),
-        }
-    }
-
-    fn begin_serving(&self) -> Result<(RunGuard, Search), RunError> {
+    /// Registers a run for `rehearse serve`, so that the processes that it starts can be cleaned
+    /// up. Returns the run's guard, and the locations in which to look for PostgreSQL.
+    pub(super) fn begin_serving(&self) -> Result<(RunGuard, Search), RunError> {
         let Machine {
             variables: env_vars,
             state_root,
@@ -143,7 +86,9 @@ impl Application for DefaultApplication {
         Ok((guard, search))
     }
 
-    fn clean(&self, print: &mut dyn FnMut(&str)) -> Result<(), StepError> {
+    /// Removes the processes, containers and files that earlier runs left behind. Calls `print` for
+    /// each one.
+    pub(super) fn clean(&self, print: &mut dyn FnMut(&str)) -> Result<(), StepError> {
         let state_root = &self.machine.state_root;
         let report = deployment::sweep(state_root).map_err(StepError::harness_error)?;
         let mut problems = Vec::new();
@@ -185,5 +130,56 @@ impl Application for DefaultApplication {
             "cleanup was incomplete: {}",
             problems.join("; ")
         )))
+    }
+}
+
+/// The result of validating a manifest's SQL queries.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum QueryCheck {
+    /// The manifest has no queries.
+    NoQueries,
+    /// All queries are valid. The value is the number of queries.
+    Valid(usize),
+    /// The queries were not validated, for this reason.
+    Skipped(String),
+    /// The user pressed Ctrl-C.
+    Interrupted,
+}
+
+/// Validates the manifest's SQL queries against a database, if one is available.
+pub(super) fn check_queries(suite: &Suite, interrupt: &Interrupt) -> Result<QueryCheck, Report> {
+    let manifest = suite.manifest();
+    let queries = manifest.queries();
+    if queries.is_empty() {
+        return Ok(QueryCheck::NoQueries);
+    }
+    let not_embedded = manifest.dependencies.iter().find(|(_, dependency)| {
+        dependency.protocol.is_database() && !matches!(dependency.provide, Provide::Embedded)
+            || matches!(dependency.provide, Provide::Container { .. })
+    });
+    if let Some((name, _)) = not_embedded {
+        return Ok(QueryCheck::Skipped(format!("`{name}` is not embedded")));
+    }
+    let skipped = |error: &dyn std::fmt::Display| Ok(QueryCheck::Skipped(error.to_string()));
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build();
+    let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);
+    let directory = tempfile::Builder::new().permissions(private).tempdir();
+    let (runtime, directory) = match (runtime, directory) {
+        (Ok(runtime), Ok(directory)) => (runtime, directory),
+        (Err(error), _) | (_, Err(error)) => return skipped(&error),
+    };
+    let result = runtime.block_on(async {
+        tokio::select! {
+            result = suite.check_queries(directory.path().to_owned()) => Some(result),
+            () = interrupt.raised() => None,
+        }
+    });
+    match result {
+        None => Ok(QueryCheck::Interrupted),
+        Some(Ok(())) => Ok(QueryCheck::Valid(queries.len())),
+        Some(Err(EnvironmentError::Queries(error))) => Err((*error).into()),
+        Some(Err(error)) => skipped(&error),
     }
 }

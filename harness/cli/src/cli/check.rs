@@ -5,8 +5,9 @@ use rehearsal_gherkin::report::terminal::results::plural;
 use rehearsal_gherkin::{Plan, Project as _};
 use rehearsal_run::Exit;
 
+use super::application::{QueryCheck, check_queries};
 use super::selection::{Picked, SelectionArguments, report_empty_rerun_list};
-use super::{Application, CommandError, Console, ManifestArgument, QueryCheck};
+use super::{Application, CommandError, Console, ManifestArgument};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct CheckArguments {
@@ -19,13 +20,13 @@ pub(super) struct CheckArguments {
     only_static: bool,
 }
 
-pub(super) fn check<A: Application>(
-    application: &A,
+pub(super) fn check(
+    application: &Application,
     arguments: &CheckArguments,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     let project = application
-        .load(&arguments.manifest.path())
+        .suite(&arguments.manifest.path())
         .map_err(CommandError::invalid)?;
     let library = project
         .step_library()
@@ -46,7 +47,7 @@ pub(super) fn check<A: Application>(
     let query_check = if arguments.only_static {
         QueryCheck::Skipped("`--static` was given".to_owned())
     } else {
-        let result = application.check_queries(&project, &console.interrupt);
+        let result = check_queries(&project, &console.interrupt);
         result.map_err(CommandError::invalid)?
     };
     let queries = match &query_check {

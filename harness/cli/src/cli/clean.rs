@@ -5,8 +5,8 @@ use rehearsal_run::Exit;
 
 use super::{Application, CommandError, Console};
 
-pub(super) fn clean<A: Application>(
-    application: &A,
+pub(super) fn clean(
+    application: &Application,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     let mut removed = 0_usize;

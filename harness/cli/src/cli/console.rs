@@ -1,4 +1,4 @@
-//! A command's output streams, terminal settings and signals. Tests can replace all of these.
+//! A command's output streams, terminal settings and signals.
 
 use std::env;
 use std::io::{self, IsTerminal as _, Write};
@@ -18,23 +18,23 @@ pub(super) fn columns() -> Option<usize> {
 /// The output streams and terminal settings of a command.
 pub struct Console {
     /// The stream for results.
-    pub out: Box<dyn Write + Send>,
+    pub(super) out: Box<dyn Write + Send>,
     /// The stream for errors and warnings.
-    pub err: Box<dyn Write + Send>,
+    pub(super) err: Box<dyn Write + Send>,
     /// Whether `out` is a terminal.
-    pub out_is_terminal: bool,
+    pub(super) out_is_terminal: bool,
     /// Whether to show live progress that is redrawn in place.
-    pub live: bool,
+    pub(super) live: bool,
     /// Whether `err` is a terminal.
-    pub err_is_terminal: bool,
+    pub(super) err_is_terminal: bool,
     /// Whether to use color. If `None`, color is used only on terminals.
-    pub color: Option<bool>,
+    pub(super) color: Option<bool>,
     /// The terminal width in columns.
-    pub width: Option<usize>,
+    pub(super) width: Option<usize>,
     /// A flag that is set when the user presses Ctrl-C or the process receives `SIGTERM`.
-    pub interrupt: Interrupt,
+    pub(super) interrupt: Interrupt,
     /// The detected CI system.
-    pub ci: Ci,
+    pub(super) ci: Ci,
 }
 
 impl Console {

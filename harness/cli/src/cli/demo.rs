@@ -24,8 +24,8 @@ pub(super) struct DemoArguments {
     directory: PathBuf,
 }
 
-pub(super) fn demo<A: Application>(
-    application: &A,
+pub(super) fn demo(
+    application: &Application,
     arguments: &DemoArguments,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {

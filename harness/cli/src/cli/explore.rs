@@ -63,8 +63,8 @@ pub(super) struct ExploreArguments {
     gate: AcceptArguments,
 }
 
-pub(super) fn explore<A: Application>(
-    application: &A,
+pub(super) fn explore(
+    application: &Application,
     arguments: &ExploreArguments,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {

@@ -29,8 +29,8 @@ pub(super) struct InitArguments {
     no_record: bool,
 }
 
-pub(super) fn init<A: Application>(
-    application: &A,
+pub(super) fn init(
+    application: &Application,
     arguments: &InitArguments,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {

@@ -1,7 +1,4 @@
 //! Parses the command line, runs the command and maps the result to an exit code.
-//!
-//! The commands are generic over [`Application`], so that a program with custom steps can reuse
-//! them.
 
 mod analyze;
 mod application;
@@ -41,97 +38,13 @@ use std::sync::Arc;
 use clap::{ColorChoice, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use miette::Report;
 
+pub use self::application::Application;
 pub use self::console::Console;
-pub use application::DefaultApplication;
 use rehearsal::internal::suite::Suite;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_engine::rehearsal::Environment;
-use rehearsal_gherkin::{Evidence, Project, RunEvent, RunInfo, StepError, with_shared};
-use rehearsal_manifest::Manifest;
-use rehearsal_postgres::provider::Search;
-use rehearsal_process::{RunError, RunGuard};
-use rehearsal_run::{Exit, Interrupt};
-
-/// The result of validating a manifest's SQL queries.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum QueryCheck {
-    /// The manifest has no queries.
-    NoQueries,
-    /// All queries are valid. The value is the number of queries.
-    Valid(usize),
-    /// The queries were not validated, for this reason.
-    Skipped(String),
-    /// The user pressed Ctrl-C.
-    Interrupted,
-}
-
-/// The operations that the commands need in order to load and run a project. A program with custom
-/// steps provides its own implementation.
-pub trait Application {
-    /// The system under test and its step library.
-    type Project: Project;
-
-    /// Loads and validates a manifest without starting anything.
-    ///
-    /// # Errors
-    /// Reports every problem in the manifest, with its location and a hint.
-    fn load(&self, manifest: &Path) -> Result<Self::Project, Report>;
-
-    /// Returns a placeholder project, so that `rehearse steps` works when there is no manifest.
-    ///
-    /// # Errors
-    /// If the application requires a manifest.
-    fn placeholder_project(&self) -> Result<Self::Project, Report> {
-        Err(miette::miette!("no manifest found"))
-    }
-
-    /// Loads a manifest for `explore` or `mutate` without starting anything.
-    ///
-    /// # Errors
-    /// If the manifest is invalid, or the application does not support these commands.
-    fn suite(&self, manifest: &Path) -> Result<Suite, Report> {
-        let _ = manifest;
-        Err(miette::miette!(
-            "this program does not support `explore` or `mutate`"
-        ))
-    }
-
-    /// Creates a suite from a parsed manifest, for `record`.
-    ///
-    /// # Errors
-    /// If the application does not support that command.
-    fn suite_from_manifest(&self, manifest: Manifest) -> Result<Suite, Report> {
-        let _ = manifest;
-        Err(miette::miette!("this program does not support `record`"))
-    }
-
-    /// Validates the manifest's SQL queries against a database, if one is available.
-    ///
-    /// # Errors
-    /// If a query is invalid.
-    fn check_queries(
-        &self,
-        project: &Self::Project,
-        interrupt: &Interrupt,
-    ) -> Result<QueryCheck, Report> {
-        let _ = (project, interrupt);
-        Ok(QueryCheck::NoQueries)
-    }
-
-    /// Removes the processes, containers and files that earlier runs left behind. Calls `print` for
-    /// each one.
-    ///
-    /// # Errors
-    /// If something cannot be removed.
-    fn clean(&self, print: &mut dyn FnMut(&str)) -> Result<(), StepError>;
-
-    /// Registers a run for `rehearse serve`, so that the processes that it starts can be cleaned
-    /// up. Returns the run's guard, and the locations in which to look for PostgreSQL.
-    ///
-    /// # Errors
-    /// If the run cannot be registered.
-    fn begin_serving(&self) -> Result<(RunGuard, Search), RunError>;
-}
+use rehearsal_gherkin::{Evidence, RunEvent, RunInfo, StepError, with_shared};
+use rehearsal_run::Exit;
 
 /// Crash-test queue workers: inject faults into a running system and check for lost, duplicated or
 /// stuck messages
@@ -383,11 +296,7 @@ fn with_environment<T>(
 
 /// Runs the command in `arguments` and returns the exit status. The first item of `arguments` is
 /// the program name.
-pub fn main<A: Application>(
-    application: &A,
-    arguments: impl IntoIterator<Item = OsString>,
-    console: &mut Console,
-) -> Exit {
+pub fn main(application: &Application, arguments: Vec<OsString>, console: &mut Console) -> Exit {
     let color = if console.use_color_on_err() {
         ColorChoice::Always
     } else {

@@ -235,8 +235,8 @@ impl Journal {
     }
 }
 
-pub(super) fn mutate<A: Application>(
-    application: &A,
+pub(super) fn mutate(
+    application: &Application,
     arguments: &MutateArguments,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {

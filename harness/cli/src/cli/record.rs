@@ -49,8 +49,8 @@ impl RecordArguments {
     }
 }
 
-pub(super) fn record<A: Application>(
-    application: &A,
+pub(super) fn record(
+    application: &Application,
     arguments: &RecordArguments,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
@@ -124,8 +124,8 @@ fn save(
 }
 
 /// Repeatedly runs the system and extends the manifest, until there is nothing more to add.
-pub(super) fn record_rounds<A: Application>(
-    application: &A,
+pub(super) fn record_rounds(
+    application: &Application,
     path: &Path,
     text: &str,
     info: &RunInfo,
@@ -137,9 +137,7 @@ pub(super) fn record_rounds<A: Application>(
         round += 1;
         let manifest = recording.manifest().map_err(CommandError::invalid)?;
         console.print(&format!("recording {}, round {round}\n", manifest.name));
-        let suite = application
-            .suite_from_manifest(manifest.clone())
-            .map_err(CommandError::invalid)?;
+        let suite = application.suite_from_manifest(manifest.clone());
         // Each round starts its own servers, so it needs its own run ID.
         let run = Arc::new(RunInfo {
             id: new_run_id(),

@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
+use rehearsal::internal::suite::Suite;
 use rehearsal_gherkin::report::{
     RecordedResults, ReportRequest, Reports, Rerun, RerunCommand, Terminal, TerminalOptions,
 };
 use rehearsal_gherkin::{
-    Plan, Project, RunInfo, RunOptions, Scenario, ScenarioInfo, ScenarioOutcome, rehearse,
+    Plan, Project as _, RunInfo, RunOptions, Scenario, ScenarioInfo, ScenarioOutcome, rehearse,
 };
 use rehearsal_run::Exit;
 use rehearsal_run::shards::{ShardFile, copy_files};
@@ -85,8 +86,8 @@ pub(super) struct RunArguments {
     gate: AcceptArguments,
 }
 
-pub(super) fn run<A: Application>(
-    application: &A,
+pub(super) fn run(
+    application: &Application,
     arguments: &RunArguments,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
@@ -101,7 +102,7 @@ pub(super) fn run<A: Application>(
         return list::list(&scenarios, arguments.format, console);
     }
     let project = application
-        .load(&arguments.system.manifest.path())
+        .suite(&arguments.system.manifest.path())
         .map_err(CommandError::invalid)?;
     let library = project
         .step_library()
@@ -174,8 +175,8 @@ fn reuse_results<W>(earlier: &Path, run: &RunInfo, plan: &mut Plan<W>) -> Result
 }
 
 /// Returns the scenarios that can run in this configuration, and prints the skipped ones.
-fn runnable<P: Project>(
-    project: &P,
+fn runnable(
+    project: &Suite,
     run: &RunInfo,
     scenarios: Vec<Arc<Scenario>>,
     console: &mut Console,

@@ -26,8 +26,8 @@ enum Server {
     Database(ServeDatabase),
 }
 
-pub(super) fn serve<A: Application>(
-    application: &A,
+pub(super) fn serve(
+    application: &Application,
     arguments: ServeArguments,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {

@@ -16,7 +16,7 @@ use rehearsal_core::redact::printable;
 use rehearsal_gherkin::ScenarioOutcome;
 use rehearsal_gherkin::report::RecordedResults;
 use rehearsal_gherkin::report::terminal::color::Painter;
-use rehearsal_manifest::nearest;
+use rehearsal_manifest::{Manifest, nearest};
 use rehearsal_run::Exit;
 
 use super::{CommandError, Console, ManifestArgument, VerboseArgument};

@@ -41,16 +41,16 @@ struct Entry<'a> {
     location: String,
 }
 
-pub(super) fn steps<A: Application>(
-    application: &A,
+pub(super) fn steps(
+    application: &Application,
     arguments: &StepsArguments,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     let has_no_manifest = !arguments.manifest.is_available();
     let project = if has_no_manifest {
-        application.placeholder_project()
+        application.placeholder_suite()
     } else {
-        application.load(&arguments.manifest.path())
+        application.suite(&arguments.manifest.path())
     };
     let project = project.map_err(CommandError::invalid)?;
     let library = project

@@ -18,8 +18,8 @@ use rehearsal_manifest::Manifest;
 use rehearsal_run::Exit;
 use serde_json::{Value, json};
 
-use crate::gherkin_toy::command::Sandbox;
 use crate::needs;
+use crate::sandbox::Sandbox;
 
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))

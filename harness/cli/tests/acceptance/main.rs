@@ -6,8 +6,6 @@
 
 #[path = "../it/driver_support/mod.rs"]
 mod driver_support;
-#[path = "../it/gherkin_toy/mod.rs"]
-mod gherkin_toy;
 #[path = "../it/mentions.rs"]
 mod mentions;
 #[allow(dead_code, unused_imports, reason = "shared with the fast tier")]
@@ -16,6 +14,9 @@ mod needs;
 #[allow(dead_code, unused_imports, reason = "shared with the fast tier")]
 #[path = "../it/proxy_postgres/server.rs"]
 mod postgres_server;
+#[allow(dead_code, reason = "shared with the fast tests")]
+#[path = "../it/sandbox.rs"]
+mod sandbox;
 #[path = "../it/wording.rs"]
 mod wording;
 

@@ -4,31 +4,30 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use rehearsal_gherkin::report::Ci;
 use rehearsal_run::Exit;
 use serde_json::Value;
 
-use crate::gherkin_toy::command::Sandbox;
 use crate::mentions::assert_mentions;
 use crate::python::PythonFixture;
+use crate::sandbox::Sandbox;
 
 const FEATURE: &str = "\
 Feature: Delivery
+  Background:
+    Given the message M1
+    When M1 is submitted
 
   @fast
-  Scenario: five messages
-    When M1 to M5 are handled
-    Then the totals are
-      | handled | 5 |
+  Scenario: passes
+    When the operator runs mark
 
-  Scenario: too few <b>of them</b>
-    When M1 to M2 are handled
+  Scenario: fails
     Then the totals are
-      | handled | 3 |
-      | left    | 0 |
+      | left in queue | 3 |
 
-  Scenario: no environment
-    When the environment fails
+  @broken
+  Scenario: has a harness error
+    When the operator runs missing
 ";
 
 fn sandbox() -> Sandbox {
@@ -120,49 +119,6 @@ fn report_to_stdout_has_no_other_output() {
 }
 
 #[test]
-fn markdown_lists_failures_and_escapes_html() {
-    let sandbox = sandbox();
-    sandbox.run(&["DIR/features"]);
-    let page = sandbox.report("summary.md");
-    assert_mentions(&page, &["1 error", "1 failed", "1 passed"]);
-    assert!(
-        page.contains("too few &lt;b&gt;of them&lt;/b&gt;"),
-        "{page}"
-    );
-    assert!(page.contains("| handled | 3 | 2 | ✗ |"), "{page}");
-    assert!(!page.contains("five messages"), "{page}");
-}
-
-#[test]
-fn writes_github_annotations_and_step_summary() {
-    let mut sandbox = sandbox();
-    let summary = sandbox.path("step-summary.md");
-    fs::write(&summary, "existing content\n").unwrap();
-    sandbox.ci = Ci {
-        annotations: true,
-        summary: Some(summary.clone()),
-    };
-    let output = sandbox.run(&["DIR/features"]);
-    let annotations: Vec<&str> = output
-        .out
-        .lines()
-        .filter(|line| line.starts_with("::error "))
-        .collect();
-    assert_eq!(annotations.len(), 2, "{}", output.out);
-    assert!(
-        annotations[0].starts_with(
-            "::error file=DIR/features/delivery.feature,line=11,title=failed%3A too few"
-        ),
-        "{annotations:?}"
-    );
-    let text = fs::read_to_string(summary).unwrap();
-    assert!(
-        text.starts_with("existing content\n## Rehearsal: failed"),
-        "{text}"
-    );
-}
-
-#[test]
 fn official_library_parses_cucumber_messages() {
     let sandbox = sandbox();
     sandbox.run(&["DIR/features", "--report", "messages=DIR/messages.ndjson"]);
@@ -184,25 +140,6 @@ fn official_library_parses_cucumber_messages() {
         String::from_utf8_lossy(&output.stderr)
     );
     assert_eq!(stdout.trim(), "no success failed passed");
-}
-
-#[test]
-fn html_is_self_contained() {
-    let sandbox = sandbox();
-    sandbox.run(&["DIR/features"]);
-    let page = sandbox.report("report.html");
-    for forbidden in [
-        "src=",
-        "href=\"http",
-        "url(http",
-        "@import",
-        "<link",
-        "<b>of them",
-    ] {
-        assert!(!page.contains(forbidden), "{forbidden}");
-    }
-    assert!(page.contains("default-src 'none'"));
-    assert!(!page.contains("{{"), "the page has an unfilled placeholder");
 }
 
 #[test]

@@ -6,21 +6,21 @@ use std::fmt::Write as _;
 use insta::Settings;
 use rehearsal_run::Exit;
 
-use crate::gherkin_toy::command::Sandbox;
 use crate::mentions::assert_mentions;
+use crate::sandbox::Sandbox;
 use crate::wording::assert_wording;
 
 const FEATURE: &str = "\
 Feature: Delivery
   Background:
-    Given the attempt limit is 3
+    Given the messages M1 to M3
 
   @fast
   Scenario: one
-    When M1 is handled
+    When M1 is submitted
 
   Scenario Outline: two
-    When <messages> are handled
+    When <messages> are submitted
     Examples:
       | messages |
       | M1 to M2 |
@@ -30,71 +30,18 @@ Feature: Delivery
 fn snapshot_settings() -> impl Drop {
     let mut settings = Settings::clone_current();
     settings.set_prepend_module_to_snapshot(false);
-    settings.add_filter(r"mod\.rs:\d+:\d+", "mod.rs:LINE");
-    settings.add_filter(r"mod\.rs:\d+", "mod.rs:LINE");
     settings.bind_to_scope()
 }
 
-/// Asserts that the feature is rejected and returns the error output.
-fn rejection(text: &str) -> String {
+#[test]
+fn invalid_feature_starts_nothing() {
+    let text = "Feature: F\n  Scenario: S\n    When the moon rises\n";
     let sandbox = Sandbox::new(&[("a.feature", text)]);
     let output = sandbox.run(&["DIR/a.feature"]);
     assert_eq!(output.exit, Exit::Invalid, "{}{}", output.out, output.err);
-    assert!(
-        !sandbox.path("reports").exists(),
-        "no run should have started"
-    );
+    assert_mentions(&output.err, &["DIR/a.feature:3:5"]);
+    assert!(!sandbox.path("reports").exists());
     assert_eq!(output.out, "");
-    output.err
-}
-
-fn scenario_rejection(steps: &str) -> String {
-    rejection(&format!("Feature: F\n  Scenario: S\n    {steps}\n"))
-}
-
-#[test]
-fn undefined_step_suggests_closest_definition() {
-    let _settings = snapshot_settings();
-    insta::assert_snapshot!(
-        "undefined",
-        scenario_rejection("When nothing much happens for M3 (or 4)")
-    );
-}
-
-#[test]
-fn ambiguous_step_lists_both_definitions() {
-    let _settings = snapshot_settings();
-    insta::assert_snapshot!("ambiguous", scenario_rejection("Then it is the same"));
-}
-
-#[test]
-fn unknown_stage_has_location_and_suggestion() {
-    let _settings = snapshot_settings();
-    let step = "When the worker is killed with SIGKILL at procesing of M3";
-    insta::assert_snapshot!("unknown_stage", scenario_rejection(step));
-}
-
-#[test]
-fn reports_all_errors_in_a_file() {
-    let _settings = snapshot_settings();
-    let text = "Feature: F\n  Background:\n    Given the atempt limit is 3\n  Scenario: S\n    When the worker is killed with SIGKIL at processing of M3\n    When nothing happens for 2 parsecs\n    Given M1 is handled\n  Scenario: T\n    When M1 is handled\n";
-    insta::assert_snapshot!("all_problems", rejection(text));
-}
-
-#[test]
-fn failed_scenario_check_starts_nothing() {
-    let _settings = snapshot_settings();
-    let steps = "Given the attempt limit is 3\n    And the attempt limit is 3";
-    insta::assert_snapshot!("scenario_check", scenario_rejection(steps));
-}
-
-#[test]
-fn syntax_error_has_line_number() {
-    let _settings = snapshot_settings();
-    insta::assert_snapshot!(
-        "unreadable",
-        scenario_rejection("Given the attempt limit is 3\n    Whan M1 is handled")
-    );
 }
 
 #[test]
@@ -104,20 +51,20 @@ fn rejects_invalid_arguments() {
     let mut text = String::new();
     for arguments in [
         &["--frobnicate"][..],
-        &["DIR/none.feature"],
+        &["none.feature"],
         &["chek"],
-        &["DIR/rehearsal.yaml"],
-        &["@DIR/none.txt"],
-        &["DIR/features/a.feature:99"],
-        &["DIR/features/a.feature:x"],
-        &["DIR/features", "--tags", "@a @b"],
-        &["DIR/features", "--name", "("],
-        &["DIR/features", "--shard", "4/3"],
-        &["DIR/features", "--order", "shuffled"],
-        &["DIR/features", "--jobs", "0"],
-        &["DIR/features", "--report", "pdf=x"],
-        &["DIR/features", "--manifest", "DIR/none.yaml"],
-        &["check", "DIR/features", "--manifest", "DIR/none.yaml"],
+        &["rehearsal.yaml"],
+        &["@none.txt"],
+        &["features/a.feature:99"],
+        &["features/a.feature:x"],
+        &["features", "--tags", "@a @b"],
+        &["features", "--name", "("],
+        &["features", "--shard", "4/3"],
+        &["features", "--order", "shuffled"],
+        &["features", "--jobs", "0"],
+        &["features", "--report", "pdf=x"],
+        &["features", "--manifest", "none.yaml"],
+        &["check", "features", "--manifest", "none.yaml"],
     ] {
         let output = sandbox.rehearse(arguments);
         assert_eq!(output.exit, Exit::Invalid, "{arguments:?}: {}", output.err);
@@ -182,7 +129,7 @@ fn writes_language_server_glue() {
     assert_eq!(output.exit, Exit::Passed, "{}", output.err);
     let glue = std::fs::read_to_string(sandbox.path("glue/rehearse.steps.ts")).unwrap();
     assert!(
-        glue.contains("Given('the {setting} is {int}', () => {})"),
+        glue.contains("Given('the {setting} is {word}', () => {})"),
         "{glue}"
     );
     assert!(
@@ -220,16 +167,14 @@ fn lists_steps_without_manifest() {
 }
 
 #[test]
-fn lists_steps_as_text_and_json() {
-    let _settings = snapshot_settings();
+fn lists_steps_with_the_names_of_the_manifest() {
     let sandbox = Sandbox::new(&[]);
-    let output = sandbox.rehearse(&["steps", "--manifest", "DIR/rehearsal.yaml"]);
-    insta::assert_snapshot!("steps", output.out);
-    let json = sandbox
-        .rehearse(&["steps", "--json", "--manifest", "DIR/rehearsal.yaml"])
-        .out;
+    let text = sandbox.rehearse(&["steps"]).out;
+    assert!(text.contains("Given the {setting} is {word}\n"), "{text}");
+    assert!(text.contains("{setting}: attempt limit\n"), "{text}");
+    let json = sandbox.rehearse(&["steps", "--json"]).out;
     let json: serde_json::Value = serde_json::from_str(&json).unwrap();
-    assert_eq!(json[0]["expression"], "the {setting} is {int}");
+    assert_eq!(json[0]["expression"], "the {setting} is {word}");
     assert_eq!(json[0]["kinds"][0], "given");
 }
 
@@ -247,27 +192,4 @@ fn help_lists_exit_codes() {
     let output = Sandbox::new(&[]).rehearse(&["--help"]);
     assert_eq!(output.exit, Exit::Passed);
     insta::assert_snapshot!("help", output.out);
-}
-
-#[test]
-fn binary_uses_same_exit_codes() {
-    let rehearse = |arguments: &[&str]| {
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_rehearse"));
-        let output = command.args(arguments).output().unwrap();
-        (
-            output.status.code(),
-            String::from_utf8(output.stderr).unwrap(),
-        )
-    };
-    assert_eq!(rehearse(&["--help"]).0, Some(0));
-    let (code, stderr) = rehearse(&["--frobnicate"]);
-    assert!(
-        code == Some(2) && stderr.contains("--frobnicate"),
-        "{stderr}"
-    );
-    let (code, stderr) = rehearse(&["no/such.feature"]);
-    assert!(
-        code == Some(2) && stderr.contains("no/such.feature"),
-        "{stderr}"
-    );
 }

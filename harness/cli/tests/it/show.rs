@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use rehearsal_run::Exit;
 
-use crate::gherkin_toy::command::{CommandOutput, Sandbox};
 use crate::mentions::assert_mentions;
+use crate::sandbox::{CommandOutput, Sandbox};
 use crate::wording::assert_wording;
 
 fn fixture(name: &str) -> PathBuf {

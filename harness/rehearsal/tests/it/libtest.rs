@@ -6,7 +6,7 @@ use insta::Settings;
 use rehearsal::test_target::{Target, run};
 use rehearsal_run::{Exit, Interrupt};
 
-use crate::gherkin_toy::ToyProject;
+use crate::toy::ToyProject;
 
 const FEATURE: &str = "\
 Feature: Delivery

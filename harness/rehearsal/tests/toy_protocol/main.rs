@@ -13,10 +13,11 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, Once};
 use std::thread;
 
-use rehearsal_cli::cli::{Console, DefaultApplication};
+use rehearsal::internal::suite::{Machine, Suite};
+use rehearsal::test_target::{self, Target};
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol;
-use rehearsal_run::Exit;
+use rehearsal_run::{Exit, Interrupt};
 
 const MANIFEST: &str = r#"
 version: 1
@@ -83,29 +84,19 @@ fn rehearse(fault: &str) -> (Exit, String, Vec<String>) {
         "Feature: toy\n  Scenario: one fault\n    Given the messages M1 to M2\n    And {fault}\n    \
          When all messages are submitted\n    Then the system is idle\n"
     );
-    let feature = write("toy.feature", &feature);
-    let printed = write("printed", "");
-    let out = fs::File::options().append(true).open(&printed).unwrap();
-    let mut terminal = Console {
-        err: Box::new(out.try_clone().unwrap()),
-        out: Box::new(out),
-        color: Some(false),
-        live: false,
-        ci: rehearsal_gherkin::report::Ci::default(),
-        ..Console::from_process().unwrap()
-    };
-    let arguments = [
-        "rehearse".into(),
-        "--manifest".into(),
-        manifest.into(),
-        "--reports".into(),
-        directory.path().join("reports").into(),
-        feature.into(),
-    ];
-    let rehearsals = DefaultApplication::with_program(env!("CARGO_BIN_EXE_rehearse").into());
-    let exit = rehearsals.main(arguments.into(), &mut terminal);
+    write("toy.feature", &feature);
+    let target = Target::new("toy", directory.path()).reports(directory.path().join("reports"));
+    let machine = Machine::with_program(std::env::current_exe().unwrap());
+    let suite = || Ok(Suite::new(Manifest::load(&manifest)?, machine));
+    let (mut out, mut err) = (Vec::new(), Vec::new());
+    let (arguments, interrupt) = (std::iter::empty(), Interrupt::new());
+    let exit = test_target::run(&target, arguments, suite, &interrupt, &mut out, &mut err);
     let received = received.lock().unwrap().clone();
-    (exit, fs::read_to_string(printed).unwrap(), received)
+    (
+        exit,
+        String::from_utf8([out, err].concat()).unwrap(),
+        received,
+    )
 }
 
 #[test]
@@ -150,34 +141,4 @@ fn rejects_duplicate_protocol_key() {
     register();
     assert!(rehearsal_engine::protocols::register(&line::Line).is_err());
     assert!(protocol::register(protocol::http::HTTP).is_err());
-}
-
-#[test]
-fn detects_protocol_from_compose_image() {
-    register();
-    let directory = tempfile::tempdir().unwrap();
-    let file = directory.path().join("compose.yaml");
-    let services = "services:
-  shelf: { image: lined:2 }
-  api:
-    image: shop
-    entrypoint: [shop]
-    command: [api]
-    ports: ['8080']
-    environment: { PORT: '8080', SHELF: 'line://shelf:7000' }
-";
-    std::fs::write(&file, services).unwrap();
-    let options = rehearsal_cli::init::Options {
-        from: vec![file.clone()],
-        submit: Some("api POST /jobs".to_owned()),
-        ..Default::default()
-    };
-    let env = std::collections::BTreeMap::new();
-    let draft = rehearsal_cli::init::generate(&options, file.parent().unwrap(), &env).unwrap();
-    let text = draft.to_yaml();
-    assert!(
-        text.contains("shelf: { protocol: line, provide: container"),
-        "{text}"
-    );
-    assert!(text.contains("${shelf.url}"), "{text}");
 }

@@ -28,10 +28,6 @@ impl Protocol for Line {
         "line"
     }
 
-    fn images(&self) -> &'static [&'static str] {
-        &["lined"]
-    }
-
     fn terms(&self) -> ProtocolTerms {
         ProtocolTerms {
             title: "Line",

@@ -12,10 +12,10 @@ use rehearsal_gherkin::{
 };
 use rehearsal_run::{Exit, Interrupt};
 
-use crate::gherkin_toy::ToyProject;
-use crate::wording::assert_wording;
+use crate::sandbox::snapshot_settings;
+use crate::toy::{Toy, ToyProject};
 
-fn plan(project: &ToyProject, feature: &str) -> Plan<crate::gherkin_toy::Toy> {
+fn plan(project: &ToyProject, feature: &str) -> Plan<Toy> {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("toy.feature");
     std::fs::write(&file, feature).unwrap();
@@ -109,7 +109,7 @@ fn step_panic_is_harness_error() {
     assert_eq!(result.exit, Exit::HarnessError);
     let message = message(&result);
     assert!(
-        message.contains("a bug in a step (harness/cli/tests/it/gherkin_toy/mod.rs:"),
+        message.contains("a bug in a step (harness/gherkin/tests/it/toy.rs:"),
         "{message}"
     );
     assert_eq!(log[2], "close S error");
@@ -128,7 +128,8 @@ fn task_panic_is_reported() {
 fn step_timeout_closes_world() {
     let (result, log) = run("When nothing happens for 1 hour\n");
     assert_eq!(result.exit, Exit::HarnessError);
-    assert_wording("step_timeout", &message(&result));
+    let _settings = snapshot_settings();
+    insta::assert_snapshot!("step_timeout", message(&result));
     assert_eq!(log[2], "close S error");
 }
 
@@ -138,7 +139,8 @@ fn blocked_thread_does_not_stop_other_scenarios() {
     let feature = "Feature: F\n  Scenario: blocked\n    When the thread is blocked for 1 hour\n  Scenario: other\n    When M1 is handled\n";
     let result = run_with(&project, feature, &Interrupt::new(), &mut |_: &RunEvent| {});
     assert_eq!(result.exit, Exit::HarnessError);
-    assert_wording("blocked_thread", &message(&result));
+    let _settings = snapshot_settings();
+    insta::assert_snapshot!("blocked_thread", message(&result));
     assert_eq!(result.scenarios[1].1.verdict, Exit::Passed);
     assert_eq!(project.log.read().last().unwrap(), "finish");
 }

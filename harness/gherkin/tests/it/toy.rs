@@ -2,15 +2,9 @@
 #![allow(
     dead_code,
     unreachable_pub,
-    clippy::unwrap_used,
-    reason = "shared by several test targets, each of which uses only part of it"
+    reason = "the tests of `rehearsal` use only part of this module"
 )]
 
-pub mod command;
-
-use std::fs::OpenOptions;
-use std::io::Write as _;
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -22,24 +16,14 @@ use rehearsal_gherkin::{
 };
 use rehearsal_run::{Exit, Interrupt};
 
-/// A log of events such as opening and closing a scenario. All scenarios in a run share one log. If
-/// `file` is set, each line is also appended to that file.
+/// A log of events such as opening and closing a scenario. All scenarios in a run share one log.
 #[derive(Default)]
 pub struct EventLog {
     pub lines: Mutex<Vec<String>>,
-    pub file: Option<PathBuf>,
 }
 
 impl EventLog {
     pub fn write(&self, line: String) {
-        if let Some(file) = &self.file {
-            let mut file = OpenOptions::new()
-                .create(true)
-                .append(true)
-                .open(file)
-                .unwrap();
-            writeln!(file, "{line}").unwrap();
-        }
         self.lines.lock().unwrap().push(line);
     }
 
