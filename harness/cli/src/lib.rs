@@ -1,7 +1,6 @@
-//! Implements the `rehearse` command, including argument parsing and the `explore`, `mutate`,
+//! Implements the `rehearse` command, including argument parsing and the `explore`,
 //! `record` and `init` subcommands.
 
 pub mod cli;
 pub mod init;
-pub mod mutate;
 pub mod record;

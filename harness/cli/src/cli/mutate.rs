@@ -1,6 +1,5 @@
 //! `rehearse mutate`: measures how many deliberate bugs the scenarios catch.
 
-use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -14,17 +13,16 @@ use rehearsal_gherkin::report::update_latest;
 use rehearsal_gherkin::{
     PathFilter, Plan, Project as _, RunInfo, RunOptions, Scenario, Selection, SelectionError,
 };
+use rehearsal_mutate::{
+    AcceptedMutants, Coverage, Journal, MutantKind, MutateError, Progress, Request, Results,
+    Summary, mutate as run,
+};
 use rehearsal_run::accepted::FileError;
 use rehearsal_run::shards::{Command, ShardFile, Shards};
 use rehearsal_run::{Exit, Shard};
 
-use super::options::{
-    AcceptArguments, AcceptedFiles, SystemArguments,
-    report_regressions,
-};
+use super::options::{AcceptArguments, AcceptedFiles, SystemArguments, report_regressions};
 use super::{Application, CommandError, Console, FEATURES};
-use crate::mutate::gate::{self, AcceptedMutants};
-use crate::mutate::{MutantKind, MutateError, Progress, Request, Results, Summary, mutate as run};
 
 /// The values of `--only`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -108,15 +106,6 @@ impl MutateArguments {
     }
 }
 
-/// Describes which mutants a run was meant to test. This distinguishes a removed mutant from one
-/// that was just not selected.
-struct Coverage {
-    /// The kinds for which the run tested every mutant.
-    complete_kinds: Vec<MutantKind>,
-    /// The selected kinds and all their mutants, tested or not. `None` if the full list is unknown.
-    generated: Option<(Vec<MutantKind>, BTreeSet<String>)>,
-}
-
 /// Loads the results that `--accept` will update. They are empty if the file does not exist yet.
 fn load_output(files: &AcceptedFiles<MutantKind>) -> Result<AcceptedMutants, CommandError> {
     match &files.output {
@@ -129,27 +118,16 @@ fn load_output(files: &AcceptedFiles<MutantKind>) -> Result<AcceptedMutants, Com
 fn apply_gate(
     files: &AcceptedFiles<MutantKind>,
     results: &Results,
-    Coverage {
-        complete_kinds,
-        generated,
-    }: &Coverage,
+    coverage: &Coverage,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
-    let found = gate::to_accepted(results);
     let exit = match &files.accepted {
-        Some(accepted) => {
-            let regressions = accepted.regressions(&found, |_, kind| complete_kinds.contains(kind));
-            report_regressions(&regressions, console)
-        }
+        Some(accepted) => report_regressions(&coverage.regressions(accepted, results), console),
         None => Summary { results }.exit(),
     };
     if let Some(file) = &files.output {
         let mut list = load_output(files)?;
-        gate::update(&mut list, found, complete_kinds);
-        if let Some((kinds, names)) = generated {
-            list.results
-                .retain(|name, entry| !kinds.contains(&entry.kind) || names.contains(name));
-        }
+        coverage.accept(&mut list, results);
         list.write(file).map_err(CommandError::harness_error)?;
         console.print(&format!("wrote accepted results to {}\n", file.display()));
     }
@@ -160,7 +138,12 @@ fn apply_gate(
 fn report(results: &Results, run: &Path, console: &mut Console) -> Result<(), CommandError> {
     let file = results.save(run).map_err(CommandError::harness_error)?;
     let summary = Summary { results };
-    let mut text = format!("\n{}{}{}", summary.gaps(), summary.slow(), summary.skipped());
+    let mut text = format!(
+        "\n{}{}{}",
+        summary.gaps(),
+        summary.slow(),
+        summary.skipped()
+    );
     text += &summary.table();
     text += &summary.score();
     let _ = writeln!(text, "results: {}", file.display());
@@ -175,64 +158,34 @@ fn parse_idle_timeout(text: &str) -> Result<Duration, String> {
     parsed.ok_or_else(|| "expected a positive duration with a unit, such as `15s`".to_owned())
 }
 
-/// Saves the progress of a run, so that it can be resumed or merged if it is killed.
-struct Journal {
-    directory: PathBuf,
-    shard: ShardFile,
-    /// The scenarios and name filters, on which all shards must agree.
-    selection: Vec<String>,
-    results: Results,
+/// Creates the run's directory with the results that `--resume` provides.
+fn start_journal(
+    arguments: &MutateArguments,
+    info: &RunInfo,
+    scenarios: &[Arc<Scenario>],
+) -> Result<Journal, CommandError> {
+    let system = &arguments.system;
+    let earlier = arguments
+        .resume
+        .as_ref()
+        .map(|run| system.run_directory(run));
+    let mut shard = ShardFile::new(Command::Mutate, &info.system, arguments.shard)
+        .with_sources(&system.manifest.path());
+    if let Some(earlier) = &earlier {
+        shard = shard.resuming(earlier).map_err(CommandError::invalid)?;
+    }
+    let mut journal = Journal::new(info, shard, scenarios, &arguments.mutant);
+    if let Some(earlier) = &earlier {
+        journal.resume(earlier).map_err(CommandError::invalid)?;
+    }
+    journal.start().map_err(CommandError::harness_error)?;
+    mark_latest(&system.reports(), info.id.as_str())?;
+    Ok(journal)
 }
 
-impl Journal {
-    /// Creates the run's directory with the results that `--resume` provides.
-    fn start(
-        arguments: &MutateArguments,
-        info: &RunInfo,
-        scenarios: &[Arc<Scenario>],
-    ) -> Result<Self, CommandError> {
-        let mut shard = ShardFile::new(Command::Mutate, &info.system, arguments.shard)
-            .with_sources(&arguments.system.manifest.path());
-        let mut selection: Vec<String> = scenarios.iter().map(|it| it.fingerprint()).collect();
-        selection.extend(arguments.mutant.iter().cloned());
-        let mut results = Results::default();
-        if let Some(earlier) = &arguments.resume {
-            let earlier = arguments.system.run_directory(earlier);
-            shard = shard.resuming(&earlier).map_err(CommandError::invalid)?;
-            results = Results::read(&earlier).map_err(CommandError::invalid)?;
-            results.retain_reusable(&selection);
-        }
-        results.system.clone_from(&info.system);
-        let (directory, reports) = (info.directory.clone(), arguments.system.reports());
-        let written = results.save(&directory).and_then(|_| {
-            shard.write(&directory)?;
-            update_latest(&reports, info.id.as_str())
-                .map_err(|error| FileError::new("write to", &reports, error))
-        });
-        written.map_err(CommandError::harness_error)?;
-        Ok(Self {
-            directory,
-            shard,
-            selection,
-            results,
-        })
-    }
-
-    fn record(&mut self, progress: &Progress<'_>) -> Result<(), FileError> {
-        match progress {
-            Progress::Planned(keys) => {
-                let work = self.selection.iter().chain(*keys).cloned();
-                self.shard.clone().with_work(work).write(&self.directory)
-            }
-            Progress::Settled(result) => {
-                let mutants = &mut self.results.mutants;
-                mutants.retain(|mutant| mutant.key() != result.key());
-                mutants.push((*result).clone());
-                self.results.save(&self.directory).map(drop)
-            }
-            _ => Ok(()),
-        }
-    }
+fn mark_latest(reports: &Path, run: &str) -> Result<(), CommandError> {
+    update_latest(reports, run)
+        .map_err(|error| CommandError::harness_error(FileError::new("write to", reports, error)))
 }
 
 pub(super) fn mutate(
@@ -259,8 +212,8 @@ pub(super) fn mutate(
         library.map_err(|errors| CommandError::harness_error(miette::miette!("{errors}")))?;
     Plan::new(&scenarios, &library, info.seed).map_err(CommandError::invalid)?;
     let mut request = build_request(arguments);
-    let mut journal = Journal::start(arguments, &info, &scenarios)?;
-    request.done.clone_from(&journal.results.mutants);
+    let mut journal = start_journal(arguments, &info, &scenarios)?;
+    request.done = journal.done().to_vec();
     console.print(&format!(
         "mutation testing {}: {}, {} in parallel, seed {}\n",
         suite.manifest().name,
@@ -284,29 +237,13 @@ pub(super) fn mutate(
         &mut on_progress,
     );
     let mutation_run = mutation_run.map_err(|error| to_command_error(&error))?;
-    let results = Results {
-        system: suite.manifest().name.clone(),
-        baseline: mutation_run.baseline,
-        mutants: mutation_run.results,
-        not_applicable: mutation_run.not_applicable,
-        duration: mutation_run.duration,
-        incomplete: Vec::new(),
-    };
+    let results = mutation_run.results;
     report(&results, &info.directory, console)?;
     if mutation_run.interrupted {
         return Ok(Exit::Interrupted);
     }
     ShardFile::finish(&info.directory).map_err(CommandError::harness_error)?;
-    let is_full_suite = arguments.is_full_suite();
-    let is_partial = arguments.shard.is_some() || !arguments.mutant.is_empty();
-    let coverage = Coverage {
-        complete_kinds: if is_full_suite && !is_partial {
-            request.kinds.clone()
-        } else {
-            Vec::new()
-        },
-        generated: is_full_suite.then_some((request.kinds, mutation_run.all_keys)),
-    };
+    let coverage = Coverage::of_run(request, mutation_run.all_keys, arguments.is_full_suite());
     apply_gate(&files, &results, &coverage, console)
 }
 
@@ -330,22 +267,8 @@ pub(super) fn merge(
     let files = gate.open(&system.manifest)?;
     let (reports, id) = (system.reports(), rehearsal_gherkin::new_run_id());
     report(&results, &reports.join(id.as_str()), console)?;
-    update_latest(&reports, id.as_str()).map_err(|error| {
-        CommandError::harness_error(FileError::new("write to", &reports, error))
-    })?;
-    let is_complete = results.incomplete.is_empty();
-    let has_results = |kind: &MutantKind| results.mutants.iter().any(|one| one.kind == *kind);
-    let complete_kinds = MutantKind::ALL.into_iter().filter(has_results);
-    let complete_kinds = complete_kinds.filter(|_| is_complete).collect();
-    apply_gate(
-&files,
-        &results,
-        &Coverage {
-            complete_kinds,
-            generated: None,
-        },
-        console,
-    )
+    mark_latest(&reports, id.as_str())?;
+    apply_gate(&files, &results, &Coverage::of_shards(&results), console)
 }
 
 fn selection(arguments: &MutateArguments) -> Result<Selection, CommandError> {

@@ -286,7 +286,7 @@ fn json_page_describes_every_field() {
     const SUMMARY: &str = "gherkin/src/report/summary.rs";
     const OUTCOME: &str = "gherkin/src/runner/outcome.rs";
     const SCENARIO: &str = "gherkin/src/runner/world.rs";
-    const MUTANTS: &str = "cli/src/mutate/results.rs";
+    const MUTANTS: &str = "mutate/src/results.rs";
     let page = handwritten("json.md");
     let rename = Regex::new(r#"rename = "(\w+)""#).unwrap();
     for (heading, prefix, file, name) in [

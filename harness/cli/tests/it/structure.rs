@@ -218,6 +218,17 @@ fn checker_and_protocols_depend_only_on_lower_layers() {
 }
 
 #[test]
+fn mutate_reaches_the_engine_only_through_scenarios() {
+    let manifest = include_str!("../../../mutate/Cargo.toml");
+    for forbidden in ["rehearsal-engine", "rehearsal-proxy", "clap"] {
+        assert!(
+            !manifest.contains(forbidden),
+            "`mutate` depends on `{forbidden}`"
+        );
+    }
+}
+
+#[test]
 fn architecture_page_names_existing_files() {
     let page = include_str!("../../../../docs/architecture.md");
     let harness = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");

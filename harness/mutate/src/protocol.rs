@@ -17,10 +17,10 @@ use rehearsal_gherkin::{FeatureText, Scenario, StepText, read};
 use rehearsal_manifest::protocol::ProtocolMutation;
 use rehearsal_manifest::{Manifest, OPERATOR};
 
-use super::mutant::{Mutant, MutantKind};
+use crate::mutant::{Mutant, MutantKind};
 
 /// The Gherkin source of the discovery scenario.
-pub(super) const DISCOVERY_FEATURE: &str = "\
+pub(crate) const DISCOVERY_FEATURE: &str = "\
 Feature: Protocol mutants
 
   Scenario: Messages are processed without faults
@@ -30,7 +30,7 @@ Feature: Protocol mutants
 ";
 
 /// Returns the scenario in [`DISCOVERY_FEATURE`].
-pub(super) fn discovery_scenario() -> Arc<Scenario> {
+pub(crate) fn discovery_scenario() -> Arc<Scenario> {
     let feature = read(&FeatureText::new("protocol.feature", DISCOVERY_FEATURE));
     let scenario = feature.ok().and_then(|it| it.scenarios.into_iter().next());
     scenario.expect("the built-in feature has a scenario")
@@ -102,7 +102,7 @@ struct CallSite {
 /// Returns one mutant for each combination of call site and mutation. The caller must append the
 /// discovery scenario to `scenarios`, because the mutants expect to find it at index
 /// `scenarios.len()`.
-pub(super) fn protocol_mutants(
+pub(crate) fn protocol_mutants(
     manifest: &Manifest,
     entries: &[Entry],
     scenarios: &[Arc<Scenario>],
@@ -205,7 +205,7 @@ fn mutations(
 
 /// Returns whether each fault in a run took effect. Each protocol mutant is implemented as a fault.
 /// These faults come first, followed by the scenario's own faults.
-pub(super) fn confirmed_faults(history: Option<&Path>) -> Vec<bool> {
+pub(crate) fn confirmed_faults(history: Option<&Path>) -> Vec<bool> {
     let entries = history.and_then(entries).unwrap_or_default();
     let events = || entries.iter().map(|entry| &entry.event);
     let armed = events().filter_map(|event| match event {
@@ -217,7 +217,7 @@ pub(super) fn confirmed_faults(history: Option<&Path>) -> Vec<bool> {
     armed.map(is_confirmed).collect()
 }
 
-pub(super) fn entries(history: &Path) -> Option<Vec<Entry>> {
+pub(crate) fn entries(history: &Path) -> Option<Vec<Entry>> {
     rehearsal_checker::history::read(history).ok()
 }
 

@@ -8,9 +8,9 @@ use rehearsal_run::accepted::{FileError, read_json, replace_json};
 use rehearsal_run::shards::ShardFile;
 use serde::{Deserialize, Serialize};
 
-use super::detection::Detection;
-use super::mutant::{Mark, Mutant, MutantKind};
-use super::protocol;
+use crate::detection::Detection;
+use crate::mutant::{Mark, Mutant, MutantKind};
+use crate::protocol;
 
 const FILE: &str = "mutants.json";
 /// A mutant is not tested any further after it has caused this many timeouts. Without this limit, a
@@ -96,7 +96,7 @@ impl Results {
 
     /// Keeps the results that a resumed run can reuse. `scenarios` has the digests of the current
     /// scenarios.
-    pub fn retain_reusable(&mut self, scenarios: &[String]) {
+    pub(crate) fn retain_reusable(&mut self, scenarios: &[String]) {
         let discovery = protocol::discovery_scenario().fingerprint();
         let is_current =
             |run: &MutantRun| run.fingerprint == discovery || scenarios.contains(&run.fingerprint);
@@ -127,7 +127,7 @@ impl Results {
 }
 
 impl MutantResult {
-    pub(super) fn new(mutant: &Mutant) -> Self {
+    pub(crate) fn new(mutant: &Mutant) -> Self {
         Self {
             kind: mutant.kind,
             name: mutant.name.clone(),
@@ -139,7 +139,7 @@ impl MutantResult {
     }
 
     /// Returns whether the mutant needs no more runs.
-    pub(super) fn is_settled(&self) -> bool {
+    pub(crate) fn is_settled(&self) -> bool {
         let is_timeout = |one: &MutantRun| one.mark == Mark::TimedOut;
         self.kind.is_control() && !self.runs.is_empty()
             || self.untested_reason.is_some()
@@ -147,12 +147,12 @@ impl MutantResult {
             || self.runs.iter().filter(|one| is_timeout(one)).count() >= MAX_TIMEOUTS
     }
 
-    pub(super) fn mark_untested(&mut self, reason: &str) {
+    pub(crate) fn mark_untested(&mut self, reason: &str) {
         self.untested_reason = Some(reason.to_owned());
     }
 
     /// Sets the overall result to the best result among all runs.
-    pub(super) fn conclude(&mut self) {
+    pub(crate) fn conclude(&mut self) {
         let marks = self.runs.iter().map(|one| one.mark);
         self.mark = marks.min().unwrap_or(Mark::Untested);
         if self.mark == Mark::Untested && self.untested_reason.is_none() {
@@ -202,14 +202,14 @@ mod seconds {
 
     use serde::{Deserialize as _, Deserializer, Serializer};
 
-    pub(super) fn serialize<S: Serializer>(
+    pub(crate) fn serialize<S: Serializer>(
         duration: &Duration,
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
         serializer.serialize_f64((duration.as_secs_f64() * 1e3).round() / 1e3)
     }
 
-    pub(super) fn deserialize<'d, D: Deserializer<'d>>(
+    pub(crate) fn deserialize<'d, D: Deserializer<'d>>(
         deserializer: D,
     ) -> Result<Duration, D::Error> {
         let seconds = f64::deserialize(deserializer)?;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use regex::Regex;
 use rehearsal_gherkin::Scenario;
 
-use super::control::feature_stem;
+use crate::control::feature_stem;
 
 /// Returns the indexes of the scenarios that match `selector`. The selector is a file
 /// (`features/a.feature`), a line in a file (`features/a.feature:12`), or a file stem and a pattern
 /// (`a: PATTERN`). The pattern is a regular expression that is matched against the scenario's name.
-pub(super) fn matching_scenarios(selector: &str, scenarios: &[Arc<Scenario>]) -> Vec<usize> {
+pub(crate) fn matching_scenarios(selector: &str, scenarios: &[Arc<Scenario>]) -> Vec<usize> {
     let is_match = |scenario: &Scenario| {
         if let Some((feature, name)) = selector.split_once(": ") {
             let name_matches = || match Regex::new(name) {

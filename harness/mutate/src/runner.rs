@@ -19,34 +19,35 @@ use rehearsal_gherkin::{
 use rehearsal_manifest::{Command, Manifest, Template};
 use rehearsal_run::{Exit, Interrupt};
 
-use super::driver::{MutateError, Progress};
-use super::mutant::{BuildChange, Mutant};
-use super::protocol;
+use crate::error::MutateError;
+use crate::mutant::{BuildChange, Mutant};
+use crate::progress::Progress;
+use crate::protocol;
 
 /// A callback that is called whenever a scenario finishes.
-pub(super) type OnFinished<'e> =
+pub(crate) type OnFinished<'e> =
     dyn FnMut(&mut dyn FnMut(Progress<'_>), usize, &ScenarioOutcome) + 'e;
 
 /// The state shared by all runs.
-pub(super) struct Runner<'a> {
-    pub(super) suite: &'a Suite,
-    pub(super) library: CompiledLibrary<ScenarioWorld>,
-    pub(super) scenarios: Vec<Arc<Scenario>>,
-    pub(super) info: &'a RunInfo,
-    pub(super) jobs: NonZeroUsize,
-    pub(super) idle_timeout: Duration,
-    pub(super) interrupt: &'a Interrupt,
-    pub(super) on_progress: &'a mut (dyn FnMut(Progress<'_>) + 'a),
-    pub(super) runs: usize,
+pub(crate) struct Runner<'a> {
+    pub(crate) suite: &'a Suite,
+    pub(crate) library: CompiledLibrary<ScenarioWorld>,
+    pub(crate) scenarios: Vec<Arc<Scenario>>,
+    pub(crate) info: &'a RunInfo,
+    pub(crate) jobs: NonZeroUsize,
+    pub(crate) idle_timeout: Duration,
+    pub(crate) interrupt: &'a Interrupt,
+    pub(crate) on_progress: &'a mut (dyn FnMut(Progress<'_>) + 'a),
+    pub(crate) runs: usize,
     /// How long each scenario took without mutations, keyed by the scenario's index. The value is
     /// `None` if the scenario did not pass.
-    pub(super) baseline: BTreeMap<usize, Option<Duration>>,
+    pub(crate) baseline: BTreeMap<usize, Option<Duration>>,
 }
 
 impl Runner<'_> {
     /// Runs a scenario without faults, and derives the protocol mutants from the calls that the
     /// system makes. Also returns that scenario, which the caller must append to `self.scenarios`.
-    pub(super) fn protocol_mutants(&mut self) -> Result<(Arc<Scenario>, Vec<Mutant>), MutateError> {
+    pub(crate) fn protocol_mutants(&mut self) -> Result<(Arc<Scenario>, Vec<Mutant>), MutateError> {
         let directory = self.info.directory.join("protocol");
         let to_error = |error: std::io::Error| MutateError::Harness {
             reason: format!("cannot write {}: {error}", directory.display()),
@@ -75,7 +76,7 @@ impl Runner<'_> {
 
     /// Returns the scenarios in `wanted` that pass without mutations, fastest first. Results are
     /// cached, so each scenario runs only once.
-    pub(super) fn passing(&mut self, wanted: &BTreeSet<usize>) -> Result<Vec<usize>, MutateError> {
+    pub(crate) fn passing(&mut self, wanted: &BTreeSet<usize>) -> Result<Vec<usize>, MutateError> {
         let unknown = wanted.iter().filter(|it| !self.baseline.contains_key(it));
         let unknown: Vec<usize> = unknown.copied().collect();
         if !unknown.is_empty() {
@@ -115,26 +116,26 @@ impl Runner<'_> {
     }
 
     /// Returns a unique directory name for the next run.
-    pub(super) fn next_name(&mut self, prefix: &str) -> String {
+    pub(crate) fn next_name(&mut self, prefix: &str) -> String {
         self.runs += 1;
         format!("{prefix}-{}", self.runs)
     }
 
-    pub(super) fn is_valid(&self, scenario: &Arc<Scenario>) -> bool {
+    pub(crate) fn is_valid(&self, scenario: &Arc<Scenario>) -> bool {
         let alone = std::slice::from_ref(scenario);
         Plan::new(alone, &self.library, self.info.seed).is_ok()
     }
 
     /// Returns the idle timeout for a mutated scenario. The configured timeout doubles until it
     /// reaches twice the scenario's normal duration.
-    pub(super) fn idle_timeout_for(&self, scenario: usize) -> Duration {
+    pub(crate) fn idle_timeout_for(&self, scenario: usize) -> Duration {
         let duration = self.baseline.get(&scenario).copied().flatten();
         scale_timeout(self.idle_timeout, duration.unwrap_or_default())
     }
 
     /// Runs scenarios with a fresh set of servers. If `idle_timeout` is `None`, the timeouts from
     /// the manifest are used unchanged.
-    pub(super) fn run(
+    pub(crate) fn run(
         &mut self,
         name: &str,
         scenarios: &[Arc<Scenario>],

@@ -1,11 +1,14 @@
-//! Converts results to *accepted results*, which `rehearse mutate --accept` saves.
+//! Compares results with the *accepted results*, which `rehearse mutate --accept` saves.
+
+use std::collections::BTreeSet;
 
 use rehearsal_run::Exit;
-use rehearsal_run::accepted::{Accepted, Entry, EntryKind};
+use rehearsal_run::accepted::{Accepted, Entry, EntryKind, Regression};
 
-use super::detection::Detection;
-use super::mutant::{Mark, MutantKind};
-use super::results::{MutantResult, Results};
+use crate::detection::Detection;
+use crate::driver::Request;
+use crate::mutant::{Mark, MutantKind};
+use crate::results::{MutantResult, Results};
 
 /// The accepted mutation results.
 pub type AcceptedMutants = Accepted<MutantKind>;
@@ -20,8 +23,61 @@ impl EntryKind for MutantKind {
     }
 }
 
+/// The mutants that a run was meant to test. This distinguishes a removed mutant from one that was
+/// not selected.
+pub struct Coverage {
+    /// The kinds for which the run tested every mutant.
+    complete_kinds: Vec<MutantKind>,
+    /// The selected kinds and all their mutants, tested or not. `None` if the full list is unknown.
+    generated: Option<(Vec<MutantKind>, BTreeSet<String>)>,
+}
+
+impl Coverage {
+    /// Returns the coverage of one run. `all_keys` is the field of its `MutationRun`, and
+    /// `is_full_suite` is whether it had all scenarios.
+    pub fn of_run(request: Request, all_keys: BTreeSet<String>, is_full_suite: bool) -> Self {
+        let is_complete = is_full_suite && request.shard.is_none() && request.names.is_empty();
+        Self {
+            complete_kinds: if is_complete {
+                request.kinds.clone()
+            } else {
+                Vec::new()
+            },
+            generated: is_full_suite.then_some((request.kinds, all_keys)),
+        }
+    }
+
+    /// Returns the coverage of the merged results of several shards.
+    pub fn of_shards(results: &Results) -> Self {
+        let is_complete = |kind: &MutantKind| {
+            results.incomplete.is_empty() && results.mutants.iter().any(|it| it.kind == *kind)
+        };
+        Self {
+            complete_kinds: MutantKind::ALL.into_iter().filter(is_complete).collect(),
+            generated: None,
+        }
+    }
+
+    /// Lists the results that are worse than the accepted ones, and the mutants that are gone.
+    pub fn regressions(&self, accepted: &AcceptedMutants, results: &Results) -> Vec<Regression> {
+        accepted.regressions(&to_accepted(results), |_, kind| {
+            self.complete_kinds.contains(kind)
+        })
+    }
+
+    /// Adds the results to `accepted`, and removes the mutants that are gone.
+    pub fn accept(&self, accepted: &mut AcceptedMutants, results: &Results) {
+        update(accepted, to_accepted(results), &self.complete_kinds);
+        if let Some((kinds, keys)) = &self.generated {
+            accepted
+                .results
+                .retain(|key, entry| !kinds.contains(&entry.kind) || keys.contains(key));
+        }
+    }
+}
+
 /// Converts the results of a run to accepted results.
-pub fn to_accepted(results: &Results) -> AcceptedMutants {
+fn to_accepted(results: &Results) -> AcceptedMutants {
     let entry = |mutant: &MutantResult| Entry {
         kind: mutant.kind,
         mark: mutant.mark,
@@ -36,11 +92,7 @@ pub fn to_accepted(results: &Results) -> AcceptedMutants {
 
 /// Merges `current` into `list`. `complete_kinds` lists the kinds that were just tested in full.
 /// All old results of those kinds are dropped.
-pub fn update(
-    list: &mut AcceptedMutants,
-    current: AcceptedMutants,
-    complete_kinds: &[MutantKind],
-) {
+fn update(list: &mut AcceptedMutants, current: AcceptedMutants, complete_kinds: &[MutantKind]) {
     list.results
         .retain(|_, entry| !complete_kinds.contains(&entry.kind));
     list.results.extend(current.results);

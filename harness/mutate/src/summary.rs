@@ -8,8 +8,8 @@ use comfy_table::presets::UTF8_FULL_CONDENSED;
 use rehearsal_gherkin::report::terminal::results::plural;
 use rehearsal_run::Exit;
 
-use super::mutant::{Mark, MutantKind};
-use super::results::{MutantResult, Results};
+use crate::mutant::{Mark, MutantKind};
+use crate::results::{MutantResult, Results};
 
 /// The summary reports a mutant as slow if no scenario caught it within this time.
 const SLOW_THRESHOLD: Duration = Duration::from_secs(10);

@@ -7,16 +7,18 @@ use std::time::{Duration, Instant};
 
 use rehearsal::internal::steps::ScenarioWorld;
 use rehearsal::internal::suite::Suite;
-use rehearsal_gherkin::{CompiledLibrary, Project as _, RunInfo, Scenario, ScenarioOutcome};
-use rehearsal_manifest::{Manifest, ManifestError};
+use rehearsal_gherkin::{CompiledLibrary, Project as _, RunInfo, Scenario};
+use rehearsal_manifest::Manifest;
 use rehearsal_run::{Interrupt, Shard};
 
-use super::code::code_mutant;
-use super::control::controls;
-use super::mutant::{Mark, Mutant, MutantKind};
-use super::results::MutantResult;
-use super::rounds::test_all;
-use super::runner::Runner;
+use crate::code::code_mutant;
+use crate::control::controls;
+use crate::error::MutateError;
+use crate::mutant::{Mark, Mutant, MutantKind};
+use crate::progress::Progress;
+use crate::results::{MutantResult, Results};
+use crate::rounds::test_all;
+use crate::runner::Runner;
 
 /// The options of a mutation run.
 pub struct Request {
@@ -36,73 +38,12 @@ pub struct Request {
     pub done: Vec<MutantResult>,
 }
 
-/// The reason that a mutation run produced no results.
-#[derive(Debug, thiserror::Error)]
-pub enum MutateError {
-    /// The code mutants cannot be loaded.
-    #[error(transparent)]
-    Manifest(Box<ManifestError>),
-    /// The manifest says that a code mutant is caught by a scenario that does not exist.
-    #[error("mutant `{name}` targets `{selector}`, which matches no scenario")]
-    UnknownScenario { name: String, selector: String },
-    /// The manifest does not say how to enable a code mutant.
-    #[error("mutant `{name}` changes nothing because it sets neither `environment` nor `build`")]
-    NoEffect { name: String },
-    #[error("found no mutants to test")]
-    NoMutants,
-    /// The step library or the original scenarios are invalid.
-    #[error("{0}")]
-    Invalid(String),
-    /// The system could not be built or started.
-    #[error("{reason}")]
-    Harness { reason: String },
-    /// The run was interrupted before it had any results.
-    #[error("interrupted")]
-    Interrupted,
-}
-
-/// A progress event.
-pub enum Progress<'a> {
-    /// Scenarios are about to run without mutations.
-    Baseline { scenarios: usize },
-    /// A scenario does not pass even without mutations, so it cannot be used to test mutants.
-    BaselineFailed {
-        scenario: &'a Scenario,
-        outcome: &'a ScenarioOutcome,
-    },
-    /// The next round is about to start. Mutants are tested in rounds until each one is caught or
-    /// has no scenarios left to try.
-    RoundStarted {
-        /// The number of scenario runs in the round.
-        runs: usize,
-        /// The number of mutants in the round.
-        mutants: usize,
-    },
-    /// A scenario has finished running with a mutant.
-    Tested {
-        mutant: &'a Mutant,
-        scenario: &'a Scenario,
-        mark: Mark,
-        /// The progress of this round, as (finished runs, total runs).
-        done: (usize, usize),
-    },
-    /// The mutants of the whole run are known. These are their keys.
-    Planned(&'a BTreeSet<String>),
-    /// A mutant needs no more runs.
-    Settled(&'a MutantResult),
-}
-
-/// The results of a mutation run.
+/// The outcome of a mutation run.
 pub struct MutationRun {
-    /// Whether each scenario that ran without mutations passed, by its position in the suite.
-    pub baseline: BTreeMap<usize, bool>,
-    pub results: Vec<MutantResult>,
-    /// The protocol mutants that were skipped because their call has no text to corrupt.
-    pub not_applicable: Vec<String>,
+    pub results: Results,
     /// The `Mutant::key` of every mutant of the requested kinds, including mutants that were not
     /// tested.
     pub all_keys: BTreeSet<String>,
-    pub duration: Duration,
     pub interrupted: bool,
 }
 
@@ -160,11 +101,15 @@ pub fn mutate(
     done.extend(results.into_iter().map(|(_, result)| result));
     let baseline = runner.baseline.iter();
     Ok(MutationRun {
-        baseline: baseline.map(|(at, time)| (*at, time.is_some())).collect(),
-        results: done,
-        not_applicable: skipped.into_iter().map(|(_, result)| result.name).collect(),
+        results: Results {
+            system: suite.manifest().name.clone(),
+            baseline: baseline.map(|(at, time)| (*at, time.is_some())).collect(),
+            mutants: done,
+            not_applicable: skipped.into_iter().map(|(_, result)| result.name).collect(),
+            incomplete: Vec::new(),
+            duration: started.elapsed(),
+        },
         all_keys,
-        duration: started.elapsed(),
         interrupted: interrupt.is_raised(),
     })
 }

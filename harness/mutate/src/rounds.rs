@@ -8,20 +8,21 @@ use std::time::Duration;
 use rehearsal_gherkin::{Scenario, ScenarioOutcome};
 use rehearsal_run::Exit;
 
-use super::detection::RunOutcome;
-use super::driver::{MutateError, Progress};
-use super::mutant::{BuildChange, Mark, Mutant, MutantKind};
-use super::protocol;
-use super::results::{MutantResult, MutantRun};
-use super::runner::{OnFinished, Runner};
-use super::schedule::{Batch, Schedule};
+use crate::detection::RunOutcome;
+use crate::error::MutateError;
+use crate::mutant::{BuildChange, Mark, Mutant, MutantKind};
+use crate::progress::Progress;
+use crate::protocol;
+use crate::results::{MutantResult, MutantRun};
+use crate::runner::{OnFinished, Runner};
+use crate::schedule::{Batch, Schedule};
 
 /// The factor by which the timeout is multiplied when a timed-out run is retried.
 const RETRY_TIMEOUT_FACTOR: u32 = 3;
 
 /// Tests each mutant with the scenarios that are expected to catch it. If `try_other_scenarios` is
 /// set, missed mutants are then tested with the remaining scenarios.
-pub(super) fn test_all(
+pub(crate) fn test_all(
     runner: &mut Runner<'_>,
     mutants: &[Mutant],
     try_other_scenarios: bool,

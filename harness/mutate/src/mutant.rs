@@ -22,12 +22,7 @@ pub enum MutantKind {
 
 impl MutantKind {
     /// All kinds, in report order.
-    pub const ALL: [Self; 4] = [
-        Self::Control,
-        Self::Line,
-        Self::Code,
-        Self::Protocol,
-    ];
+    pub const ALL: [Self; 4] = [Self::Control, Self::Line, Self::Code, Self::Protocol];
 
     /// Returns whether this kind changes the scenario instead of the system.
     pub fn is_control(self) -> bool {
@@ -82,7 +77,7 @@ pub struct BuildChange {
 
 impl Mutant {
     /// Creates an unnamed mutant that changes nothing.
-    pub(super) fn new(kind: MutantKind) -> Self {
+    pub(crate) fn new(kind: MutantKind) -> Self {
         Self {
             kind,
             name: String::new(),
@@ -99,7 +94,7 @@ impl Mutant {
 
     /// Returns whether `self` and `other` can be enabled in the same run without overriding each
     /// other.
-    pub(super) fn is_compatible_with(&self, other: &Self) -> bool {
+    pub(crate) fn is_compatible_with(&self, other: &Self) -> bool {
         let overlap = self.changes.iter().any(|it| other.changes.contains(it));
         self.kind == other.kind && self.build_change == other.build_change && !overlap
     }

@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use rehearsal_gherkin::{CompiledLibrary, Scenario, StepCategory, StepText};
 
-use super::mutant::{Mutant, MutantKind};
+use crate::mutant::{Mutant, MutantKind};
 
 /// The tag for scenarios that are expected to pass both with and without their faults.
 const ALWAYS_TAG: &str = "always";
 
 /// Returns the controls for each scenario that has faults. One control removes all fault steps. If
 /// a scenario has several fault steps, each step also gets a control that removes only that step.
-pub(super) fn controls<W>(
+pub(crate) fn controls<W>(
     scenarios: &[Arc<Scenario>],
     library: &CompiledLibrary<W>,
 ) -> Vec<Mutant> {
@@ -106,7 +106,7 @@ impl FaultSteps {
 }
 
 /// Returns the scenario's file name without the `.feature` extension.
-pub(super) fn feature_stem(scenario: &Scenario) -> &str {
+pub(crate) fn feature_stem(scenario: &Scenario) -> &str {
     let file = scenario.text.path.rsplit('/').next().unwrap_or_default();
     file.trim_end_matches(".feature")
 }

@@ -7,19 +7,19 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::mutant::{Mutant, MutantKind};
+use crate::mutant::{Mutant, MutantKind};
 
 /// Each round gives a mutant this many times more scenarios.
 const GROWTH: usize = 4;
 
 /// One run of a scenario with one or more mutants.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Batch {
-    pub(super) mutants: Vec<usize>,
-    pub(super) scenario: usize,
+pub(crate) struct Batch {
+    pub(crate) mutants: Vec<usize>,
+    pub(crate) scenario: usize,
 }
 
-pub(super) struct Schedule<'a> {
+pub(crate) struct Schedule<'a> {
     mutants: &'a [Mutant],
     waiting: Vec<Waiting>,
     /// The batches that `split` created for the next round.
@@ -34,7 +34,7 @@ struct Waiting {
 }
 
 impl<'a> Schedule<'a> {
-    pub(super) fn new(mutants: &'a [Mutant]) -> Self {
+    pub(crate) fn new(mutants: &'a [Mutant]) -> Self {
         Self {
             mutants,
             waiting: vec![Waiting::default(); mutants.len()],
@@ -43,13 +43,13 @@ impl<'a> Schedule<'a> {
     }
 
     /// Queues these scenarios for a mutant, in order.
-    pub(super) fn add(&mut self, mutant: usize, scenarios: impl IntoIterator<Item = usize>) {
+    pub(crate) fn add(&mut self, mutant: usize, scenarios: impl IntoIterator<Item = usize>) {
         self.waiting[mutant].scenarios.extend(scenarios);
     }
 
     /// Splits a batch in half and schedules both halves for the next round. A batch with a single
     /// mutant is scheduled again unchanged.
-    pub(super) fn split(&mut self, batch: &Batch) {
+    pub(crate) fn split(&mut self, batch: &Batch) {
         let halves = batch.mutants.chunks(batch.mutants.len().div_ceil(2));
         self.halves.extend(halves.map(|mutants| Batch {
             mutants: mutants.to_vec(),
@@ -58,7 +58,7 @@ impl<'a> Schedule<'a> {
     }
 
     /// Returns the batches for the next round. The list is empty when no mutant needs another run.
-    pub(super) fn next_round(&mut self, needs_runs: impl Fn(usize) -> bool) -> Vec<Batch> {
+    pub(crate) fn next_round(&mut self, needs_runs: impl Fn(usize) -> bool) -> Vec<Batch> {
         let mut round = std::mem::take(&mut self.halves);
         for half in &mut round {
             half.mutants.retain(|mutant| needs_runs(*mutant));

@@ -6,7 +6,7 @@ use rehearsal_gherkin::ScenarioOutcome;
 use rehearsal_run::Exit;
 use serde::{Deserialize, Serialize};
 
-use super::mutant::Mark;
+use crate::mutant::Mark;
 
 /// The way in which a scenario failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,16 +28,16 @@ pub enum Detection {
 
 /// The result of one scenario run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RunOutcome {
-    pub verdict: Exit,
+pub(crate) struct RunOutcome {
+    pub(crate) verdict: Exit,
     /// How the scenario failed, if it did.
-    pub detection: Option<Detection>,
+    pub(crate) detection: Option<Detection>,
     /// The error message, if the scenario neither passed nor failed.
-    pub error: Option<String>,
+    pub(crate) error: Option<String>,
 }
 
 impl RunOutcome {
-    pub fn from_outcome(outcome: &ScenarioOutcome) -> Self {
+    pub(crate) fn from_outcome(outcome: &ScenarioOutcome) -> Self {
         let verdict = if outcome.ran {
             outcome.verdict
         } else {
@@ -82,7 +82,7 @@ impl RunOutcome {
     }
 
     /// Returns the result for a mutant that was tested in this run.
-    pub fn mark(&self) -> Mark {
+    pub(crate) fn mark(&self) -> Mark {
         match (&self.detection, self.verdict) {
             (Some(Detection::Rule { .. }), _) => Mark::CaughtByRule,
             (Some(Detection::Scenario { .. }), _) => Mark::Caught,
@@ -93,7 +93,7 @@ impl RunOutcome {
     }
 
     /// Returns the result for a control, which is a scenario with its faults removed.
-    pub fn control_mark(&self) -> Mark {
+    pub(crate) fn control_mark(&self) -> Mark {
         match self.verdict {
             Exit::Passed => Mark::Vacuous,
             Exit::Failed | Exit::Inconclusive => Mark::Effective,

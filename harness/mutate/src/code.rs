@@ -6,12 +6,12 @@ use std::sync::Arc;
 use rehearsal_gherkin::Scenario;
 use rehearsal_manifest::{CodeMutant, Manifest};
 
-use super::driver::MutateError;
-use super::mutant::{BuildChange, Mutant, MutantKind};
-use super::targets::matching_scenarios;
+use crate::error::MutateError;
+use crate::mutant::{BuildChange, Mutant, MutantKind};
+use crate::targets::matching_scenarios;
 
 /// Creates a mutant from its definition in the manifest.
-pub(super) fn code_mutant(
+pub(crate) fn code_mutant(
     manifest: &Manifest,
     scenarios: &[Arc<Scenario>],
     name: &str,

@@ -4,6 +4,9 @@
 //! *control* removes the scenario's fault steps, to check that the scenario then stops passing. A
 //! *mutant* breaks the system: it enables a deliberate bug or alters a call.
 //!
+//! [`mutate`] generates the mutants, tests them and returns [`Results`]. A [`Journal`] saves the
+//! progress for `--resume`, and [`Coverage`] compares the results with the accepted ones.
+//!
 //! ```text
 //! original suite ─▶ passing scenarios ─▶ controls: remove the faults ─▶ effective or vacuous
 //!                          │
@@ -15,8 +18,11 @@ mod code;
 mod control;
 mod detection;
 mod driver;
-pub mod gate;
+mod error;
+mod gate;
+mod journal;
 mod mutant;
+mod progress;
 mod protocol;
 mod results;
 mod rounds;
@@ -25,8 +31,12 @@ mod schedule;
 mod summary;
 mod targets;
 
-pub use detection::{Detection, RunOutcome};
-pub use driver::{MutateError, MutationRun, Progress, Request, mutate};
+pub use detection::Detection;
+pub use driver::{MutationRun, Request, mutate};
+pub use error::MutateError;
+pub use gate::{AcceptedMutants, Coverage};
+pub use journal::Journal;
 pub use mutant::{BuildChange, Mark, Mutant, MutantKind};
+pub use progress::Progress;
 pub use results::{MutantResult, MutantRun, Results};
 pub use summary::Summary;
