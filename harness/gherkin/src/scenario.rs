@@ -222,18 +222,6 @@ impl Table {
             })
             .collect()
     }
-
-    /// Returns each row after the header as pairs of column name and value.
-    pub fn records(&self) -> impl Iterator<Item = Vec<(&str, &str)>> {
-        let header = self.rows.first().map_or(&[][..], Vec::as_slice);
-        self.rows.iter().skip(1).map(move |row| {
-            header
-                .iter()
-                .zip(row)
-                .map(|(name, cell)| (name.as_str(), cell.as_str()))
-                .collect()
-        })
-    }
 }
 
 /// A block of text below a step, delimited by `"""` or ```` ``` ````.
@@ -299,20 +287,5 @@ mod tests {
         let doc_string = DocString::read(text, 10).unwrap();
         assert_eq!(doc_string.media_type.as_deref(), Some("json"));
         assert_eq!(doc_string.content, "{\n  \"a\": 1\n}\n");
-    }
-
-    #[test]
-    fn records_are_keyed_by_header() {
-        let rows = [["name", "kind"], ["M1", "harmless"]];
-        let rows = rows
-            .iter()
-            .map(|row| row.map(str::to_owned).to_vec())
-            .collect();
-        let table = Table {
-            rows,
-            lines: vec![3, 4],
-        };
-        let records: Vec<_> = table.records().collect();
-        assert_eq!(records, [vec![("name", "M1"), ("kind", "harmless")]]);
     }
 }

@@ -3,11 +3,10 @@
 //! small enough to keep for every scenario.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Write as _};
 use std::path::Path;
 
 use flate2::Compression;
-use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
 
@@ -300,16 +299,6 @@ impl Record {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
         encoder.write_all(redactor().json(&json).as_bytes())?;
         encoder.finish()
-    }
-
-    /// Reads a timeline file.
-    ///
-    /// # Errors
-    /// Fails if the file is missing or is not a valid timeline.
-    pub fn read(path: &Path) -> io::Result<Self> {
-        let mut json = String::new();
-        GzDecoder::new(std::fs::File::open(path)?).read_to_string(&mut json)?;
-        serde_json::from_str(&json).map_err(io::Error::other)
     }
 }
 

@@ -835,24 +835,6 @@ impl Rehearsal {
         self.coordinator.messages().delivered_body(message)
     }
 
-    /// Waits for the observation period (`limits.observe`). This gives background tasks time to
-    /// run, even those that the manifest does not declare.
-    ///
-    /// A fault may target such a task. Untriggered faults therefore get up to two extra periods
-    /// first.
-    pub async fn wait_observation_period(&self) {
-        let period = self.manifest.limits.observe;
-        let mut changes = self.coordinator.history().watch();
-        let triggered = async {
-            while self.coordinator.log().has_untriggered_fault() && changes.changed().await.is_ok()
-            {
-            }
-        };
-        // Ignore the timeout. If a fault is never triggered, the checker reports that later.
-        let _ = tokio::time::timeout(period.saturating_mul(2), triggered).await;
-        tokio::time::sleep(period).await;
-    }
-
     /// Describes the faults that are still active. The text starts with a newline, or is empty if
     /// no fault is active.
     pub fn describe_active_faults(&self) -> String {
@@ -1073,15 +1055,6 @@ impl Rehearsal {
         body: &str,
     ) -> Result<(), RehearsalError> {
         self.queues.put(message, queue, body).await
-    }
-
-    /// Waits until the system is idle.
-    ///
-    /// # Errors
-    /// Returns the outer error if a request to a dependency fails. Returns the inner error, which
-    /// lists the pending work, if the system does not become idle.
-    pub async fn wait_until_idle(&mut self) -> Result<Result<(), IdleError>, RehearsalError> {
-        self.idle.wait().await
     }
 
     /// Runs an operator command and waits for it to exit.

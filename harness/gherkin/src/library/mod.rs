@@ -20,7 +20,7 @@ use self::definition::{Step, StepCategory};
 use self::error::{DefinitionError, DefinitionErrors};
 use self::lookup::Lookup;
 use self::matcher::{MatchResult, Matcher, SIZE_LIMIT};
-use self::parameter::{Parameter, Parameters, Value};
+use self::parameter::{Parameters, Value};
 use crate::scenario::StepKind;
 use crate::{Scenario, StepText};
 
@@ -286,14 +286,6 @@ impl<W> CompiledLibrary<W> {
                 (*count, !invalid.is_typo(), usize::MAX - matcher.literal_len)
             })
             .map(|(_, matcher, invalid)| (matcher, invalid))
-    }
-
-    /// Returns the expression that matches the text, if there is exactly one.
-    pub fn matching_expression(&self, kind: StepKind, text: &str) -> Option<&str> {
-        match self.find(kind, text) {
-            Lookup::Match { step, .. } => Some(&self.steps[step].expression),
-            _ => None,
-        }
     }
 
     /// Reports duplicate expressions. Steps that were created with [`Step::custom`] are skipped. If

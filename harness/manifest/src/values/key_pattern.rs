@@ -85,16 +85,6 @@ impl KeyPattern {
         }
         glob
     }
-
-    /// Returns the Redis key for the given ID.
-    pub fn with_id(&self, id: &str) -> String {
-        let pieces = self.pieces.iter().map(|piece| match piece {
-            KeyPiece::Literal(text) => text.as_str(),
-            KeyPiece::Anything => "*",
-            KeyPiece::Id => id,
-        });
-        pieces.collect()
-    }
 }
 
 #[expect(
@@ -164,10 +154,9 @@ mod tests {
     }
 
     #[test]
-    fn builds_key_from_id() {
+    fn finds_id_placeholder() {
         let pattern = KeyPattern::parse("in-progress:{job}").unwrap();
         assert!(pattern.has_id());
-        assert_eq!(pattern.with_id("7"), "in-progress:7");
         assert_eq!(KeyPattern::parse("a{b"), Err("{b".to_owned()));
     }
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use rehearsal_gherkin::{CompiledLibrary, FeatureText, Plan, StepKind};
+use rehearsal_gherkin::{CompiledLibrary, FeatureText, Plan};
 use rehearsal_manifest::Manifest;
 
 use super::ScenarioWorld;
@@ -51,18 +51,6 @@ fn accepts_variants_of_counts_and_names() {
     ] {
         assert_eq!(plan(&library, step), Ok(()), "{step}");
     }
-}
-
-#[test]
-fn count_can_precede_the_location() {
-    let library = library();
-    let definition = |text| library.matching_expression(StepKind::Given, text);
-    let after = definition("the worker is killed at processing of M3 3 times");
-    assert!(after.is_some());
-    assert_eq!(
-        definition("the worker is killed 3 times at processing of M3"),
-        after
-    );
 }
 
 #[test]

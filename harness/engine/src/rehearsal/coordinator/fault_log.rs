@@ -146,11 +146,6 @@ impl FaultLog {
         stages.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// Returns whether a non-optional fault has not been triggered yet.
-    pub(crate) fn has_untriggered_fault(&self) -> bool {
-        self.shared.state().untriggered_faults().next().is_some()
-    }
-
     /// Returns whether a fault was triggered and its effect has not been observed yet.
     pub(crate) fn has_faults_in_progress(&self) -> bool {
         self.shared
