@@ -5,9 +5,6 @@
 
 #[expect(dead_code, reason = "shared with other benchmarks")]
 mod database;
-#[path = "../tests/it/needs.rs"]
-#[expect(dead_code, reason = "shared with the tests")]
-mod needs;
 mod round_trip;
 
 use round_trip::Routes;

@@ -17,9 +17,6 @@ mod database;
 #[path = "round_trip/http.rs"]
 #[expect(dead_code, reason = "shared with other benchmarks")]
 mod http;
-#[path = "../tests/it/needs.rs"]
-#[expect(dead_code, reason = "shared with the tests")]
-mod needs;
 #[path = "round_trip/proxies.rs"]
 #[expect(dead_code, reason = "shared with other benchmarks")]
 mod proxies;

@@ -11,9 +11,6 @@
 
 #[expect(dead_code, reason = "shared with other benchmarks")]
 mod database;
-#[path = "../tests/it/needs.rs"]
-#[expect(dead_code, reason = "shared with the tests")]
-mod needs;
 #[expect(dead_code, reason = "shared with other benchmarks")]
 mod round_trip;
 

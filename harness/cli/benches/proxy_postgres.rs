@@ -4,9 +4,6 @@
 #![expect(clippy::unwrap_used, reason = "a benchmark may panic")]
 
 mod database;
-#[path = "../tests/it/needs.rs"]
-#[expect(dead_code, reason = "shared with the tests")]
-mod needs;
 mod round_trip;
 
 use round_trip::Routes;

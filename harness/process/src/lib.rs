@@ -42,6 +42,8 @@ mod registry;
 mod run;
 pub mod sockets;
 mod sweep;
+#[doc(hidden)]
+pub mod testing;
 mod variables;
 mod watchdog;
 

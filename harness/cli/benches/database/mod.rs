@@ -1,21 +1,17 @@
 //! A real PostgreSQL server and blocking clients for it.
 
-#![allow(unreachable_pub)]
-
-#[path = "../../tests/it/proxy_postgres/server.rs"]
-mod server;
-
 use std::net::SocketAddr;
 
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use sqlx::{ConnectOptions, PgConnection};
+use test_support::postgres;
 use tokio::runtime::{Builder, Runtime};
 
-pub(crate) use self::server::server;
+pub(crate) use test_support::postgres::server;
 
 /// Returns the connection URL for the server or proxy at `address`.
 pub(crate) fn url(address: SocketAddr) -> String {
-    let (user, password) = (server::USER, server::PASSWORD);
+    let (user, password) = (postgres::USER, postgres::PASSWORD);
     format!("postgres://{user}:{password}@{address}/postgres")
 }
 

@@ -6,8 +6,9 @@ use std::process::Command;
 
 use rehearsal_process::container::{Engine, Image};
 use rehearsal_process::sweep;
+use rehearsal_process::testing::begin_run;
+use test_support::wait::with_timeout;
 
-use crate::driver_support::{begin_run, with_timeout};
 use crate::needs;
 
 fn docker(arguments: &[&str]) -> String {

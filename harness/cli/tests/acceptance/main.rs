@@ -4,21 +4,9 @@
 #![allow(unreachable_pub)]
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-#[path = "../it/driver_support/mod.rs"]
-mod driver_support;
-#[path = "../it/mentions.rs"]
-mod mentions;
-#[allow(dead_code, unused_imports, reason = "shared with the fast tier")]
-#[path = "../it/needs.rs"]
-mod needs;
-#[allow(dead_code, unused_imports, reason = "shared with the fast tier")]
-#[path = "../it/proxy_postgres/server.rs"]
-mod postgres_server;
 #[allow(dead_code, reason = "shared with the fast tests")]
 #[path = "../it/sandbox.rs"]
 mod sandbox;
-#[path = "../it/wording.rs"]
-mod wording;
 
 mod amqp_systems;
 mod applications;
@@ -29,7 +17,6 @@ mod crowd;
 mod designs;
 mod desk_forms;
 mod docs;
-mod driver_containers;
 mod explore;
 mod foreign;
 mod foreign_containers;
@@ -45,3 +32,12 @@ mod shards;
 mod summary;
 mod table_systems;
 mod tls;
+
+use test_support::{mentions, needs, wording};
+
+/// The watchdog of the runs that `begin_run` starts.
+#[test]
+#[ignore = "helper process started by other tests"]
+fn watchdog_process() {
+    rehearsal_process::testing::act_as_watchdog();
+}

@@ -10,10 +10,10 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::json;
 use tempfile::TempDir;
+use test_support::postgres as server;
 
 use crate::mentions::assert_mentions;
 use crate::needs::{self, Requirement};
-use crate::postgres_server as server;
 use crate::python::{PythonFixture, copy_dir, output_text};
 use crate::summary::counts;
 use crate::wording::assert_wording;

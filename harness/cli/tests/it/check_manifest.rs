@@ -3,9 +3,10 @@
 use std::fs;
 use std::process::Command;
 
+use test_support::postgres as server;
+
 use crate::check::scenario;
 use crate::mentions::assert_mentions;
-use crate::proxy_postgres::server;
 use crate::wording::assert_wording;
 
 /// A manifest with a database and a worker. These tests never start the worker.

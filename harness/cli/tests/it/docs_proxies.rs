@@ -23,15 +23,18 @@ fn module_files(module: &Path) -> Vec<PathBuf> {
 /// Returns the files that `word` refers to, or `None` if `word` is not a path.
 fn resolve_path(word: &str) -> Option<Vec<PathBuf>> {
     let cli = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let module = if word.contains("/src/") || word.starts_with("fixtures/") {
-        cli.join("..").join(word.trim_end_matches(".rs"))
+    let modules = if word.contains("/src/") || word.starts_with("fixtures/") {
+        vec![cli.join("..").join(word.trim_end_matches(".rs"))]
     } else if word.starts_with("acceptance/") {
-        cli.join("tests").join(word)
+        vec![cli.join("tests").join(word)]
     } else {
-        cli.join("tests/it").join(word)
+        let crates = fs::read_dir(cli.join("..")).unwrap();
+        crates
+            .map(|entry| entry.unwrap().path().join("tests/it").join(word))
+            .collect()
     };
     let is_path = word.contains('/') || !word.contains(' ');
-    let found = module_files(&module);
+    let found: Vec<_> = modules.iter().flat_map(|it| module_files(it)).collect();
     (is_path && !found.is_empty()).then_some(found)
 }
 

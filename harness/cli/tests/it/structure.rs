@@ -206,6 +206,7 @@ fn checker_and_protocols_depend_only_on_lower_layers() {
     let protocol_layer = ["core", "manifest", "process", "proxy", "sqs-server"];
     let mut allowed = vec![("checker", &protocol_layer[..2])];
     allowed.extend(["postgres", "redis", "amqp", "sqs"].map(|name| (name, &protocol_layer[..])));
+    allowed.push(("test-support", &[]));
     let dependency = Regex::new(r"(?m)^rehearsal-([a-z-]+)").unwrap();
     let harness = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     for (name, allowed) in allowed {

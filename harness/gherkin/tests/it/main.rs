@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
+mod generated_inputs;
 mod problems;
 mod reports;
 mod run;

@@ -1,0 +1,5 @@
+//! Integration tests of the SQS proxy.
+
+#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
+
+mod proxy_sqs;
