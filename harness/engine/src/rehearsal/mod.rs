@@ -49,7 +49,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use futures::future::OptionFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use indexmap::IndexSet;
 use nix::sys::signal::Signal;
 use rehearsal_checker::check::{CheckResult, Evidence, Ledger, check_with_ledger};
@@ -165,8 +165,19 @@ impl Rehearsal {
     ///
     /// # Errors
     /// Fails if a dependency or process cannot be started. Nothing is left running in that case.
+    pub fn start<'a>(
+        environment: &'a Arc<Environment>,
+        plan: &'a Plan,
+        info: &'a RehearsalInfo,
+        directory: PathBuf,
+    ) -> BoxFuture<'a, Result<Self, RehearsalError>> {
+        // An `async fn` is compiled in each crate that awaits it, together with everything that it
+        // awaits. This future reaches much of the engine, so box it to compile it only here.
+        Box::pin(Self::start_unboxed(environment, plan, info, directory))
+    }
+
     #[tracing::instrument(name = "start", level = "debug", skip_all, fields(scenario = %info.scenario))]
-    pub async fn start(
+    async fn start_unboxed(
         environment: &Arc<Environment>,
         plan: &Plan,
         info: &RehearsalInfo,

@@ -7,7 +7,7 @@
 use std::panic::AssertUnwindSafe;
 
 use futures::FutureExt as _;
-use futures::future::{LocalBoxFuture, try_join};
+use futures::future::{BoxFuture, LocalBoxFuture, try_join};
 use rehearsal_checker::history;
 use rehearsal_gherkin as gherkin;
 use rehearsal_gherkin::{FeatureText, Plan, Problems, StepError};
@@ -51,66 +51,61 @@ pub struct Rehearsal {
     requests: Option<mpsc::UnboundedSender<Request>>,
 }
 
+// An `async fn` is compiled in the crate that awaits it, together with everything that it awaits.
+// These methods are plain functions that return the boxed future of `call`, so the engine is not
+// compiled again in each test executable.
 impl Rehearsal {
     /// Declares messages: `M1`, `M1 and M3` or `M1 to M5`. Their content comes from the first entry
     /// of `messages.kinds` in the manifest.
-    pub async fn declare(&mut self, messages: &str) {
+    pub fn declare(&mut self, messages: &str) -> impl Future<Output = ()> {
         let messages = fault::messages(messages);
         self.call(async |world| steps::declare(world, messages?).await)
-            .await;
     }
 
     /// Submits declared messages in order. The scenario fails if the system rejects one.
-    pub async fn submit(&mut self, messages: &str) {
+    pub fn submit(&mut self, messages: &str) -> impl Future<Output = ()> {
         let messages = fault::messages(messages);
         self.call(async |world| steps::submit_in_order(world, messages?).await)
-            .await;
     }
 
     /// Adds a fault. You can call this before or after the system starts.
-    pub async fn inject(&mut self, fault: Fault) {
+    pub fn inject(&mut self, fault: Fault) -> impl Future<Output = ()> {
         self.call(async |world| world.arm(fault.resolve(world)?))
-            .await;
     }
 
     /// Starts an outage. You can call this before or after the system starts.
-    pub async fn start_outage(&mut self, outage: Outage) {
+    pub fn start_outage(&mut self, outage: Outage) -> impl Future<Output = ()> {
         self.call(async |world| world.start_outage(outage.resolve(world.manifest())?).await)
-            .await;
     }
 
     /// Ends all outages of a dependency and waits until it is reachable.
-    pub async fn end_outage(&mut self, dependency: &str) {
+    pub fn end_outage(&mut self, dependency: &str) -> impl Future<Output = ()> {
         let name = dependency.to_owned();
         self.call(async move |world| {
             steps::end_outage(world, fault::dependency(world.manifest(), &name)?).await
         })
-        .await;
     }
 
     /// Waits until each of the messages has reached `stage`. The scenario fails if that takes
     /// longer than the manifest's `limits` allow.
-    pub async fn wait_for_stage(&mut self, messages: &str, stage: &str) {
+    pub fn wait_for_stage(&mut self, messages: &str, stage: &str) -> impl Future<Output = ()> {
         let (messages, stage) = (fault::messages(messages), stage.to_owned());
         self.call(async move |world| {
             let stage = fault::stage(world.manifest(), &stage)?;
             steps::wait_for_stage(world, messages?, stage, 1).await
         })
-        .await;
     }
 
     /// Waits until the system has no work left, for at most `limits.idle`.
-    pub async fn wait_until_idle(&mut self) {
+    pub fn wait_until_idle(&mut self) -> impl Future<Output = ()> {
         self.call(async |world| world.snapshot().await.map(drop))
-            .await;
     }
 
     /// Waits until the system is idle and returns the value of a total. `name` is either a built-in
     /// total, such as `left in queue`, or an entry of `totals` in the manifest.
-    pub async fn total(&mut self, name: &str) -> i64 {
+    pub fn total(&mut self, name: &str) -> impl Future<Output = i64> {
         let name = name.to_owned();
         self.call(async move |world| steps::total_when_idle(world, &name).await)
-            .await
     }
 
     /// Waits until the system is idle and runs a `select` on a PostgreSQL dependency. Each row is
@@ -129,7 +124,7 @@ impl Rehearsal {
     }
 
     /// Like [`Rehearsal::query`], but does not wait until the system is idle.
-    pub async fn query_now(&mut self, dependency: &str, sql: &str) -> Vec<Value> {
+    pub fn query_now(&mut self, dependency: &str, sql: &str) -> impl Future<Output = Vec<Value>> {
         let (name, sql) = (dependency.to_owned(), sql.to_owned());
         self.call(async move |world| {
             let name = fault::dependency(world.manifest(), &name)?;
@@ -139,11 +134,10 @@ impl Rehearsal {
             let rows = world.running().await?.select(&name, &sql).await;
             rows.map_err(StepError::harness_error)
         })
-        .await
     }
 
     /// Waits until the system is idle and returns the history so far, oldest entry first.
-    pub async fn history(&mut self) -> Vec<HistoryEntry> {
+    pub fn history(&mut self) -> impl Future<Output = Vec<HistoryEntry>> {
         self.call(async |world| {
             let live = world.wait_until_idle().await?.history();
             // Read the history file, because the in-memory history may have dropped entries. The
@@ -164,7 +158,6 @@ impl Rehearsal {
                 .collect::<Result<_, _>>()
                 .map_err(StepError::harness_error)
         })
-        .await
     }
 
     /// Runs built-in steps, written as in a feature file. `rehearse steps` lists them.
@@ -174,7 +167,7 @@ impl Rehearsal {
     /// rehearsal.run_steps("Given 2 instances of the worker run").await;
     /// # }
     /// ```
-    pub async fn run_steps(&mut self, steps: &str) {
+    pub fn run_steps(&mut self, steps: &str) -> impl Future<Output = ()> {
         let text = format!("Feature: run_steps\nScenario: run_steps\n{steps}\n");
         self.call(async move |world| {
             let feature = gherkin::read(&FeatureText::new("run_steps", &text));
@@ -184,15 +177,14 @@ impl Rehearsal {
             let plan = Plan::new(&feature.scenarios, &library, 0).map_err(invalid)?;
             plan.run_steps(world).await
         })
-        .await;
     }
 
     /// Runs `action` on the scenario's state. If the action fails, this function never returns.
     /// Instead, [`serve`] cancels the test code and reports the error.
-    async fn call<T: Send + 'static>(
+    fn call<T: Send + 'static>(
         &mut self,
         action: impl AsyncFnOnce(&mut ScenarioWorld) -> StepResult<T> + Send + 'static,
-    ) -> T {
+    ) -> BoxFuture<'_, T> {
         let (reply, replied) = oneshot::channel();
         let action: Action = Box::new(move |world| {
             Box::pin(async move {
@@ -201,18 +193,20 @@ impl Rehearsal {
                 Ok(())
             })
         });
-        let sent = self
-            .requests
-            .as_ref()
-            .is_some_and(|sender| sender.send(Request::Run(action)).is_ok());
-        assert!(
-            sent,
-            "a `Rehearsal` can only be used inside a step or a test"
-        );
-        match replied.await {
-            Ok(value) => value,
-            Err(_) => std::future::pending().await,
-        }
+        Box::pin(async move {
+            let sent = self
+                .requests
+                .as_ref()
+                .is_some_and(|sender| sender.send(Request::Run(action)).is_ok());
+            assert!(
+                sent,
+                "a `Rehearsal` can only be used inside a step or a test"
+            );
+            match replied.await {
+                Ok(value) => value,
+                Err(_) => std::future::pending().await,
+            }
+        })
     }
 }
 

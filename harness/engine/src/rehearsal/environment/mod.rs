@@ -13,6 +13,8 @@ use std::sync::atomic::Ordering;
 use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use futures::future::BoxFuture;
+
 use self::cache::Cache;
 pub use self::cache::clean_cache;
 use self::command::{display_command, run_command};
@@ -93,7 +95,16 @@ impl Environment {
     ///
     /// # Errors
     /// Fails if any of these steps fails. Nothing is left running in that case.
-    pub async fn open(
+    pub fn open(
+        manifest: Arc<Manifest>,
+        options: EnvironmentOptions,
+        report: ProgressFn,
+    ) -> BoxFuture<'static, Result<Self, EnvironmentError>> {
+        // Boxed for the same reason as `Rehearsal::start`.
+        Box::pin(Self::open_unboxed(manifest, options, report))
+    }
+
+    async fn open_unboxed(
         manifest: Arc<Manifest>,
         options: EnvironmentOptions,
         report: ProgressFn,
