@@ -53,10 +53,9 @@ keys! {
 pub(crate) fn read_attempts<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Attempts> {
     let table = Table::read(cx, node, AttemptsKeys::ALL, "`attempts`")?;
     let started = read_started(cx, &table);
-    let exhausted = match table.get(AttemptsKeys::EXHAUSTED) {
-        None => Some(None),
-        Some(node) => read_exhausted(cx, node, table.key_path(AttemptsKeys::EXHAUSTED)).map(Some),
-    };
+    let exhausted = table.optional(cx, AttemptsKeys::EXHAUSTED, |cx, node| {
+        read_exhausted(cx, node, table.key_path(AttemptsKeys::EXHAUSTED)).map(Some)
+    });
     Some(Attempts {
         started: started?,
         exhausted: exhausted?,

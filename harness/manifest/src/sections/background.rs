@@ -161,10 +161,9 @@ fn read_task<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Background> 
             Some(RoleName::new(name))
         });
     let calls = CALL_KEYS.iter().any(|key| table.get(key).is_some());
-    let backlog = match table.get(BackgroundKeys::BACKLOG) {
-        None => Some(None),
-        Some(node) => read_backlog(cx, node, table.key_path(BackgroundKeys::BACKLOG)).map(Some),
-    };
+    let backlog = table.optional(cx, BackgroundKeys::BACKLOG, |cx, node| {
+        read_backlog(cx, node, table.key_path(BackgroundKeys::BACKLOG)).map(Some)
+    });
     // A task without a `backlog` must specify the call that it makes. Otherwise, the harness could
     // not tell that the task has run.
     let call = if calls || matches!(backlog, Some(None)) {

@@ -165,15 +165,14 @@ pub(crate) fn read_command_in<'n>(
     {
         check_program(cx, node, words);
     }
-    let environment = match table.get(CommandKeys::ENVIRONMENT) {
-        None => Some(BTreeMap::new()),
-        Some(node) => read_environment(
+    let environment = table.optional(cx, CommandKeys::ENVIRONMENT, |cx, node| {
+        read_environment(
             cx,
             node,
             &table.key_path(CommandKeys::ENVIRONMENT),
             placeholders,
-        ),
-    };
+        )
+    });
     let (words, node) = words?;
     Some(Command {
         words,

@@ -95,17 +95,16 @@ pub(crate) fn read_consumption<'n>(cx: &mut Context<'n>, node: &'n Node) -> Opti
         )?;
         read_query(cx, &table, (0, 1))
     });
-    let orphaned_attempts = match table.get(ConsumptionKeys::ORPHANED_ATTEMPTS) {
-        None => Some(None),
-        Some(node) => Table::read(
+    let orphaned_attempts = table.optional(cx, ConsumptionKeys::ORPHANED_ATTEMPTS, |cx, node| {
+        Table::read(
             cx,
             node,
             QueryKeys::ALL,
             table.key_path(ConsumptionKeys::ORPHANED_ATTEMPTS),
         )
         .and_then(|table| read_query(cx, &table, (0, 2)))
-        .map(Some),
-    };
+        .map(Some)
+    });
     let key_path = table.key_path(ConsumptionKeys::IN_FLIGHT);
     let placeholders = Placeholders::settings_only(&cx.names);
     let in_flight = table
@@ -115,29 +114,27 @@ pub(crate) fn read_consumption<'n>(cx: &mut Context<'n>, node: &'n Node) -> Opti
         .require_text(cx, ConsumptionKeys::NORMAL)
         .map(|(normal, _)| normal.to_owned());
     let key_path = table.key_path(ConsumptionKeys::PAUSED_MODES);
-    let paused_modes = match table.get(ConsumptionKeys::PAUSED_MODES) {
-        None => Some(Vec::new()),
-        Some(node) => list(cx, node, &key_path).and_then(|items| {
+    let paused_modes = table.optional(cx, ConsumptionKeys::PAUSED_MODES, |cx, node| {
+        list(cx, node, &key_path).and_then(|items| {
             let modes: Vec<_> = items
                 .iter()
                 .map(|item| text(cx, item, &key_path).map(str::to_owned))
                 .collect();
             modes.into_iter().collect()
-        }),
-    };
+        })
+    });
     let paused = stage(cx, &table, ConsumptionKeys::PAUSED);
     let stopped = stage(cx, &table, ConsumptionKeys::STOPPED);
     let key_path = table.key_path(ConsumptionKeys::RESUMED);
-    let resumed = match table.get(ConsumptionKeys::RESUMED) {
-        None => Some(Vec::new()),
-        Some(node) => list(cx, node, &key_path).and_then(|items| {
+    let resumed = table.optional(cx, ConsumptionKeys::RESUMED, |cx, node| {
+        list(cx, node, &key_path).and_then(|items| {
             let stages: Vec<_> = items
                 .iter()
                 .map(|item| read_stage_name(cx, item, &key_path))
                 .collect();
             stages.into_iter().collect()
-        }),
-    };
+        })
+    });
     let key_path = table.key_path(ConsumptionKeys::PROBES);
     let probes = match table.get(ConsumptionKeys::PROBES) {
         None => Some(0),
@@ -169,11 +166,8 @@ fn stage<'n>(
     table: &Table<'n>,
     key: &'static str,
 ) -> Option<Option<StageName>> {
-    match table.get(key) {
-        None => Some(None),
-        Some(node) => {
-            let key_path = table.key_path(key);
-            read_stage_name(cx, node, &key_path).map(Some)
-        }
-    }
+    table.optional(cx, key, |cx, node| {
+        let key_path = table.key_path(key);
+        read_stage_name(cx, node, &key_path).map(Some)
+    })
 }

@@ -51,10 +51,9 @@ pub(crate) fn read_container<'n>(
 ) -> Option<Container> {
     let table = Table::read(cx, node, ContainerKeys::ALL, title)?;
     let image = table.text(cx, ContainerKeys::IMAGE);
-    let cpus = match table.get(ContainerKeys::CPUS) {
-        None => Some(None),
-        Some(node) => read_cpus(cx, node, table.key_path(ContainerKeys::CPUS)).map(Some),
-    };
+    let cpus = table.optional(cx, ContainerKeys::CPUS, |cx, node| {
+        read_cpus(cx, node, table.key_path(ContainerKeys::CPUS)).map(Some)
+    });
     let address = match table.text(cx, ContainerKeys::ADDRESS) {
         None => None,
         Some(None) => Some(Address::Kept),

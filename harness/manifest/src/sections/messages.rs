@@ -176,10 +176,7 @@ pub(crate) fn read_messages<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<
     let submit = table
         .require(cx, MessagesKeys::SUBMIT)
         .and_then(|node| read_submit(cx, node));
-    let correlate = match table.get(MessagesKeys::CORRELATE) {
-        None => Some(IndexMap::new()),
-        Some(node) => read_correlate(cx, node),
-    };
+    let correlate = table.optional(cx, MessagesKeys::CORRELATE, read_correlate);
     let kinds = match table.get(MessagesKeys::KINDS) {
         None => Some(IndexMap::from([(PLAIN.to_owned(), plain())])),
         Some(node) => read_kinds(cx, node),
@@ -359,28 +356,24 @@ fn read_request<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<SubmitReq
             .ok()?;
             Some((method.to_owned(), cx.template(span, path, &placeholders)?))
         });
-    let headers = match table.get(SubmitKeys::HEADERS) {
-        None => Some(BTreeMap::new()),
-        Some(node) => read_headers(
+    let headers = table.optional(cx, SubmitKeys::HEADERS, |cx, node| {
+        read_headers(
             cx,
             node,
             &table.key_path(SubmitKeys::HEADERS),
             &placeholders,
-        ),
-    };
-    let body = match table.get(SubmitKeys::BODY) {
-        None => Some(serde_json::Value::Null),
-        Some(node) => read_json(cx, node, &table.key_path(SubmitKeys::BODY), &placeholders),
-    };
+        )
+    });
+    let body = table.optional(cx, SubmitKeys::BODY, |cx, node| {
+        read_json(cx, node, &table.key_path(SubmitKeys::BODY), &placeholders)
+    });
     let key_path = table.key_path(SubmitKeys::JOB);
-    let job = match table.get(SubmitKeys::JOB) {
-        None => Some(None),
-        Some(node) => read_single_selector(cx, node, &key_path, SelectorTarget::Response).map(Some),
-    };
-    let durable = match table.get(SubmitKeys::DURABLE) {
-        None => Some(None),
-        Some(node) => read_stage_name(cx, node, &table.key_path(SubmitKeys::DURABLE)).map(Some),
-    };
+    let job = table.optional(cx, SubmitKeys::JOB, |cx, node| {
+        read_single_selector(cx, node, &key_path, SelectorTarget::Response).map(Some)
+    });
+    let durable = table.optional(cx, SubmitKeys::DURABLE, |cx, node| {
+        read_stage_name(cx, node, &table.key_path(SubmitKeys::DURABLE)).map(Some)
+    });
     let form = table.optional(cx, SubmitKeys::FORM, |cx, node| {
         table.exactly_one(cx, &[SubmitKeys::BODY, SubmitKeys::FORM])?;
         read_form(cx, node, &table.key_path(SubmitKeys::FORM), &placeholders).map(Some)

@@ -87,22 +87,17 @@ keys! {
 
 pub(crate) fn read_mutants<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Mutants> {
     let table = Table::read(cx, node, MutantsKeys::ALL, "`mutants`")?;
-    let build = match table.get(MutantsKeys::BUILD) {
-        None => Some(None),
-        Some(node) => {
-            let key_path = table.key_path(MutantsKeys::BUILD);
-            read_commands(cx, node, &key_path, &Placeholders::for_build()).map(Some)
-        }
-    };
-    let environment = match table.get(MutantsKeys::ENVIRONMENT) {
-        None => Some(BTreeMap::new()),
-        Some(node) => read_plain_environment(cx, node, &table.key_path(MutantsKeys::ENVIRONMENT)),
-    };
+    let build = table.optional(cx, MutantsKeys::BUILD, |cx, node| {
+        let key_path = table.key_path(MutantsKeys::BUILD);
+        read_commands(cx, node, &key_path, &Placeholders::for_build()).map(Some)
+    });
+    let environment = table.optional(cx, MutantsKeys::ENVIRONMENT, |cx, node| {
+        read_plain_environment(cx, node, &table.key_path(MutantsKeys::ENVIRONMENT))
+    });
     let file = table.text(cx, MutantsKeys::FILE);
-    let named = match table.get(MutantsKeys::NAMED) {
-        None => Some(IndexMap::new()),
-        Some(node) => read_named_mutants(cx, node, &table.key_path(MutantsKeys::NAMED)),
-    };
+    let named = table.optional(cx, MutantsKeys::NAMED, |cx, node| {
+        read_named_mutants(cx, node, &table.key_path(MutantsKeys::NAMED))
+    });
     Some(Mutants {
         build: build?,
         environment: environment?,
@@ -166,12 +161,9 @@ keys! {
 fn read_mutant<'n>(cx: &mut Context<'n>, title: &str, node: &'n Node) -> Option<CodeMutant> {
     let table = Table::read(cx, node, MutantKeys::ALL, title)?;
     let description = table.text(cx, MutantKeys::DESCRIPTION);
-    let environment = match table.get(MutantKeys::ENVIRONMENT) {
-        None => Some(None),
-        Some(node) => {
-            read_plain_environment(cx, node, &table.key_path(MutantKeys::ENVIRONMENT)).map(Some)
-        }
-    };
+    let environment = table.optional(cx, MutantKeys::ENVIRONMENT, |cx, node| {
+        read_plain_environment(cx, node, &table.key_path(MutantKeys::ENVIRONMENT)).map(Some)
+    });
     let rules = read_list(cx, &table, MutantKeys::RULES);
     let build = match table.get(MutantKeys::BUILD) {
         None => Some(None),

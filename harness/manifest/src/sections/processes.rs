@@ -185,10 +185,9 @@ fn read_process<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<
         None => Some(Restart::After(Duration::ZERO)),
         Some(node) => read_restart(cx, node, table.key_path(ProcessKeys::RESTART)),
     };
-    let consumes = match table.get(ProcessKeys::CONSUMES) {
-        None => Some(Vec::new()),
-        Some(node) => read_consumed(cx, node, &table.key_path(ProcessKeys::CONSUMES)),
-    };
+    let consumes = table.optional(cx, ProcessKeys::CONSUMES, |cx, node| {
+        read_consumed(cx, node, &table.key_path(ProcessKeys::CONSUMES))
+    });
     let ready = match table.get(ProcessKeys::READY) {
         Some(node) => read_ready(cx, node, name),
         None => Some(
@@ -200,14 +199,12 @@ fn read_process<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<
     };
     let ready_within = table.duration(cx, ProcessKeys::READY_WITHIN);
     let stop_within = table.duration(cx, ProcessKeys::STOP_WITHIN);
-    let memory = match table.get(ProcessKeys::MEMORY) {
-        None => Some(None),
-        Some(node) => read_size(cx, node, table.key_path(ProcessKeys::MEMORY)).map(Some),
-    };
-    let container = match table.get(ProcessKeys::CONTAINER) {
-        None => Some(Container::default()),
-        Some(node) => read_container(cx, node, table.key_path(ProcessKeys::CONTAINER)),
-    };
+    let memory = table.optional(cx, ProcessKeys::MEMORY, |cx, node| {
+        read_size(cx, node, table.key_path(ProcessKeys::MEMORY)).map(Some)
+    });
+    let container = table.optional(cx, ProcessKeys::CONTAINER, |cx, node| {
+        read_container(cx, node, table.key_path(ProcessKeys::CONTAINER))
+    });
     Some(Process {
         command: command?,
         instances: u32::try_from(instances?).ok()?,

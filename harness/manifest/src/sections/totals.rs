@@ -166,21 +166,19 @@ keys! {
 
 fn read_total<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<Total> {
     let table = Table::read(cx, node, TotalKeys::ALL, child_path("`totals`", name))?;
-    let observed = match table.get(TotalKeys::OBSERVED) {
-        None => Some(None),
-        Some(node) => read_stage_count(cx, node, table.key_path(TotalKeys::OBSERVED)).map(Some),
-    };
-    let reported = match table.get(TotalKeys::REPORTED) {
-        None => Some(None),
-        Some(node) => Table::read(
+    let observed = table.optional(cx, TotalKeys::OBSERVED, |cx, node| {
+        read_stage_count(cx, node, table.key_path(TotalKeys::OBSERVED)).map(Some)
+    });
+    let reported = table.optional(cx, TotalKeys::REPORTED, |cx, node| {
+        Table::read(
             cx,
             node,
             QueryKeys::ALL,
             table.key_path(TotalKeys::REPORTED),
         )
         .and_then(|table| read_query(cx, &table, (0, 2)))
-        .map(Some),
-    };
+        .map(Some)
+    });
     if table
         .get(TotalKeys::OBSERVED)
         .or(table.get(TotalKeys::REPORTED))
@@ -280,10 +278,9 @@ fn read_stage_count<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> 
         }
         Some(stages)
     });
-    let subtract = match table.get(ObservedKeys::SUBTRACT) {
-        None => Some(Vec::new()),
-        Some(node) => read_stage_names(cx, node, &table.key_path(ObservedKeys::SUBTRACT)),
-    };
+    let subtract = table.optional(cx, ObservedKeys::SUBTRACT, |cx, node| {
+        read_stage_names(cx, node, &table.key_path(ObservedKeys::SUBTRACT))
+    });
     let distinct = table.flag(cx, ObservedKeys::DISTINCT);
     let by = table.text(cx, ObservedKeys::BY);
     let (add, subtract) = (add?, subtract?);

@@ -1,7 +1,5 @@
 //! Reads the queues and the management port of an AMQP dependency.
 
-use indexmap::IndexMap;
-
 use super::{DependencyKeys, check_dead_letter, read_queues};
 use crate::keys::keys;
 use crate::protocol::amqp::{AmqpConfig, AmqpQueue};
@@ -21,15 +19,14 @@ pub(super) fn read_amqp<'n>(
     if provide.is_some_and(|provide| provide != "external") {
         table.reject(cx, &[DependencyKeys::MANAGEMENT_PORT], EXTERNAL_BROKER);
     }
-    let queues = match table.get(DependencyKeys::QUEUES) {
-        None => Some(IndexMap::new()),
-        Some(node) => read_queues(
+    let queues = table.optional(cx, DependencyKeys::QUEUES, |cx, node| {
+        read_queues(
             cx,
             node,
             &table.key_path(DependencyKeys::QUEUES),
             read_queue,
-        ),
-    };
+        )
+    });
     let management_port = match table.get(DependencyKeys::MANAGEMENT_PORT) {
         None => None,
         Some(node) => {

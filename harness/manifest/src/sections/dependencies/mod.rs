@@ -117,12 +117,9 @@ pub(crate) fn read_container_keys<'n>(
         (Some(node), _) => number(cx, node, table.key_path(DependencyKeys::PORT), (1, 65_535))
             .and_then(|port| u16::try_from(port).ok()),
     };
-    let environment = match table.get(DependencyKeys::ENVIRONMENT) {
-        None => Some(BTreeMap::new()),
-        Some(node) => {
-            read_plain_environment(cx, node, &table.key_path(DependencyKeys::ENVIRONMENT))
-        }
-    };
+    let environment = table.optional(cx, DependencyKeys::ENVIRONMENT, |cx, node| {
+        read_plain_environment(cx, node, &table.key_path(DependencyKeys::ENVIRONMENT))
+    });
     Some(Provide::Container {
         image: image?,
         port: port?,

@@ -1,7 +1,5 @@
 //! Reads queues that are stored in PostgreSQL tables.
 
-use indexmap::IndexMap;
-
 use super::{DependencyKeys, check_dead_letter, read_queues};
 use crate::keys::keys;
 use crate::protocol::postgres::{PgConfig, TableQueue};
@@ -11,15 +9,14 @@ use crate::reader::value::text;
 use crate::yaml::node::{Node, Value};
 
 pub(super) fn read_postgres<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<PgConfig> {
-    let queues = match table.get(DependencyKeys::QUEUES) {
-        None => IndexMap::new(),
-        Some(node) => read_queues(
+    let queues = table.optional(cx, DependencyKeys::QUEUES, |cx, node| {
+        read_queues(
             cx,
             node,
             &table.key_path(DependencyKeys::QUEUES),
             read_queue,
-        )?,
-    };
+        )
+    })?;
     Some(PgConfig { queues })
 }
 

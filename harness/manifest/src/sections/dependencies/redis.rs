@@ -1,7 +1,5 @@
 //! Reads the queues of a Redis dependency.
 
-use indexmap::IndexMap;
-
 use super::{DependencyKeys, check_dead_letter, read_queues};
 use crate::keys::keys;
 use crate::protocol::redis::{KeyKind, RedisConfig, RedisQueue};
@@ -13,15 +11,14 @@ use crate::values::key_pattern::KeyPattern;
 use crate::yaml::node::{Node, Value};
 
 pub(super) fn read_redis<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<RedisConfig> {
-    let queues = match table.get(DependencyKeys::QUEUES) {
-        None => IndexMap::new(),
-        Some(node) => read_queues(
+    let queues = table.optional(cx, DependencyKeys::QUEUES, |cx, node| {
+        read_queues(
             cx,
             node,
             &table.key_path(DependencyKeys::QUEUES),
             read_queue,
-        )?,
-    };
+        )
+    })?;
     Some(RedisConfig { queues })
 }
 
@@ -103,10 +100,9 @@ fn read_queue<'n>(
             KeyKind::Sorted { key, claim }
         }
     };
-    let processing = match table.get(RedisQueueKeys::PROCESSING) {
-        None => Vec::new(),
-        Some(node) => read_keys(cx, node, &table.key_path(RedisQueueKeys::PROCESSING))?,
-    };
+    let processing = table.optional(cx, RedisQueueKeys::PROCESSING, |cx, node| {
+        read_keys(cx, node, &table.key_path(RedisQueueKeys::PROCESSING))
+    })?;
     let dead_letter = match table.text(cx, RedisQueueKeys::DEAD_LETTER)? {
         None => None,
         Some(target) => Some(check_dead_letter(cx, name, target, names)?),

@@ -114,19 +114,17 @@ fn read_queue<'n>(
     }
     let table = Table::read(cx, node, QueueKeys::ALL, title)?;
     let placeholders = Placeholders::settings_only(&cx.names);
-    let attributes = match table.get(QueueKeys::ATTRIBUTES) {
-        None => Some(BTreeMap::new()),
-        Some(node) => read_attributes(
+    let attributes = table.optional(cx, QueueKeys::ATTRIBUTES, |cx, node| {
+        read_attributes(
             cx,
             name,
             node,
             &table.key_path(QueueKeys::ATTRIBUTES),
             &placeholders,
-        ),
-    };
-    let dead_letter = match table.get(QueueKeys::DEAD_LETTER) {
-        None => Some(None),
-        Some(node) => read_dead_letter(
+        )
+    });
+    let dead_letter = table.optional(cx, QueueKeys::DEAD_LETTER, |cx, node| {
+        read_dead_letter(
             cx,
             name,
             &table.key_path(QueueKeys::DEAD_LETTER),
@@ -134,8 +132,8 @@ fn read_queue<'n>(
             queues,
             &placeholders,
         )
-        .map(Some),
-    };
+        .map(Some)
+    });
     let consumed = table.flag(cx, QueueKeys::CONSUMED);
     Some(Queue {
         attributes: attributes?,
@@ -283,9 +281,10 @@ fn read_dead_letter<'n>(
             }
             template(cx, node, &key_path, placeholders)
         });
-    let mut optional = |key: &'static str| match table.get(key) {
-        None => Some(None),
-        Some(node) => template(cx, node, &table.key_path(key), placeholders).map(Some),
+    let mut optional = |key: &'static str| {
+        table.optional(cx, key, |cx, node| {
+            template(cx, node, &table.key_path(key), placeholders).map(Some)
+        })
     };
     let (attempts, extra_receives) = (
         optional(DeadLetterKeys::ATTEMPTS),
