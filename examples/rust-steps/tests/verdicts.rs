@@ -184,6 +184,10 @@ fn guide_matches_this_crate() {
     assert!(!blocks.is_empty());
     for block in blocks {
         let (_language, code) = block.split_once('\n').unwrap();
+        // This crate inherits its dependency line from the workspace.
+        if code.starts_with("[dev-dependencies]\nrehearsal = ") {
+            continue;
+        }
         assert!(sources.iter().any(|source| source.contains(code)), "{code}");
     }
 }

@@ -6,19 +6,14 @@
 //! the arguments before `main` runs, in every program that links this crate.
 
 use std::error::Error;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsStr;
 use std::io::{self, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
-use std::{env, fs, process};
+use std::{fs, process};
 
-use clap::{Args as _, FromArgMatches as _};
 use rehearsal_process as deployment;
-use rehearsal_run::{Exit, Interrupt};
-use rehearsal_sqs::provider::QUEUE_SERVER_VARIABLE;
-use tokio::signal::unix::{SignalKind, signal};
-
-use crate::serve_queue::{self, ServeQueue};
+use rehearsal_run::Exit;
 
 /// The command-line argument that makes the program run as the watchdog.
 pub(crate) const WATCHDOG: &str = "__watchdog";
@@ -37,13 +32,14 @@ extern "C" fn run_if_helper() {
         .unwrap_or(&line)
         .split(|byte| *byte == 0);
     let arguments: Vec<&OsStr> = words.skip(1).map(OsStr::from_bytes).collect();
-    let result = match arguments.as_slice() {
+    let result: Result<(), Box<dyn Error>> = match arguments.as_slice() {
         [first, directory] if *first == WATCHDOG => {
             let watchdog_result = deployment::run_watchdog(io::stdin(), Path::new(directory));
             watchdog_result.map(drop).map_err(Into::into)
         }
-        [first, rest @ ..] if *first == "serve" && env::var_os(QUEUE_SERVER_VARIABLE).is_some() => {
-            serve(rest.iter().map(OsString::from))
+        #[cfg(feature = "sqs")]
+        [first, rest @ ..] if *first == "serve" && queue_server::is_requested() => {
+            queue_server::serve(rest)
         }
         _ => return,
     };
@@ -57,18 +53,37 @@ extern "C" fn run_if_helper() {
     process::exit(exit.code().into());
 }
 
-/// Runs the queue server until a signal arrives. The first of the `arguments` is the subcommand
-/// name, `queue`.
-fn serve(arguments: impl Iterator<Item = OsString>) -> Result<(), Box<dyn Error>> {
-    let command = ServeQueue::augment_args(clap::Command::new("queue"));
-    let options = ServeQueue::from_arg_matches(&command.try_get_matches_from(arguments)?)?;
-    let interrupt = Interrupt::new();
-    interrupt.listen()?;
-    tokio::runtime::Runtime::new()?.block_on(async {
-        // The Rust runtime has not disabled SIGPIPE yet, because this runs before `main`. Without a
-        // handler, writing to a client that was killed would kill the server.
-        let _ignored = signal(SignalKind::pipe())?;
-        let announce = |line: &str| drop(writeln!(io::stdout(), "{line}"));
-        Ok(serve_queue::run(options, announce, interrupt.raised()).await?)
-    })
+#[cfg(feature = "sqs")]
+mod queue_server {
+    use std::env;
+    use std::error::Error;
+    use std::ffi::OsStr;
+    use std::io::{self, Write as _};
+
+    use clap::{Args as _, FromArgMatches as _};
+    use rehearsal_run::Interrupt;
+    use rehearsal_sqs::provider::QUEUE_SERVER_VARIABLE;
+    use tokio::signal::unix::{SignalKind, signal};
+
+    use crate::serve_queue::{self, ServeQueue};
+
+    pub(super) fn is_requested() -> bool {
+        env::var_os(QUEUE_SERVER_VARIABLE).is_some()
+    }
+
+    /// Runs the queue server until a signal arrives. The first of the `arguments` is the subcommand
+    /// name, `queue`.
+    pub(super) fn serve(arguments: &[&OsStr]) -> Result<(), Box<dyn Error>> {
+        let command = ServeQueue::augment_args(clap::Command::new("queue"));
+        let options = ServeQueue::from_arg_matches(&command.try_get_matches_from(arguments)?)?;
+        let interrupt = Interrupt::new();
+        interrupt.listen()?;
+        tokio::runtime::Runtime::new()?.block_on(async {
+            // The Rust runtime has not disabled SIGPIPE yet, because this runs before `main`. Without a
+            // handler, writing to a client that was killed would kill the server.
+            let _ignored = signal(SignalKind::pipe())?;
+            let announce = |line: &str| drop(writeln!(io::stdout(), "{line}"));
+            Ok(serve_queue::run(options, announce, interrupt.raised()).await?)
+        })
+    }
 }

@@ -7,13 +7,34 @@
 //! - [`Harness`] runs feature files under `cargo test` or nextest, with the built-in steps and your
 //!   own. It also runs a rehearsal from a plain Rust test.
 //! - [`Rehearsal`] is the handle that custom steps and plain tests use.
+//!
+//! # Cargo features
+//!
+//! All features are on by default. To build faster, list only those that your manifest needs:
+//!
+//! ```toml
+//! [dev-dependencies]
+//! rehearsal = { path = "../rehearsal/harness/rehearsal", default-features = false, features = ["postgres", "redis"] }
+//! ```
+//!
+//! | Feature | Needed for |
+//! |---|---|
+//! | `postgres`, `redis`, `sqs`, `amqp`, `smtp` | A dependency with that `protocol`. HTTP is always available. |
+//! | `containers` | The container driver and `provide: container`. |
+//! | `custom-steps` | `Harness::run_features_with`. |
+//! | `logging` | The harness's own log, which `REHEARSE_LOG` turns on. |
+//!
+//! If a manifest uses a protocol whose feature is off, the run fails before anything starts, and
+//! the error names the feature.
 
 #![warn(missing_docs)]
 
 mod api;
 mod exploration_report;
 mod helper;
+#[cfg(feature = "logging")]
 mod logging;
+#[cfg(feature = "sqs")]
 #[allow(missing_docs, reason = "internal")]
 mod serve_queue;
 #[allow(missing_docs, reason = "internal")]
@@ -29,8 +50,10 @@ pub use api::{Fault, Harness, HistoryEntry, Outage, Outcome, Rehearsal, Rule, Ve
 #[doc(hidden)]
 pub mod internal {
     pub use crate::exploration_report::to_results;
+    #[cfg(feature = "logging")]
     pub use crate::logging::init as init_logging;
 
+    #[cfg(feature = "sqs")]
     pub mod serve_queue {
         pub use crate::serve_queue::*;
     }

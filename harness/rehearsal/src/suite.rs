@@ -121,7 +121,8 @@ impl Suite {
     ) -> Result<Environment, StepError> {
         let opened = self.open(run, self.driver(run)?, false, on_progress).await;
         opened.map_err(|error| match &error {
-            EnvironmentError::Queries(_)
+            EnvironmentError::Protocols(_)
+            | EnvironmentError::Queries(_)
             | EnvironmentError::Address(AddressError::Containers { .. }) => {
                 StepError::invalid(error.to_string())
             }

@@ -52,6 +52,7 @@ pub use rerun_command::test_name;
 pub use retention::{Pruner, update_latest};
 pub use set::{ReportOptions, add, standard_reports};
 pub use summary::Summary;
+#[cfg(feature = "terminal")]
 pub use terminal::{Terminal, TerminalOptions};
 pub use write_errors::describe_errors;
 

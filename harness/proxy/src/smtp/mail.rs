@@ -1,10 +1,12 @@
 //! A decoded mail, and the server's reply to it.
 
 use bytes::Bytes;
+#[cfg(feature = "smtp")]
 use mail_parser::{MessageParser, MessagePart, MimeHeaders as _};
 use rehearsal_core::call::Payload;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::normalized::Signature;
+#[cfg(feature = "smtp")]
 use rehearsal_core::state::digest;
 use rehearsal_core::timestamps::mask_timestamps;
 use rehearsal_manifest::lookup::decoding;
@@ -38,6 +40,7 @@ struct Attachment {
 }
 
 impl Mail {
+    #[cfg(feature = "smtp")]
     pub(super) fn parse(mut to: Vec<String>, data: &[u8]) -> Self {
         to.sort();
         let mut mail = Self {
@@ -212,6 +215,7 @@ impl ProtocolResponse for MailReply {
 }
 
 #[cfg(test)]
+#[cfg(feature = "smtp")]
 mod tests {
     use super::*;
 

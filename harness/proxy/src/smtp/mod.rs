@@ -8,43 +8,25 @@
 //! of `DATA`. It then passes the mail to an ordinary HTTP stub. That stub counts the mail as an
 //! external write, so mails need no separate path through the engine or the checker.
 
+#[cfg(feature = "smtp")]
 mod connection;
+#[cfg_attr(not(feature = "smtp"), allow(dead_code))]
 mod mail;
+#[cfg(feature = "smtp")]
+mod runtime;
 
-use std::io;
-
-use futures::future::BoxFuture;
 use rehearsal_core::ids::DependencyName;
-use rehearsal_manifest::protocol::Protocol;
 use rehearsal_manifest::protocol::http::{ReplyBody, Route, RouteReply};
 use rehearsal_manifest::protocol::smtp::{MAIL, SMTP};
 use rehearsal_manifest::{CorrelationRule, Manifest};
 
 use self::mail::Mail;
-use crate::dependency::ProtocolRuntime;
+#[cfg(feature = "smtp")]
+pub use self::runtime::Runtime;
 use crate::http::HttpRequest;
-use crate::intercept::{Proxy, ProxyContext};
 
 /// The path at which the stub receives mails. Users see it in the addresses of `explore.ignore`.
 const PATH: &str = "/sent";
-
-/// The [`ProtocolRuntime`] for dependencies with `protocol: smtp`.
-pub struct Runtime;
-
-impl ProtocolRuntime for Runtime {
-    fn protocol(&self) -> &'static dyn Protocol {
-        SMTP
-    }
-
-    fn open(&self, mut context: ProxyContext) -> BoxFuture<'static, io::Result<Proxy>> {
-        // With an authority, the listener would wait for the client's first byte. In SMTP, the
-        // server speaks first.
-        let authority = context.tls.authority.take();
-        Box::pin(Proxy::open(context, move |client, connection| {
-            connection::serve(client, connection, authority.clone())
-        }))
-    }
-}
 
 /// Describes a request to a stub by its method and path. For a mail, returns a text that identifies
 /// the mail.

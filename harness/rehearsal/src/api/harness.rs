@@ -8,7 +8,6 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use cucumber::codegen::WorldInventory;
 use miette::{IntoDiagnostic as _, Report, miette};
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_gherkin as gherkin;
@@ -23,7 +22,6 @@ use rehearsal_gherkin::{
 use rehearsal_manifest::Manifest;
 use rehearsal_run::Interrupt;
 
-use super::custom_steps;
 use super::handle::{Rehearsal, serve};
 use super::outcome::{Outcome, Verdict};
 use crate::steps::{ScenarioWorld, Step};
@@ -122,11 +120,12 @@ impl Harness {
     /// }
     /// ```
     #[must_use = "return the exit code from `main`"]
+    #[cfg(feature = "custom-steps")]
     pub fn run_features_with<W>(&self, features: impl Into<PathBuf>) -> ExitCode
     where
-        W: WorldInventory + AsMut<Rehearsal>,
+        W: cucumber::codegen::WorldInventory + AsMut<Rehearsal>,
     {
-        self.run_target(features.into(), custom_steps::collect::<W>)
+        self.run_target(features.into(), super::custom_steps::collect::<W>)
     }
 
     /// Runs `body` as one rehearsal. Afterward, the harness waits until the system is idle, applies

@@ -1,5 +1,6 @@
 //! The public API. The crate root re-exports it.
 
+#[cfg(feature = "custom-steps")]
 mod custom_steps;
 mod fault;
 mod handle;

@@ -145,6 +145,7 @@ impl ScenarioWorld {
     }
 
     /// Returns the state of the custom steps.
+    #[cfg_attr(not(feature = "custom-steps"), allow(dead_code))]
     pub(crate) fn custom_state(&mut self) -> &mut Option<Box<dyn Any>> {
         &mut self.custom_state
     }

@@ -64,6 +64,7 @@ pub fn main<P: Project>(
     target: &Target,
     project: impl FnOnce() -> Result<P, miette::Report>,
 ) -> ExitCode {
+    #[cfg(feature = "logging")]
     if let Err(error) = crate::logging::init() {
         let _ = writeln!(io::stderr(), "error: {error}");
         return Exit::Invalid.into();

@@ -12,6 +12,8 @@ use crate::rehearsal::addresses::AddressError;
 /// A failure to set up the environment of a run.
 #[derive(Debug, thiserror::Error)]
 pub enum EnvironmentError {
+    #[error(transparent)]
+    Protocols(#[from] crate::protocols::DisabledProtocols),
     #[error("cannot create the scratch directory: {0}")]
     Scratch(std::io::Error),
     #[error(transparent)]

@@ -109,6 +109,7 @@ impl Environment {
         options: EnvironmentOptions,
         report: ProgressFn,
     ) -> Result<Self, EnvironmentError> {
+        crate::protocols::check_enabled(&manifest)?;
         manifest.register_secrets(redactor());
         // Ignore errors here. If the directory is missing, writing the first log fails, and that
         // error includes the path.
