@@ -15,9 +15,6 @@ use std::ops::Range;
 use std::os::unix::net::UnixDatagram;
 use std::sync::{Mutex, PoisonError};
 
-use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
-
 /// Ports that [`free_port`] never returns, for addresses that stay the same between runs.
 pub const STABLE_PORTS: Range<u16> = 11_300..MIN_PORT;
 
@@ -60,7 +57,7 @@ impl Ports {
         let blocks = (ephemeral_start().saturating_sub(MIN_PORT) / BLOCK_LEN).max(1);
         let first = match self.unused.end.checked_sub(MIN_PORT) {
             Some(used) => used / BLOCK_LEN,
-            None => StdRng::from_os_rng().random_range(0..blocks),
+            None => rand::random_range(0..blocks),
         };
         for block in first..first + blocks {
             let start = MIN_PORT + block % blocks * BLOCK_LEN;

@@ -1,7 +1,7 @@
 //! Finds TLS options in URLs and environment variables, and rejects those that the proxies cannot
 //! support.
 
-use reqwest::Url;
+use url::Url;
 
 use super::context::Context;
 use crate::error::problem::ManifestErrorKind;

@@ -270,7 +270,7 @@ pub(crate) fn has_no_body(status: u16) -> bool {
 }
 
 fn reason_phrase(status: u16) -> &'static str {
-    hyper::StatusCode::from_u16(status)
+    ::http::StatusCode::from_u16(status)
         .ok()
         .and_then(|status| status.canonical_reason())
         .unwrap_or("")

@@ -506,7 +506,7 @@ fn read_url<'n>(
 ) -> Option<String> {
     let (written, span) = table.require_text(cx, DependencyKeys::URL)?;
     let schemes = protocol.syntax().schemes;
-    let url = reqwest::Url::parse(written)
+    let url = url::Url::parse(written)
         .ok()
         .filter(|url| schemes.contains(&url.scheme()));
     let host = url

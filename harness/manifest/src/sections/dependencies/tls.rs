@@ -3,9 +3,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use reqwest::Url;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
+use url::Url;
 
 use super::{DependencyKeys, Provide};
 use crate::error::tls::TlsOptionError;
