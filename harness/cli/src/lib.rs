@@ -1,6 +1,3 @@
-//! Implements the `rehearse` command, including argument parsing and the `explore`,
-//! `record` and `init` subcommands.
+//! Implements the `rehearse` command: it parses the arguments, calls the libraries and prints.
 
 pub mod cli;
-pub mod init;
-pub mod record;

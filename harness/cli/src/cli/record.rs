@@ -6,7 +6,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use clap::Args;
-use rehearsal_gherkin::{RunInfo, new_run_id};
+use rehearsal_gherkin::RunInfo;
+use rehearsal_init::record::{
+    ObservedRun, RecordError, Recording, SaveError, record_round, round_info, table,
+};
 use rehearsal_manifest::Manifest;
 use rehearsal_run::Exit;
 
@@ -14,7 +17,6 @@ use super::options::SystemArguments;
 use super::{
     Application, CommandError, Console, ManifestArgument, VerboseArgument, with_environment,
 };
-use crate::record::{ObservedRun, Recording, Step, record_round, table};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct RecordArguments {
@@ -63,7 +65,20 @@ pub(super) fn record(
         ))
     })?;
     let info = arguments.system.new_run("", arguments.seed);
-    let (recording, manifest, runs) = record_rounds(application, &path, &text, &info, console)?;
+    let mut recording = Recording::new(&path, &text);
+    let completed = recording.complete(|round, manifest| {
+        console.print(&format!("recording {}, round {round}\n", manifest.name));
+        run_round(
+            application,
+            manifest,
+            &Arc::new(round_info(&info, round)),
+            console,
+        )
+    });
+    let (manifest, runs) = completed.map_err(|error| match error {
+        RecordError::Manifest(error) => CommandError::invalid(error),
+        RecordError::Round(error) => error,
+    })?;
     let sql = arguments.verbose.sql();
     console.print(&table(
         &manifest,
@@ -90,7 +105,7 @@ pub(super) fn record(
         let _ = writeln!(output, "? not added, because no run passed with it: {line}");
     }
     if !recording.added().is_empty() {
-        output += &save(arguments, &path, &text, &recording)?;
+        output += &save(arguments, &path, &recording)?;
     }
     console.print(&output);
     Ok(if failed.is_none() {
@@ -104,54 +119,30 @@ pub(super) fn record(
 fn save(
     arguments: &RecordArguments,
     path: &Path,
-    text: &str,
     recording: &Recording,
 ) -> Result<String, CommandError> {
     if !arguments.write {
         return Ok("run again with `--write` to add these entries to the manifest\n".to_owned());
     }
-    let on_disk = fs::read_to_string(path).unwrap_or_default();
-    if on_disk != text {
-        return Err(CommandError::invalid(miette::miette!(
-            "cannot update {}: the file changed during the recording",
-            path.display()
-        )));
-    }
-    fs::write(path, recording.text()).map_err(|error| {
-        CommandError::harness_error(miette::miette!("cannot write {}: {error}", path.display()))
+    recording.save().map_err(|error| match error {
+        SaveError::Changed(_) => CommandError::invalid(miette::miette!("{error}")),
+        SaveError::Write { .. } => CommandError::harness_error(miette::miette!("{error}")),
     })?;
     Ok(format!("wrote {}\n", path.display()))
 }
 
-/// Repeatedly runs the system and extends the manifest, until there is nothing more to add.
-pub(super) fn record_rounds(
+/// Starts the servers of `manifest`, and records one round.
+fn run_round(
     application: &Application,
-    path: &Path,
-    text: &str,
-    info: &RunInfo,
+    manifest: &Manifest,
+    run: &Arc<RunInfo>,
     console: &mut Console,
-) -> Result<(Recording, Manifest, Vec<ObservedRun>), CommandError> {
-    let mut recording = Recording::new(path, text);
-    let mut round = 0;
-    loop {
-        round += 1;
-        let manifest = recording.manifest().map_err(CommandError::invalid)?;
-        console.print(&format!("recording {}, round {round}\n", manifest.name));
-        let suite = application.suite_from_manifest(manifest.clone());
-        // Each round starts its own servers, so it needs its own run ID.
-        let run = Arc::new(RunInfo {
-            id: new_run_id(),
-            directory: info.directory.join(format!("round-{round}")),
-            ..info.clone()
-        });
-        let runs = with_environment(&Arc::new(suite), &run, console, |environment, console| {
-            record_round(environment, &run, &console.interrupt)
-                .map_err(|error| CommandError::harness_error(miette::miette!("{error}")))
-        })?;
-        let interrupted = || CommandError::interrupted("interrupted; the manifest was not changed");
-        let runs = runs.flatten().ok_or_else(interrupted)?;
-        if recording.learn(&manifest, &runs) == Step::Done {
-            return Ok((recording, manifest, runs));
-        }
-    }
+) -> Result<Vec<ObservedRun>, CommandError> {
+    let suite = application.suite_from_manifest(manifest.clone());
+    let runs = with_environment(&Arc::new(suite), run, console, |environment, console| {
+        record_round(environment, run, &console.interrupt)
+            .map_err(|error| CommandError::harness_error(miette::miette!("{error}")))
+    })?;
+    let interrupted = || CommandError::interrupted("interrupted; the manifest was not changed");
+    runs.flatten().ok_or_else(interrupted)
 }

@@ -230,6 +230,16 @@ fn mutate_reaches_the_engine_only_through_scenarios() {
 }
 
 #[test]
+fn modules_of_the_recorder_have_no_import_cycles() {
+    let mut sources = Sources::new();
+    let record = Path::new(env!("CARGO_MANIFEST_DIR")).join("../init/src/record");
+    read(&record, Path::new(""), &mut sources);
+    let root = sources.remove(Path::new("mod.rs")).unwrap();
+    sources.insert("lib.rs".into(), root);
+    assert_eq!(cyclic(imports(&sources)), [""; 0]);
+}
+
+#[test]
 fn architecture_page_names_existing_files() {
     let page = include_str!("../../../../docs/architecture.md");
     let harness = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");

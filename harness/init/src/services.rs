@@ -11,7 +11,8 @@ use super::addresses::{Addresses, Target, server_protocol};
 use super::compose::{Build, Compose, Service};
 use super::draft::{Draft, Listens, Process, Todo, manifest_name};
 use super::image::{ImageConfig, from_dockerfile, inspect};
-use super::{OTHER_BROKERS, library, listen};
+use super::unproxied::{has_word, unproxied_message, unproxied_server};
+use super::{library, listen};
 
 /// Words in image names. `Protocol::images` lists the servers that have a proxy.
 const MAIL_CATCHERS: &str = "mailpit mailhog maildev smtp4dev mailcatcher inbucket postfix smtp";
@@ -20,27 +21,6 @@ const REVERSE_PROXIES: &str = "traefik haproxy envoy httpd varnish openresty por
 const TOOLS: &str = "adminer pgadmin pgadmin4 phpmyadmin pgweb commander redisinsight flower \
     exporter express kibana kafdrop grafana prometheus jaeger jaegertracing zipkin opentelemetry \
     portainer watchtower autoheal certbot companion ofelia selenium backup pgbackups";
-/// Servers without a proxy: their name, their port and the words in their image names.
-const UNPROXIED: &[(&str, u16, &str)] = &[
-    ("Kafka", 9092, "kafka redpanda"),
-    ("ZooKeeper", 2181, "zookeeper"),
-    ("MySQL", 3306, "mysql mariadb percona"),
-    ("MongoDB", 27017, "mongo mongodb"),
-    ("SQL Server", 1433, "mssql sqlserver"),
-    ("NATS", 4222, "nats"),
-    ("Elasticsearch", 9200, "elasticsearch opensearch"),
-    ("Meilisearch", 7700, "meilisearch"),
-    ("Solr", 8983, "solr"),
-    ("ClickHouse", 8123, "clickhouse"),
-    ("Cassandra", 9042, "cassandra scylla"),
-    ("CouchDB", 5984, "couchdb"),
-    ("Memcached", 11211, "memcached"),
-    ("MinIO", 9000, "minio"),
-    ("Pulsar", 6650, "pulsar"),
-    ("ActiveMQ", 61616, "activemq artemis"),
-    ("Mosquitto", 1883, "mosquitto mqtt"),
-    ("beanstalkd", 11300, "beanstalkd"),
-];
 /// Words in the name or command of a service that runs once.
 const ONE_SHOT_NAMES: &str = "migrate migration migrations migrator init setup seed seeder schema";
 const ONE_SHOT_COMMANDS: &str = "migrate db:migrate db:prepare db:setup upgrade";
@@ -496,26 +476,6 @@ fn official_image(image: &str) -> String {
         "valkey" => format!("valkey/valkey:{major}"),
         name => format!("{name}:{major}"),
     }
-}
-
-/// Returns the name and port of a server without a proxy, given a word such as `mariadb`.
-pub(super) fn unproxied_server(word: &str) -> Option<(&'static str, u16)> {
-    let found = UNPROXIED.iter().find(|(.., words)| has_word(word, words));
-    found.map(|(name, port, _)| (*name, *port))
-}
-
-pub(super) fn unproxied_message(server: &str) -> String {
-    format!(
-        "{server} has no proxy, so it runs as a process, and the harness neither sees its calls \
-         nor compares its data; see {OTHER_BROKERS}"
-    )
-}
-
-/// Returns whether a part of `name` is one of the space-separated `words`.
-fn has_word(name: &str, words: &str) -> bool {
-    let name = name.to_lowercase();
-    let mut parts = name.split(['-', '_', '.', '/']);
-    parts.any(|part| words.split_whitespace().any(|word| word == part))
 }
 
 fn role(compose: &Compose, name: &str) -> Role {

@@ -6,13 +6,14 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
 use rehearsal_checker::history::Conclusion;
 use rehearsal_core::ids::MessageName;
 use rehearsal_engine::rehearsal::{
     Environment, Plan, Rehearsal, RehearsalError, RehearsalInfo, Submission,
 };
-use rehearsal_gherkin::RunInfo;
+use rehearsal_gherkin::{RunInfo, new_run_id};
 use rehearsal_manifest::{Editor, Manifest, ManifestError};
 use rehearsal_run::{Interrupt, Scheduler, Slot};
 
@@ -29,6 +30,8 @@ const SEQUENCE_OFFSETS: [i64; 2] = [700_000, 810_000];
 /// A recording in progress.
 pub struct Recording {
     path: PathBuf,
+    /// The text of the file when the recording began.
+    original: String,
     editor: Editor,
     /// Descriptions of the entries added so far.
     added: Vec<String>,
@@ -45,11 +48,27 @@ pub struct Recording {
 
 /// The next step after a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+enum Step {
     /// Another round is needed.
     Again,
     /// The recording is complete.
     Done,
+}
+
+/// The reason that a recording ended early. `E` is the error of the caller's rounds.
+#[derive(Debug)]
+pub enum RecordError<E> {
+    Manifest(ManifestError),
+    Round(E),
+}
+
+/// A failure to save the additions.
+#[derive(Debug, thiserror::Error)]
+pub enum SaveError {
+    #[error("cannot update {}: the file changed during the recording", .0.display())]
+    Changed(PathBuf),
+    #[error("cannot write {}: {error}", path.display())]
+    Write { path: PathBuf, error: io::Error },
 }
 
 impl Recording {
@@ -57,6 +76,7 @@ impl Recording {
     pub fn new(path: &Path, text: &str) -> Self {
         Self {
             path: path.to_owned(),
+            original: text.to_owned(),
             editor: Editor::new(text),
             added: Vec::new(),
             rounds: 0,
@@ -65,6 +85,41 @@ impl Recording {
             rejected: Vec::new(),
             without_terminal: None,
         }
+    }
+
+    /// Runs rounds and extends the manifest until there is nothing more to add. Returns the manifest
+    /// and the runs of the last round.
+    ///
+    /// `run_round` gets the round's number, which starts at 1. It should start the manifest's
+    /// servers and call [`record_round`].
+    ///
+    /// # Errors
+    /// If the manifest is invalid, or `run_round` fails.
+    pub fn complete<E>(
+        &mut self,
+        mut run_round: impl FnMut(u32, &Manifest) -> Result<Vec<ObservedRun>, E>,
+    ) -> Result<(Manifest, Vec<ObservedRun>), RecordError<E>> {
+        loop {
+            let manifest = self.manifest().map_err(RecordError::Manifest)?;
+            let runs = run_round(self.rounds + 1, &manifest).map_err(RecordError::Round)?;
+            if self.learn(&manifest, &runs) == Step::Done {
+                return Ok((manifest, runs));
+            }
+        }
+    }
+
+    /// Writes the manifest with the additions to its file.
+    ///
+    /// # Errors
+    /// If the file was edited during the recording, or cannot be written.
+    pub fn save(&self) -> Result<(), SaveError> {
+        if fs::read_to_string(&self.path).unwrap_or_default() != self.original {
+            return Err(SaveError::Changed(self.path.clone()));
+        }
+        fs::write(&self.path, self.editor.text()).map_err(|error| SaveError::Write {
+            path: self.path.clone(),
+            error,
+        })
     }
 
     /// Returns one extra message for each entry of `messages.kinds` except the first. Skips entries
@@ -90,21 +145,13 @@ impl Recording {
     }
 
     /// Parses the current manifest, with placeholders for required entries that are still missing.
-    ///
-    /// # Errors
-    /// If the manifest is invalid for another reason.
-    pub fn manifest(&self) -> Result<Manifest, ManifestError> {
+    fn manifest(&self) -> Result<Manifest, ManifestError> {
         let text = edits::with_placeholders(&self.editor);
         let mut manifest = Manifest::parse(&self.path, text.text())?;
         if !self.is_complete {
             manifest.limits.idle = manifest.limits.idle.min(INITIAL_IDLE_TIMEOUT);
         }
         Ok(manifest)
-    }
-
-    /// Returns the manifest text, including the additions.
-    pub fn text(&self) -> &str {
-        self.editor.text()
     }
 
     /// Returns descriptions of the additions.
@@ -118,7 +165,7 @@ impl Recording {
     }
 
     /// Extends the manifest, based on the calls that were observed in one round.
-    pub fn learn(&mut self, manifest: &Manifest, runs: &[ObservedRun]) -> Step {
+    fn learn(&mut self, manifest: &Manifest, runs: &[ObservedRun]) -> Step {
         let has_passed = runs.iter().all(|run| run.problems.is_empty());
         if has_passed {
             self.verified = (self.editor.clone(), self.added.clone());
@@ -191,6 +238,16 @@ impl Recording {
             edits::add_stages_with_suggestion(&mut self.editor, manifest, runs, &Self::messages());
         self.added.extend(added);
         Step::Again
+    }
+}
+
+/// Returns the run for one round of the recording `recording`.
+pub fn round_info(recording: &RunInfo, round: u32) -> RunInfo {
+    RunInfo {
+        // Each round starts its own servers, so it needs its own run ID.
+        id: new_run_id(),
+        directory: recording.directory.join(format!("round-{round}")),
+        ..recording.clone()
     }
 }
 

@@ -1,6 +1,7 @@
 //! Guesses the meaning of an environment variable from its name.
 
 use super::draft::{Dependency, Draft, Process, Todo, manifest_name};
+use super::unproxied::unproxied_server;
 
 /// The part of an address that a variable holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,10 +77,7 @@ pub(super) fn protocol_of(prefix: &str) -> Option<&'static str> {
     };
     let (last, _) = find(words.last()?)?;
     // In `REDIS_DB_` and `MYSQL_DATABASE_`, the earlier word names the server.
-    if words
-        .iter()
-        .any(|it| super::services::unproxied_server(it).is_some())
-    {
+    if words.iter().any(|it| unproxied_server(it).is_some()) {
         return None;
     }
     let first = words.iter().find_map(find).map(|(protocol, _)| *protocol);
@@ -146,9 +144,7 @@ pub(super) fn guess(draft: &mut Draft, variable: &str) -> Option<String> {
     }
     let is_own =
         words.len() == 1 || ["HTTP", "APP", "API", "WEB", "SERVER", "LISTEN"].contains(&words[0]);
-    let is_unproxied = words
-        .iter()
-        .any(|it| super::services::unproxied_server(it).is_some());
+    let is_unproxied = words.iter().any(|it| unproxied_server(it).is_some());
     match *words.last()? {
         "PORT" if is_own => Some("${port}".to_owned()),
         "LISTEN" | "BIND" => Some("${listen}".to_owned()),

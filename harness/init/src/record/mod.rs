@@ -24,4 +24,4 @@ mod timers;
 
 pub use call_table::table;
 pub use observed::ObservedRun;
-pub use recording::{Recording, Step, record_round};
+pub use recording::{RecordError, Recording, SaveError, record_round, round_info};

@@ -5,9 +5,8 @@ use std::sync::LazyLock;
 use indexmap::IndexMap;
 use regex::{Captures, Regex};
 
-use super::OTHER_BROKERS;
 use super::draft::{Dependency, Draft, Process, Todo};
-use super::services::unproxied_server;
+use super::unproxied::{OTHER_BROKERS, unproxied_server};
 use super::variables::{Part, external_service_name, part_value, protocol_of, split_name};
 
 /// Matches a URL or `host:port`, anywhere in a text.

@@ -7,8 +7,9 @@ use indexmap::IndexMap;
 use super::addresses::Addresses;
 use super::compose::split_words;
 use super::draft::{Draft, Environment, Listens, Process, Todo, manifest_name};
-use super::services::{add_preparation, is_pull_request, unproxied_message, unproxied_server};
-use super::{InitError, OTHER_BROKERS, Options, listen, scan, variables};
+use super::services::{add_preparation, is_pull_request};
+use super::unproxied::{OTHER_BROKERS, unproxied_message, unproxied_server};
+use super::{InitError, Options, listen, scan, variables};
 
 pub(super) fn add_dependencies(draft: &mut Draft, options: &Options) -> Result<(), InitError> {
     match options.database.as_deref() {

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use indexmap::{IndexMap, IndexSet};
 use serde_json::Value;
 
+use super::InitError;
 use super::draft::Environment;
 use super::substitute::{Variables, parse_env_file, substitute};
-use super::{InitError, directory_name};
 
 /// Deeper chains of `include` or `extends` are treated as cycles.
 const MAX_DEPTH: usize = 16;
@@ -436,4 +436,11 @@ pub(super) fn strings(value: &Value) -> Vec<String> {
         Value::String(text) => vec![text.clone()],
         other => items(other).map(scalar).collect(),
     }
+}
+
+/// Returns the name of `directory`, which is the default name of a system.
+pub(super) fn directory_name(directory: &Path) -> String {
+    let absolute = std::fs::canonicalize(directory).unwrap_or_default();
+    let name = absolute.file_name().unwrap_or("system".as_ref());
+    name.to_string_lossy().into_owned()
 }

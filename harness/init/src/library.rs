@@ -2,8 +2,9 @@
 
 use rehearsal_manifest::presets::{Preset, built_in};
 
+use super::InitError;
 use super::draft::{Dependency, Draft, Process, Todo};
-use super::{InitError, OTHER_BROKERS};
+use super::unproxied::OTHER_BROKERS;
 
 /// Subcommands of a library's program that do not consume jobs.
 const NOT_WORKERS: &[&str] = &["beat", "flower", "inspect", "events", "schema", "install"];

@@ -1,0 +1,98 @@
+//! Generates an initial manifest from a Compose file, command-line options, or both. Anything that
+//! cannot be worked out becomes a `TODO` comment in the manifest.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use rehearsal_manifest::Manifest;
+
+use super::draft::Draft;
+use super::error::{CreateError, InitError};
+use super::options::Options;
+use super::{compose, flags, library, services, submit, variables};
+
+/// The parts of a new manifest that need the user's attention.
+#[derive(Debug)]
+pub struct NewManifest {
+    /// Guesses and warnings that the user should check.
+    pub notes: Vec<String>,
+    /// Entries that the user must fill in before the system can run.
+    pub gaps: Vec<String>,
+}
+
+/// Generates a manifest and writes it to `path`. `env` supplies the variables of Compose files.
+///
+/// # Errors
+/// If [`generate`] fails, the file cannot be written, or it exists and `overwrite` is false.
+pub fn create(
+    options: &Options,
+    path: &Path,
+    overwrite: bool,
+    env: &BTreeMap<String, String>,
+) -> Result<NewManifest, CreateError> {
+    if path.exists() && !overwrite {
+        return Err(CreateError::Invalid(InitError::new(
+            format!("{} already exists", path.display()),
+            "use `--force` to overwrite it, or `rehearse record --write` to add missing entries",
+        )));
+    }
+    let root = path.parent().filter(|it| !it.as_os_str().is_empty());
+    let draft = generate(options, root.unwrap_or(Path::new(".")), env)?;
+    let text = draft.to_yaml();
+    fs::write(path, &text).map_err(|error| CreateError::Write {
+        path: path.to_owned(),
+        error,
+    })?;
+    let (mut notes, mut gaps) = (draft.notes(), draft.gaps());
+    match Manifest::parse(path, &text) {
+        Ok(manifest) => {
+            let names = manifest.dependencies.keys();
+            notes.extend(names.filter_map(|name| manifest.slow_recovery(name)));
+        }
+        // A known gap already explains why the manifest is invalid.
+        Err(_) if !gaps.is_empty() => {}
+        Err(error) => gaps.extend(error.to_plain_text().lines().skip(1).map(str::to_owned)),
+    }
+    Ok(NewManifest { notes, gaps })
+}
+
+/// Generates a manifest for the directory `root`. `env` supplies the variables of Compose files.
+///
+/// # Errors
+/// If an option is invalid, or a Compose file cannot be read.
+pub fn generate(
+    options: &Options,
+    root: &Path,
+    env: &BTreeMap<String, String>,
+) -> Result<Draft, InitError> {
+    let mut draft = Draft::default();
+    let mut files = options.from.clone();
+    if files.is_empty() && options.process.is_empty() {
+        files.extend(compose::find_default().ok_or_else(|| {
+            InitError::new(
+                "found no Compose file, and no processes were given",
+                "add `--process 'worker=python3 worker.py'` for each program, or use `--from FILE`",
+            )
+        })?);
+    }
+    if files.is_empty() {
+        draft.name = compose::directory_name(root);
+    } else {
+        services::convert(&compose::Compose::read(&files, env)?, root, &mut draft);
+    }
+    if let Some(name) = &options.name {
+        draft.name.clone_from(name);
+    }
+    flags::add_dependencies(&mut draft, options)?;
+    flags::add_processes(&mut draft, options, root)?;
+    library::assign(&mut draft, options.uses.as_deref())?;
+    variables::add_missing(&mut draft);
+    flags::add_prepare(&mut draft, options, root)?;
+    match &options.submit_command {
+        Some(line) => draft.submit = submit::command(&draft, flags::split(line)?),
+        None => submit::add(&mut draft, options.submit.as_deref())?,
+    }
+    draft.mark_gaps();
+    Ok(draft)
+}

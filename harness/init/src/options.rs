@@ -1,0 +1,55 @@
+//! The command-line options that describe a system.
+
+use std::path::PathBuf;
+
+/// The description of a system on the command line.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub struct Options {
+    /// Generate the manifest from this Docker Compose file (can be repeated)
+    ///
+    /// Later files override earlier ones. Without `--from` and `--process`, the Compose file in the
+    /// current directory is used.
+    #[arg(long, value_name = "FILE")]
+    pub from: Vec<PathBuf>,
+    /// Add a process, such as 'worker=python3 worker.py' (can be repeated)
+    #[arg(long, value_name = "NAME=COMMAND")]
+    pub process: Vec<String>,
+    /// Add a queue server (sqs, redis or amqp) and its queues, such as sqs:orders,shipping
+    ///
+    /// Redis queues have three forms. `redis:jobs` is a list. `redis:jobs+processing` is a list
+    /// whose in-flight jobs move to the list `processing`. `redis:jobs@workers` is a stream with
+    /// the consumer group `workers`.
+    #[arg(long, value_name = "KIND")]
+    pub queue: Option<String>,
+    /// Name the worker library, such as celery or sidekiq [default: detected from the commands]
+    #[arg(long, value_name = "NAME")]
+    pub uses: Option<String>,
+    /// Add a database (only postgres has a proxy)
+    #[arg(long, value_name = "KIND")]
+    pub database: Option<String>,
+    /// Add a stub for an external HTTP service (can be repeated)
+    #[arg(long, value_name = "NAME")]
+    pub external: Vec<String>,
+    /// Command that sets up a new database, for example by running migrations (can be repeated)
+    #[arg(long, value_name = "COMMAND")]
+    pub prepare: Vec<String>,
+    /// Set an environment variable for every process (can be repeated)
+    ///
+    /// The address of a server, such as a mail server, is replaced with that of a dependency.
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub env: Vec<String>,
+    /// HTTP request or queue message that submits a job
+    ///
+    /// Use 'POST /orders {"item": "${message.name}"}' for a request, or 'orders {"id":
+    /// "${message.key}"}' to send directly to the queue `orders`.
+    #[arg(long, value_name = "REQUEST")]
+    pub submit: Option<String>,
+    /// Command that submits a job, such as 'python3 enqueue.py ${message.key}'
+    ///
+    /// The command gets the environment variables of the worker.
+    #[arg(long, value_name = "COMMAND", conflicts_with = "submit")]
+    pub submit_command: Option<String>,
+    /// Name of the system [default: the name of the directory or Compose project]
+    #[arg(long, value_name = "NAME")]
+    pub name: Option<String>,
+}
