@@ -1,10 +1,10 @@
 //! Compiles a step expression to regular expressions and extracts its values from step text.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::OnceLock;
 
 use cucumber_expressions::expand::IntoRegexCharIter as _;
-use cucumber_expressions::{Expression, SingleExpression};
+use cucumber_expressions::{Expression, SingleExpression, Spanned};
 use regex::{Regex, RegexBuilder};
 
 use super::arguments::Arguments;
@@ -12,30 +12,70 @@ use super::definition::Step;
 use super::lookup::Lookup;
 use super::parameter::{Parameter, Parameters, Value};
 
-/// The size limit for compiled patterns, in bytes. It is high because one `RegexSet` holds hundreds
-/// of patterns, and each pattern can list many names from the manifest.
-pub(super) const SIZE_LIMIT: usize = 1 << 30;
+/// The size limit for a compiled pattern, in bytes. It is high because a pattern can list many names
+/// from the manifest.
+const SIZE_LIMIT: usize = 1 << 30;
 
 /// A regular expression that is compiled on first use.
 ///
-/// A run uses only a few of the library's patterns. Compiling all of them would take about 300 ms
-/// and 30 MB.
+/// A run uses only a few of the library's patterns. Compiling all of them takes seconds in an
+/// unoptimized build.
 pub(super) struct LazyPattern {
     pub(super) text: String,
     compiled: OnceLock<Regex>,
 }
 
 impl LazyPattern {
-    pub(super) fn compile(&self) -> Result<Regex, regex::Error> {
-        RegexBuilder::new(&self.text).size_limit(SIZE_LIMIT).build()
+    #[cfg(test)]
+    pub(super) fn is_compiled(&self) -> bool {
+        self.compiled.get().is_some()
     }
 
-    pub(super) fn regex(&self) -> &Regex {
-        let compile = || {
-            self.compile()
-                .expect("the pattern should be valid because it compiled as part of the `RegexSet`")
+    fn regex(&self) -> &Regex {
+        self.compiled.get_or_init(|| {
+            let regex = RegexBuilder::new(&self.text).size_limit(SIZE_LIMIT).build();
+            regex.expect("the parts of the pattern were validated when the matcher was created")
+        })
+    }
+}
+
+/// Checks the syntax of a pattern, which is much faster than compiling it.
+fn validate(pattern: &str) -> Result<(), String> {
+    let parsed = regex_syntax::parse(pattern);
+    parsed.map(drop).map_err(|error| error.to_string())
+}
+
+/// A Bloom filter of the words between the spaces of a text.
+///
+/// Every step is tested against hundreds of matchers. Searching it for the words of each one would
+/// take seconds for a large suite in an unoptimized build.
+#[derive(Clone, Copy)]
+pub(super) struct WordFilter(u128);
+
+impl WordFilter {
+    pub(super) fn of_text(text: &str) -> Self {
+        Self::of_words(text.split(' '))
+    }
+
+    /// Includes only the literal words that touch no parameter and no optional text.
+    fn of_expression(expression: &Expression<Spanned<'_>>) -> Self {
+        let groups = expression.split(|part| matches!(part, SingleExpression::Whitespaces(_)));
+        Self::of_words(groups.filter_map(|group| match group {
+            [part] => literal_word(part),
+            _ => None,
+        }))
+    }
+
+    fn of_words<'a>(words: impl Iterator<Item = &'a str>) -> Self {
+        let hash = |word: &str| {
+            word.bytes()
+                .fold(0, |hash, byte| (hash * 31 + u32::from(byte)) % 127)
         };
-        self.compiled.get_or_init(compile)
+        Self(words.fold(0, |bits, word| bits | (1 << hash(word))))
+    }
+
+    pub(super) fn includes(self, other: Self) -> bool {
+        other.0 & !self.0 == 0
     }
 }
 
@@ -47,6 +87,10 @@ pub(super) struct Matcher {
     /// The index of the capture group for each parameter. An entry is `None` if this matcher is for
     /// an alias that omits the parameter.
     groups: Vec<Option<usize>>,
+    /// Words that every matching text contains. They rule out most matchers without compiling them.
+    words: Vec<String>,
+    /// A subset of the filter of every matching text.
+    pub(super) filter: WordFilter,
     pub(super) strict: LazyPattern,
     pub(super) lenient: LazyPattern,
     /// The length of the expression, not counting parameters such as `{int}`.
@@ -55,16 +99,33 @@ pub(super) struct Matcher {
 }
 
 impl Matcher {
+    /// Validates `expression`. `valid_types` holds the parameter types that were already validated.
     pub(super) fn compile<W>(
         step: usize,
         expression: &str,
         definition: &Step<W>,
         parameter_types: &Parameters,
+        valid_types: &mut HashSet<&'static str>,
     ) -> Result<Self, String> {
         let parsed = Expression::parse(expression).map_err(|error| error.to_string())?;
-        let declared = parse_parameters(expression, parameter_types)?;
+        let declared = parse_parameters(&parsed, parameter_types)?;
+        // The rest of the pattern is generated and escaped, so only these parts can be invalid.
+        for parameter in &declared {
+            if let Parameter::Pattern(it) = parameter
+                && !valid_types.contains(it.kind)
+            {
+                validate(&it.pattern)?;
+                valid_types.insert(it.kind);
+            }
+        }
         let placeholder_len: usize = declared.iter().map(|it| it.kind().len() + 2).sum();
-        let main = parse_parameters(&definition.expression, parameter_types).unwrap_or_default();
+        let main = if expression == definition.expression {
+            declared.clone()
+        } else {
+            let main = Expression::parse(&definition.expression).ok();
+            main.and_then(|main| parse_parameters(&main, parameter_types).ok())
+                .unwrap_or_default()
+        };
         let (groups, parameters) = match align(&main, &declared) {
             Some(groups) => (groups, main),
             None => ((1..=declared.len()).map(Some).collect(), declared),
@@ -91,6 +152,8 @@ impl Matcher {
         Ok(Self {
             step,
             expression: expression.to_owned(),
+            words: required_words(&parsed),
+            filter: WordFilter::of_expression(&parsed),
             strict,
             lenient,
             literal_len: expression.len().saturating_sub(placeholder_len),
@@ -101,24 +164,38 @@ impl Matcher {
     }
 
     /// Creates the matcher for a step that was created with [`Step::custom`].
-    pub(super) fn custom(step: usize, expression: &str, regex: &str) -> Self {
+    pub(super) fn custom(step: usize, expression: &str, regex: &str) -> Result<Self, String> {
+        validate(regex)?;
         let pattern = || LazyPattern {
             text: regex.to_owned(),
             compiled: OnceLock::new(),
         };
-        Self {
+        Ok(Self {
             step,
             expression: expression.to_owned(),
+            words: Vec::new(),
+            filter: WordFilter(0),
             parameters: Vec::new(),
             groups: Vec::new(),
             strict: pattern(),
             lenient: pattern(),
             literal_len: expression.len(),
             custom: true,
-        }
+        })
+    }
+
+    fn has_words(&self, text: &str) -> bool {
+        self.words.iter().all(|word| text.contains(word.as_str()))
+    }
+
+    pub(super) fn is_match(&self, text: &str, pattern: &LazyPattern) -> bool {
+        self.has_words(text) && pattern.regex().is_match(text)
     }
 
     pub(super) fn values(&self, text: &str, pattern: &LazyPattern) -> MatchResult {
+        if !self.has_words(text) {
+            return MatchResult::NoMatch;
+        }
         let Some(captures) = pattern.regex().captures(text) else {
             return MatchResult::NoMatch;
         };
@@ -156,11 +233,24 @@ fn allow_capital_article(pattern: String) -> String {
     }
 }
 
+/// Returns the literal words of an expression, without optional text and alternatives.
+fn required_words(expression: &Expression<Spanned<'_>>) -> Vec<String> {
+    let words = expression.iter().filter_map(literal_word);
+    words.map(str::to_owned).collect()
+}
+
+fn literal_word<'a>(part: &SingleExpression<Spanned<'a>>) -> Option<&'a str> {
+    let SingleExpression::Text(text) = part else {
+        return None;
+    };
+    // A step may start with `The`, and a backslash is not part of the text that it escapes.
+    Some(*text.fragment()).filter(|word| *word != "the" && !word.contains('\\'))
+}
+
 fn parse_parameters(
-    expression: &str,
+    parsed: &Expression<Spanned<'_>>,
     parameter_types: &Parameters,
 ) -> Result<Vec<Parameter>, String> {
-    let parsed = Expression::parse(expression).map_err(|error| error.to_string())?;
     let mut parameters = Vec::new();
     for part in parsed.iter() {
         if let SingleExpression::Parameter(parameter) = part {

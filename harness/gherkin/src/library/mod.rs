@@ -11,15 +11,13 @@ pub(crate) mod similarity;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-
-use regex::{RegexSet, RegexSetBuilder};
+use std::collections::{BTreeMap, HashSet};
 
 use self::arguments::Arguments;
 use self::definition::{Step, StepCategory};
 use self::error::{DefinitionError, DefinitionErrors};
 use self::lookup::Lookup;
-use self::matcher::{MatchResult, Matcher, SIZE_LIMIT};
+use self::matcher::{MatchResult, Matcher, WordFilter};
 use self::parameter::{Parameters, Value};
 use crate::scenario::StepKind;
 use crate::{Scenario, StepText};
@@ -79,21 +77,23 @@ impl<W> StepLibrary<W> {
         self
     }
 
-    /// Validates the definitions and compiles their patterns.
+    /// Validates the definitions. A pattern is compiled later, when a step has all of its words.
     ///
     /// # Errors
-    /// Returns an error for each definition that is invalid, duplicates another definition or does
-    /// not match its own example.
+    /// Returns an error for each definition that is invalid or duplicates another definition.
     pub fn compile(self) -> Result<CompiledLibrary<W>, DefinitionErrors> {
         let mut errors = Vec::new();
         let mut matchers = Vec::new();
+        let mut valid_types = HashSet::new();
         for (index, step) in self.steps.iter().enumerate() {
-            if let Some(regex) = &step.regex {
-                matchers.push(Matcher::custom(index, &step.expression, regex));
-                continue;
-            }
             for expression in std::iter::once(&step.expression).chain(&step.aliases) {
-                match Matcher::compile(index, expression, step, &self.names) {
+                let matcher = match &step.regex {
+                    Some(regex) => Matcher::custom(index, expression, regex),
+                    None => {
+                        Matcher::compile(index, expression, step, &self.names, &mut valid_types)
+                    }
+                };
+                match matcher {
                     Ok(matcher) => matchers.push(matcher),
                     Err(reason) => errors.push(DefinitionError::InvalidExpression {
                         expression: expression.clone(),
@@ -103,31 +103,13 @@ impl<W> StepLibrary<W> {
                 }
             }
         }
-        let regex_set = build_regex_set(&matchers).unwrap_or_else(|_| {
-            matchers.retain(|matcher| {
-                let error = matcher.strict.compile().err();
-                errors.extend(
-                    error
-                        .as_ref()
-                        .map(|error| DefinitionError::InvalidExpression {
-                            expression: matcher.expression.clone(),
-                            location: self.steps[matcher.step].location,
-                            reason: error.to_string(),
-                        }),
-                );
-                error.is_none()
-            });
-            build_regex_set(&matchers).expect("each remaining pattern compiles on its own")
-        });
         let compiled = CompiledLibrary {
             names: self.names,
             steps: self.steps,
-            regex_set,
             matchers,
             checks: self.checks,
         };
         compiled.find_duplicates(&mut errors);
-        compiled.check_examples(&mut errors);
         if errors.is_empty() {
             Ok(compiled)
         } else {
@@ -136,22 +118,11 @@ impl<W> StepLibrary<W> {
     }
 }
 
-fn build_regex_set(matchers: &[Matcher]) -> Result<RegexSet, regex::Error> {
-    /// The size limit of the lazy DFA's cache, in bytes.
-    const DFA_SIZE_LIMIT: usize = 1 << 26;
-    RegexSetBuilder::new(matchers.iter().map(|matcher| &matcher.strict.text))
-        .size_limit(SIZE_LIMIT)
-        .dfa_size_limit(DFA_SIZE_LIMIT)
-        .build()
-}
-
 /// A validated step library.
 pub struct CompiledLibrary<W> {
     names: Parameters,
     steps: Vec<Step<W>>,
     matchers: Vec<Matcher>,
-    /// All patterns as one set, so that a step is matched in a single pass.
-    regex_set: RegexSet,
     checks: Vec<Check>,
 }
 
@@ -213,13 +184,16 @@ impl<W> CompiledLibrary<W> {
         (self.steps[index].category, target)
     }
 
+    fn matching(&self, text: &str) -> Vec<&Matcher> {
+        let words = WordFilter::of_text(text);
+        let matchers = self.matchers.iter();
+        matchers
+            .filter(|it| words.includes(it.filter) && it.is_match(text, &it.strict))
+            .collect()
+    }
+
     pub(crate) fn find(&self, kind: StepKind, text: &str) -> Lookup {
-        let matching: Vec<&Matcher> = self
-            .regex_set
-            .matches(text)
-            .into_iter()
-            .map(|position| &self.matchers[position])
-            .collect();
+        let matching = self.matching(text);
         let same_kind: Vec<&Matcher> = matching
             .iter()
             .copied()
@@ -316,10 +290,13 @@ impl<W> CompiledLibrary<W> {
     ///
     /// An example may use names that the user's manifest does not define. It is therefore enough
     /// for the example to match its definition's lenient pattern, which accepts any name.
-    fn check_examples(&self, errors: &mut Vec<DefinitionError>) {
-        // Matching the examples makes the `RegexSet` allocate about 7 MB of internal caches. Use a
-        // temporary clone, so that this memory is freed afterward.
-        let regex_set = self.regex_set.clone();
+    ///
+    /// This compiles most patterns, so only tests call it. Custom steps have no examples.
+    ///
+    /// # Errors
+    /// Returns an error for each example that fails the check.
+    pub fn check_examples(&self) -> Result<(), DefinitionErrors> {
+        let mut errors = Vec::new();
         for (index, step) in self.steps.iter().enumerate() {
             if step.regex.is_some() {
                 continue;
@@ -330,13 +307,11 @@ impl<W> CompiledLibrary<W> {
                 .next()
                 .and_then(|line| line.trim().split_once(' '))
                 .map_or("", |(_, text)| text);
-            let matches = regex_set.matches(text);
-            let mut matching = matches.iter().map(|position| &self.matchers[position]);
+            let mut matching = self.matching(text).into_iter();
             let mut own_matchers = self.matchers.iter().filter(|matcher| matcher.step == index);
             if own_matchers.clone().next().is_some()
                 && !matching.clone().any(|matcher| matcher.step == index)
-                && !own_matchers
-                    .any(|matcher| matcher.lenient.compile().is_ok_and(|it| it.is_match(text)))
+                && !own_matchers.any(|matcher| matcher.is_match(text, &matcher.lenient))
             {
                 errors.push(DefinitionError::ExampleMismatch {
                     expression: step.expression.clone(),
@@ -357,6 +332,11 @@ impl<W> CompiledLibrary<W> {
                     other_location: self.steps[other.step].location,
                 });
             }
+        }
+        if errors.is_empty() {
+            Ok(())
+        } else {
+            Err(DefinitionErrors(errors))
         }
     }
 }

@@ -105,7 +105,6 @@ fn reports_all_definition_errors() {
         step::<i64>("it is {int}", "When it is 3"),
         step::<i64>("it is {int}", "When it is 3"),
         step::<i64>("it is {color}", "When it is red"),
-        step::<()>("all is well", "When all is fine"),
     ];
     let errors = StepLibrary::new(names())
         .with(definitions)
@@ -123,11 +122,58 @@ fn reports_all_definition_errors() {
             .iter()
             .any(|error| matches!(error, DefinitionError::Duplicate { .. }))
     );
-    assert!(
-        errors
+}
+
+#[test]
+fn reports_examples_that_match_no_step_or_another_step() {
+    let definitions = [
+        step::<()>("all is well", "When all is fine"),
+        step::<i64>("it is {int}", "When it is 3"),
+        step::<String>("it is {word}", "When it is red"),
+    ];
+    let library = StepLibrary::new(names()).with(definitions);
+    let errors = library.compile().unwrap().check_examples().unwrap_err().0;
+    assert!(matches!(
+        errors.as_slice(),
+        [
+            DefinitionError::ExampleMismatch { .. },
+            DefinitionError::Overlap { .. }
+        ]
+    ));
+}
+
+#[test]
+fn compiles_only_patterns_whose_words_are_in_the_step() {
+    let library = kill_steps();
+    let compiled = || -> Vec<bool> {
+        library
+            .matchers
             .iter()
-            .any(|error| matches!(error, DefinitionError::ExampleMismatch { .. }))
+            .map(|it| it.strict.is_compiled())
+            .collect()
+    };
+    assert_eq!(compiled(), [false, false]);
+    assert!(
+        library
+            .matching_expression(StepKind::When, "2s passes")
+            .is_some()
     );
+    assert_eq!(compiled(), [false, true]);
+}
+
+#[test]
+fn required_words_do_not_reject_a_matching_step() {
+    let definition = step::<i64>(r"the job(s) is/are done \(at {int}%\)", "");
+    let library = StepLibrary::new(names())
+        .with([definition])
+        .compile()
+        .unwrap();
+    for text in ["The jobs are done (at 3%)", "the job is done (at 3%)"] {
+        assert!(
+            library.matching_expression(StepKind::When, text).is_some(),
+            "{text}"
+        );
+    }
 }
 
 #[test]

@@ -15,6 +15,13 @@ fn library() -> CompiledLibrary<ScenarioWorld> {
     library.compile().unwrap()
 }
 
+#[test]
+fn each_example_matches_only_its_own_step() {
+    if let Err(errors) = library().check_examples() {
+        panic!("{errors}");
+    }
+}
+
 /// Plans a scenario that ends with `steps`.
 fn plan(library: &CompiledLibrary<ScenarioWorld>, steps: &str) -> Result<(), String> {
     let text = format!(
