@@ -22,6 +22,23 @@ pub(super) fn display_command(command: &Command) -> String {
         .join(" ")
 }
 
+/// Returns the variables that `build` commands inherit in addition to those that all processes do.
+///
+/// Without them, a `cargo build` in the manifest would compile everything again with other settings
+/// than the `cargo test` or `cargo run` that started the harness.
+pub(super) fn toolchain_variables(environment: &Variables) -> Variables {
+    const NAMES: [&str; 5] = [
+        "CARGO_HOME",
+        "CARGO_INCREMENTAL",
+        "RUSTFLAGS",
+        "RUSTUP_HOME",
+        "RUSTUP_TOOLCHAIN",
+    ];
+    let mut variables = environment.clone();
+    variables.retain(|name, _| NAMES.iter().any(|known| name == known));
+    variables
+}
+
 /// Runs a command and waits for it to exit. Its connections to stable addresses take `routes`.
 #[expect(clippy::too_many_arguments, reason = "the arguments are unrelated")]
 pub(super) async fn run_command(

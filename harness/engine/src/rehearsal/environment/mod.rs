@@ -17,7 +17,7 @@ use futures::future::BoxFuture;
 
 use self::cache::Cache;
 pub use self::cache::clean_cache;
-use self::command::{display_command, run_command};
+use self::command::{display_command, run_command, toolchain_variables};
 pub use self::error::EnvironmentError;
 use super::addresses::StableAddresses;
 use super::dependencies::Dependencies;
@@ -122,6 +122,7 @@ impl Environment {
         let needs_engine =
             kind.needs_engine || provisions.any(|it| matches!(it, Provide::Container { .. }));
         sweep(&options, needs_engine, &*report);
+        let toolchain = toolchain_variables(&options.env);
         let guard = RunGuard::begin(RunOptions {
             run: options.run,
             state_root: options.state_root,
@@ -138,7 +139,7 @@ impl Environment {
             versions.insert("container engine".to_owned(), version.await?);
         }
         if !options.built {
-            build(&manifest, &logs, &registry, &report).await?;
+            build(&manifest, &toolchain, &logs, &registry, &report).await?;
         }
         let encryption = Encryption::open(&manifest, &registry).await?;
         let context = RunResources {
@@ -516,6 +517,7 @@ fn sweep(options: &EnvironmentOptions, needs_engine: bool, report: &(dyn Fn(&str
 /// Runs the `build` commands.
 async fn build(
     manifest: &Manifest,
+    toolchain: &Variables,
     logs: &Path,
     registry: &Registry,
     report: &ProgressFn,
@@ -523,13 +525,13 @@ async fn build(
     let values = BTreeMap::from([("root".to_owned(), manifest.root_for_commands())]);
     for command in &manifest.build {
         report(&format!("building: {}", display_command(command)));
-        let (no_variables, log) = (Variables::new(), logs.join("build.log"));
+        let (variables, log) = (toolchain.clone(), logs.join("build.log"));
         run_command(
             manifest,
             command,
             "build",
             &values,
-            no_variables,
+            variables,
             log,
             registry,
             &[],
