@@ -13,16 +13,42 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  test:
+  check:
+    name: ${{ matrix.stage }}
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [lint, test, slow]
     runs-on: ubuntu-24.04
-    timeout-minutes: 150
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
       - uses: dtolnay/rust-toolchain@1.95
         with:
           components: clippy, rustfmt
+      - uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ matrix.stage }}
+          save-if: ${{ github.ref == 'refs/heads/main' }}
       - uses: mamba-org/setup-micromamba@v2
+        if: matrix.stage == 'lint'
       # The script installs system packages, and some tests create namespaces.
-      - run: sudo --preserve-env env "PATH=$PATH" .ci/run ${FULL:+--full}
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/run ${FULL:+--full} "$STAGE"
         env:
           FULL: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'yes' || '' }}
+          STAGE: ${{ matrix.stage }}
+      # The cache action does not run as root.
+      - run: sudo chown --recursive "$USER" target "$CARGO_HOME"
+
+  # Fails if the scenarios miss a mutant that they caught in features/rehearsal-mutants.json.
+  mutants:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+      - uses: dtolnay/rust-toolchain@1.95
+      - uses: Swatinem/rust-cache@v2
+      - run: cargo rehearse mutate --only controls,code --targeted-only --check
+      - run: cargo rehearse mutate --only protocol --check
+        if: ${{ !cancelled() }}
