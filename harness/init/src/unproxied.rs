@@ -1,4 +1,4 @@
-//! Recognizes the servers that have no proxy, such as Kafka and MySQL.
+//! Recognizes the servers that have no proxy, such as Kafka.
 
 /// The page that explains how to run a server without a proxy.
 pub(super) const OTHER_BROKERS: &str = "\"Other brokers\" in docs/reference/queues.md";
