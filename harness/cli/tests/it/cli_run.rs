@@ -85,7 +85,13 @@ fn options_reach_the_runner_and_the_reports() {
         output.out
     );
 
-    let output = sandbox.run(&["@DIR/reports/rerun.txt", "--repeat", "2", "--color", "always"]);
+    let output = sandbox.run(&[
+        "@DIR/reports/rerun.txt",
+        "--repeat",
+        "2",
+        "--color",
+        "always",
+    ]);
     assert_eq!(counts(&sandbox), json!({ "error": 2, "failed": 2 }));
     assert!(output.out.contains('\x1b'), "{}", output.out);
     assert_eq!(sandbox.run(&["-q", "-v"]).exit, Exit::Invalid);

@@ -98,7 +98,12 @@ impl Sandbox {
 
     /// Runs scenarios one at a time.
     pub fn run(&self, arguments: &[&str]) -> CommandOutput {
-        let paths = ["--manifest", "DIR/rehearsal.yaml", "--reports", "DIR/reports"];
+        let paths = [
+            "--manifest",
+            "DIR/rehearsal.yaml",
+            "--reports",
+            "DIR/reports",
+        ];
         self.rehearse(&[&paths[..], &["--jobs", "1"], arguments].concat())
     }
 

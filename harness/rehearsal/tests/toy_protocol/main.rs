@@ -142,3 +142,33 @@ fn rejects_duplicate_protocol_key() {
     assert!(rehearsal_engine::protocols::register(&line::Line).is_err());
     assert!(protocol::register(protocol::http::HTTP).is_err());
 }
+
+#[test]
+fn detects_protocol_from_compose_image() {
+    register();
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("compose.yaml");
+    let services = "services:
+  shelf: { image: lined:2 }
+  api:
+    image: shop
+    entrypoint: [shop]
+    command: [api]
+    ports: ['8080']
+    environment: { PORT: '8080', SHELF: 'line://shelf:7000' }
+";
+    std::fs::write(&file, services).unwrap();
+    let options = rehearsal_init::Options {
+        from: vec![file.clone()],
+        submit: Some("api POST /jobs".to_owned()),
+        ..Default::default()
+    };
+    let env = std::collections::BTreeMap::new();
+    let draft = rehearsal_init::generate(&options, file.parent().unwrap(), &env).unwrap();
+    let text = draft.to_yaml();
+    assert!(
+        text.contains("shelf: { protocol: line, provide: container"),
+        "{text}"
+    );
+    assert!(text.contains("${shelf.url}"), "{text}");
+}
