@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use cucumber::{given, then, when};
+use rehearsal::explore::ExploreOptions;
 use rehearsal::{Fault, Harness, Rehearsal};
 
 #[derive(Debug, Default, cucumber::World)]
@@ -56,5 +57,6 @@ fn main() -> ExitCode {
     Harness::new("rehearsal.yaml")
         .program(env!("CARGO_BIN_EXE_packer"))
         .reports(env!("CARGO_TARGET_TMPDIR"))
+        .with_exploration(ExploreOptions::new())
         .run_features_with::<Shop>("features")
 }

@@ -1,5 +1,6 @@
 //! Rehearsals as plain Rust tests.
 
+use rehearsal::explore::{ExploreOptions, FaultKind, Mark};
 use rehearsal::{Fault, Harness, Rule, Verdict};
 
 fn harness() -> Harness {
@@ -28,4 +29,24 @@ fn deleting_first_loses_an_order() {
         rehearsal.submit("M1").await;
     });
     assert!(outcome.violated_rules().contains(&Rule::MessageLost));
+}
+
+#[test]
+fn the_worker_survives_crashes_and_errors() {
+    let options = ExploreOptions::new().faults([FaultKind::Kill, FaultKind::Rejected]);
+    let exploration = harness().explore(&options);
+    assert!(exploration.coverage().is_complete());
+}
+
+#[test]
+fn a_crash_after_an_early_delete_loses_the_parcel() {
+    let exploration = Harness::new("early-delete.yaml")
+        .program(env!("CARGO_BIN_EXE_packer"))
+        .reports(env!("CARGO_TARGET_TMPDIR"))
+        .explore_expecting(Verdict::Failed, &ExploreOptions::new());
+    let [failure] = exploration.failures()[..] else {
+        panic!("{}", exploration.summary());
+    };
+    assert_eq!(failure.mark, Mark::Lost);
+    assert_eq!(failure.differences[0].store, "parcels");
 }

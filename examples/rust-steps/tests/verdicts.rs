@@ -8,6 +8,7 @@ use std::{env, fs};
 
 use cucumber::gherkin::Step;
 use cucumber::{given, then, when};
+use rehearsal::explore::ExploreOptions;
 use rehearsal::{Fault, Harness, Outage, Rehearsal, Verdict};
 
 fn harness() -> Harness {
@@ -48,6 +49,17 @@ fn untriggered_fault_is_inconclusive() {
             .await;
         rehearsal.submit("M1").await;
     });
+}
+
+#[tokio::test]
+async fn exploration_of_an_unknown_process_or_manifest_is_invalid() {
+    let options = ExploreOptions::new().process("wroker");
+    let exploration = harness().explore_expecting(Verdict::Invalid, &options);
+    assert!(
+        exploration.summary().contains("`worker`"),
+        "{exploration:?}"
+    );
+    Harness::new("missing.yaml").explore_expecting(Verdict::Invalid, &ExploreOptions::new());
 }
 
 #[test]

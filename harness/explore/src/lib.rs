@@ -66,5 +66,5 @@ pub use plan::TestPlan;
 pub use point::{CrashPoint, Phase, Site, TestCase, TestKey};
 pub use request::Request;
 pub use results::{Outcomes, merge, resume, save_report};
-pub use summary::Summary;
+pub use summary::{Rerun, Summary};
 pub use trial::Inspection;

@@ -27,9 +27,19 @@ pub struct Summary<'a> {
     pub plan: &'a TestPlan,
     /// The outcomes, in plan order.
     pub outcomes: &'a [Outcome],
-    /// The arguments of `rehearse explore` that select the system and the options of this run,
-    /// except for the faults.
-    pub arguments: Vec<String>,
+    pub rerun: Rerun,
+}
+
+/// The way to run one test again.
+pub enum Rerun {
+    /// With `rehearse explore`. The arguments select the system and the options of this run, except
+    /// for the faults.
+    Command(Vec<String>),
+    /// With the `command` that runs a Rust test, and an environment `variable` for the test's ID.
+    Test {
+        variable: &'static str,
+        command: String,
+    },
 }
 
 impl Summary<'_> {
@@ -54,13 +64,19 @@ impl Summary<'_> {
 
     /// Returns the command that runs one test again.
     pub fn rerun_command(&self, test: &TestCase) -> String {
+        let options = match &self.rerun {
+            Rerun::Command(options) => options,
+            Rerun::Test { variable, command } => {
+                return format!("{variable}={} {command}", test.id());
+            }
+        };
         let faults: BTreeSet<FaultKind> = test.parts().map(|part| part.fault).collect();
         let faults: Vec<&str> = faults.into_iter().map(FaultKind::name).collect();
         let mut arguments = vec!["--point".to_owned(), test.id()];
         if faults != [FaultKind::Kill.name()] {
             arguments.extend(["--fault".to_owned(), faults.join(",")]);
         }
-        arguments.extend(self.arguments.iter().cloned());
+        arguments.extend(options.iter().cloned());
         command_line("explore", &arguments)
     }
 

@@ -6,6 +6,8 @@
 //!
 //! - [`Harness`] runs feature files under `cargo test` or nextest, with the built-in steps and your
 //!   own. It also runs a rehearsal from a plain Rust test.
+//! - [`Harness::explore`] finds the crash points of the system and tests each one, like
+//!   `rehearse explore`. The [`explore`] module has its options and results.
 //! - [`Rehearsal`] is the handle that custom steps and plain tests use.
 //!
 //! # Cargo features
@@ -45,6 +47,18 @@ mod suite;
 pub mod test_target;
 
 pub use api::{Fault, Harness, HistoryEntry, Outage, Outcome, Rehearsal, Rule, Verdict};
+
+/// The options and the results of [`Harness::explore`].
+pub mod explore {
+    pub use rehearsal_core::state::StoreKind;
+    pub use rehearsal_explore::{
+        Change, Coverage, CrashPoint, Difference, DifferenceKind, Direction, Expectation,
+        FaultKind, FollowUp, Gap, Mark, MarkReason, Obstacle, Outcome as TestOutcome, Phase,
+        ReasonId, Site, TestCase,
+    };
+
+    pub use crate::api::{Exploration, ExploreOptions};
+}
 
 /// Used by the `rehearse` command. Not part of the public API.
 #[doc(hidden)]

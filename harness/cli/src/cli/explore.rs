@@ -16,7 +16,7 @@ use rehearsal_core::redact::printable;
 use rehearsal_core::text::plural;
 use rehearsal_explore::gate::{self, TestCategory};
 use rehearsal_explore::{
-    Exploration, ExploreError, Inspection, Outcomes, Progress, Request, Summary, TestCase,
+    Exploration, ExploreError, Inspection, Outcomes, Progress, Request, Rerun, Summary, TestCase,
     explore as run, resume, save_report,
 };
 use rehearsal_gherkin::report::ReportOptions;
@@ -106,7 +106,7 @@ pub(super) fn explore(
     let summary = Summary {
         plan: &exploration.plan,
         outcomes: &exploration.outcomes,
-        arguments: [scope.to_args(), system.to_args()].concat(),
+        rerun: Rerun::Command([scope.to_args(), system.to_args()].concat()),
     };
     console.print(&write_report(&summary, &exploration, &request, sql)?);
     let interruption = exploration.interrupted.then(|| {
@@ -346,7 +346,7 @@ pub(super) fn merge(
     let summary = Summary {
         plan: &merged.plan,
         outcomes: &merged.outcomes,
-        arguments: [scope.to_args(), system.to_args()].concat(),
+        rerun: Rerun::Command([scope.to_args(), system.to_args()].concat()),
     };
     let duration = merged.outcomes.iter().map(|outcome| outcome.duration).sum();
     console.print(&format!(

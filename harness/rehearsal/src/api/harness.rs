@@ -22,11 +22,12 @@ use rehearsal_gherkin::{
 use rehearsal_manifest::Manifest;
 use rehearsal_run::Interrupt;
 
+use super::explore::{Exploration, ExploreOptions};
 use super::handle::{Rehearsal, serve};
 use super::outcome::{Outcome, Verdict};
 use crate::steps::{ScenarioWorld, Step};
 use crate::suite::{Machine, Suite};
-use crate::test_target::{self, Target};
+use crate::test_target::{self, ExploreTest, Target};
 
 /// A plain Rust test runs as a scenario with a single step. This is the text of that step.
 const TEST_STEP: &str = "the test runs";
@@ -35,11 +36,12 @@ const TEST_STEP: &str = "the test runs";
 ///
 /// Relative paths are resolved against the working directory, which Cargo sets to the package root.
 #[derive(Clone, Debug)]
-#[must_use = "a harness does nothing until you call `test` or `run_features`"]
+#[must_use = "a harness does nothing until you call `test`, `explore` or `run_features`"]
 pub struct Harness {
     manifest: PathBuf,
     target: Target,
     programs: Vec<PathBuf>,
+    exploration: Option<ExploreOptions>,
 }
 
 impl Harness {
@@ -49,6 +51,7 @@ impl Harness {
             manifest: manifest.into(),
             target: Target::new(target_name(), ""),
             programs: Vec::new(),
+            exploration: None,
         }
     }
 
@@ -71,6 +74,24 @@ impl Harness {
         let mut directory = program.into();
         directory.pop();
         self.programs.push(directory);
+        self
+    }
+
+    /// Makes [`Harness::run_features`] run one more test after the scenarios. The test is named
+    /// `explore`, and passes if [`Harness::explore`] would.
+    ///
+    /// ```no_run
+    /// use rehearsal::Harness;
+    /// use rehearsal::explore::ExploreOptions;
+    ///
+    /// fn main() -> std::process::ExitCode {
+    ///     Harness::new("rehearsal.yaml")
+    ///         .with_exploration(ExploreOptions::new())
+    ///         .run_features("features")
+    /// }
+    /// ```
+    pub fn with_exploration(mut self, options: ExploreOptions) -> Self {
+        self.exploration = Some(options);
         self
     }
 
@@ -175,23 +196,69 @@ impl Harness {
         self.run_test(verdict, step)
     }
 
+    /// Finds the crash points of the system, injects a fault at each one in its own deployment, and
+    /// compares the final state with that of fault-free runs. It also writes the reports.
+    ///
+    /// This function blocks. You can call it from both `#[test]` and `#[tokio::test]`. If the
+    /// environment variable `REHEARSE_POINT` holds the ID of a test, only that test runs.
+    ///
+    /// ```no_run
+    /// use rehearsal::Harness;
+    /// use rehearsal::explore::{ExploreOptions, FaultKind};
+    ///
+    /// let options = ExploreOptions::new().faults([FaultKind::Kill, FaultKind::LostReply]);
+    /// let exploration = Harness::new("rehearsal.yaml").explore(&options);
+    /// assert!(exploration.coverage().is_complete());
+    /// ```
+    ///
+    /// # Panics
+    ///
+    /// Panics unless the verdict is [`Verdict::Passed`]. The message has the failures.
+    #[track_caller]
+    pub fn explore(&self, options: &ExploreOptions) -> Exploration {
+        self.explore_expecting(Verdict::Passed, options)
+    }
+
+    /// Like [`Harness::explore`], but expects `verdict`. Use it to examine the failures of a system
+    /// with a known bug.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the verdict is different.
+    #[track_caller]
+    pub fn explore_expecting(&self, verdict: Verdict, options: &ExploreOptions) -> Exploration {
+        let command = rerun_command(&test_name());
+        let exploration =
+            outside_runtime(|| self.run_exploration(options, &command, &Interrupt::new()));
+        assert!(
+            exploration.verdict() == verdict,
+            "expected the verdict {verdict:?}, got {:?}\n{}",
+            exploration.verdict(),
+            exploration.summary()
+        );
+        exploration
+    }
+
+    fn run_exploration(
+        &self,
+        options: &ExploreOptions,
+        command: &str,
+        interrupt: &Interrupt,
+    ) -> Exploration {
+        match self.suite() {
+            Ok(suite) => Exploration::run(suite, &self.target, options, command, interrupt),
+            Err(report) => Exploration::invalid(diagnostic(&report, false, None)),
+        }
+    }
+
     #[track_caller]
     fn run_test(&self, expected: Verdict, step: Step) -> Outcome {
         let caller = Location::caller();
-        let thread = std::thread::current();
-        let name = thread.name().unwrap_or("test");
-        let command = format!("cargo test -- --exact {name}");
-        let rerun_command = RerunCommand::Recorded(Arc::new(vec![command]));
-        // The runner creates and drops runtimes, which Tokio forbids inside `#[tokio::test]`.
-        let joined = std::thread::scope(|scope| {
-            scope
-                .spawn(|| self.run_step(step, name, caller, &rerun_command))
-                .join()
-        });
-        let result = match joined {
-            Ok(Ok(result)) => result,
-            Ok(Err(report)) => panic!("{}", diagnostic(&report, false, None)),
-            Err(panic) => std::panic::resume_unwind(panic),
+        let name = test_name();
+        let rerun_command = RerunCommand::Recorded(Arc::new(vec![rerun_command(&name)]));
+        let result = match outside_runtime(|| self.run_step(step, &name, caller, &rerun_command)) {
+            Ok(result) => result,
+            Err(report) => panic!("{}", diagnostic(&report, false, None)),
         };
         let outcome = Outcome::new(&result);
         let verdict = outcome.verdict();
@@ -243,8 +310,20 @@ impl Harness {
     }
 
     fn run_target(&self, features: PathBuf, custom_steps: fn() -> Vec<Step>) -> ExitCode {
+        let exploration = self.exploration.clone().map(|options| {
+            let (harness, target) = (self.clone(), &self.target.name);
+            let command = format!(
+                "cargo test --test {target} -- --exact {}",
+                ExploreTest::NAME
+            );
+            ExploreTest::new(move |interrupt| {
+                let exploration = harness.run_exploration(&options, &command, interrupt);
+                (exploration.exit(), exploration.summary().to_owned())
+            })
+        });
         let target = Target {
             features,
+            exploration,
             ..self.target.clone()
         };
         test_target::main(&target, || Ok(self.suite()?.with_steps(custom_steps)))
@@ -261,6 +340,22 @@ impl Harness {
         }
         Ok(Suite::new(Manifest::load(&self.manifest)?, machine))
     }
+}
+
+/// Returns the name of the running test, which libtest gives to its thread.
+fn test_name() -> String {
+    std::thread::current().name().unwrap_or("test").to_owned()
+}
+
+fn rerun_command(test: &str) -> String {
+    format!("cargo test -- --exact {test}")
+}
+
+/// Runs `work` on another thread. The runner creates and drops runtimes, which Tokio forbids inside
+/// `#[tokio::test]`.
+fn outside_runtime<T: Send>(work: impl FnOnce() -> T + Send) -> T {
+    let joined = std::thread::scope(|scope| scope.spawn(work).join());
+    joined.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 /// Returns the `NAME` in `cargo test --test NAME`. It is taken from the name of the current

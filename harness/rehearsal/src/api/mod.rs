@@ -2,12 +2,14 @@
 
 #[cfg(feature = "custom-steps")]
 mod custom_steps;
+mod explore;
 mod fault;
 mod handle;
 mod harness;
 mod history;
 mod outcome;
 
+pub use explore::{Exploration, ExploreOptions};
 pub use fault::{Fault, Outage};
 pub use handle::Rehearsal;
 pub use harness::Harness;

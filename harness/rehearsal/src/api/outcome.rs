@@ -20,6 +20,18 @@ pub enum Verdict {
     Inconclusive,
 }
 
+impl Verdict {
+    pub(super) fn of(exit: Exit) -> Self {
+        match exit {
+            Exit::Passed => Self::Passed,
+            Exit::Failed => Self::Failed,
+            Exit::Invalid => Self::Invalid,
+            Exit::HarnessError | Exit::Interrupted => Self::Error,
+            Exit::Inconclusive => Self::Inconclusive,
+        }
+    }
+}
+
 /// The verdict of a finished rehearsal and the reasons for it.
 #[derive(Clone, Debug)]
 pub struct Outcome {
@@ -44,13 +56,7 @@ impl Outcome {
         // scenario's verdict. Otherwise a test that expects `Failed` could hide them.
         let run_verdict = result.evidence.iter().map(|one| one.verdict).max();
         Self {
-            verdict: match run_verdict.unwrap_or(result.exit) {
-                Exit::Passed => Verdict::Passed,
-                Exit::Failed => Verdict::Failed,
-                Exit::Invalid => Verdict::Invalid,
-                Exit::HarnessError | Exit::Interrupted => Verdict::Error,
-                Exit::Inconclusive => Verdict::Inconclusive,
-            },
+            verdict: Verdict::of(run_verdict.unwrap_or(result.exit)),
             rules: Rule::ALL.iter().copied().filter(violated).collect(),
             reasons: evidence.map(|one| one.message.clone()).collect(),
         }

@@ -4,11 +4,11 @@
 mod arguments;
 mod progress;
 
-use std::env;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::{env, fmt};
 
 use rehearsal_gherkin as gherkin;
 use rehearsal_gherkin::report::diagnostic::diagnostic;
@@ -37,6 +37,30 @@ pub struct Target {
     pub seed: u64,
     /// The CI integration. If `None`, [`main`] detects it from the environment.
     pub ci: Option<Ci>,
+    /// The test that runs after the scenarios.
+    pub exploration: Option<ExploreTest>,
+}
+
+/// Runs an exploration, and returns its verdict and its summary.
+type RunExploration = dyn Fn(&Interrupt) -> (Exit, String) + Send + Sync;
+
+/// An exploration as one test of a target.
+#[derive(Clone)]
+pub struct ExploreTest(Arc<RunExploration>);
+
+impl ExploreTest {
+    /// No scenario can have this name, because those contain `::`.
+    pub const NAME: &str = "explore";
+
+    pub fn new(run: impl Fn(&Interrupt) -> (Exit, String) + Send + Sync + 'static) -> Self {
+        Self(Arc::new(run))
+    }
+}
+
+impl fmt::Debug for ExploreTest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(Self::NAME)
+    }
 }
 
 impl Target {
@@ -48,6 +72,7 @@ impl Target {
             reports: "reports".into(),
             seed: 1,
             ci: None,
+            exploration: None,
         }
     }
 
@@ -138,9 +163,18 @@ fn try_run<P: Project>(
     let (selected, others): (Vec<_>, Vec<_>) = scenarios
         .into_iter()
         .partition(|scenario| arguments.selects(&name(scenario), is_ignored(&scenario.tags)));
+    let exploration = target.exploration.as_ref();
+    let exploration = exploration.filter(|_| arguments.selects(ExploreTest::NAME, false));
+    let filtered_out =
+        others.len() + usize::from(target.exploration.is_some() && exploration.is_none());
+    let names = |scenarios: &[Arc<Scenario>]| -> Vec<String> {
+        let names = scenarios.iter().map(|scenario| name(scenario));
+        names
+            .chain(exploration.map(|_| ExploreTest::NAME.to_owned()))
+            .collect()
+    };
     if arguments.list {
-        let names: Vec<String> = selected.iter().map(|scenario| name(scenario)).collect();
-        list(&names, arguments.terse, out).map_err(write_error)?;
+        list(&names(&selected), arguments.terse, out).map_err(write_error)?;
         return Ok(Exit::Passed);
     }
     let (running, ignored): (Vec<_>, Vec<_>) = selected
@@ -150,47 +184,60 @@ fn try_run<P: Project>(
         target: target.name.clone(),
         features: target.features.clone(),
     };
-    let names = running.iter().map(|scenario| name(scenario)).collect();
-    let mut progress = Progress::new(&mut *out, arguments.terse, rerun_command.clone(), names);
+    let mut progress = Progress::new(
+        &mut *out,
+        arguments.terse,
+        rerun_command.clone(),
+        names(&running),
+    );
     progress
         .begin(ignored.iter().map(|scenario| name(scenario)))
         .map_err(write_error)?;
-    if running.is_empty() {
-        progress.end(others.len()).map_err(write_error)?;
-        return Ok(Exit::Passed);
-    }
-    let project = Arc::new(project().map_err(invalid)?);
-    let library = project
-        .step_library()
-        .compile()
-        .map_err(|errors| (Exit::HarnessError, miette::miette!("{errors}")))?;
-    let plan =
-        Plan::new(&running, &library, target.seed).map_err(|problems| invalid(problems.into()))?;
-    let run = new_run(
-        target,
-        project.system(),
-        others.is_empty() && ignored.is_empty(),
-    );
-    let options = RunOptions::new(arguments.threads, project.limits());
-    let mut reports = report_options(target, rerun_command).into_reports(&run);
-    let result = gherkin::rehearse(
-        &project,
-        &plan,
-        &run,
-        options,
-        interrupt,
-        &mut |event: &_| {
+    let (mut result, mut report_error) = (None, None);
+    if !running.is_empty() {
+        let project = Arc::new(project().map_err(invalid)?);
+        let library = project.step_library().compile();
+        let library =
+            library.map_err(|errors| (Exit::HarnessError, miette::miette!("{errors}")))?;
+        let plan = Plan::new(&running, &library, target.seed).map_err(|it| invalid(it.into()))?;
+        let run = new_run(
+            target,
+            project.system(),
+            others.is_empty() && ignored.is_empty(),
+        );
+        let options = RunOptions::new(arguments.threads, project.limits());
+        let mut reports = report_options(target, rerun_command).into_reports(&run);
+        let mut listener = |event: &_| {
             gherkin::Listener::event(&mut reports, event);
             progress.event(event);
-        },
-    );
-    progress.end(others.len()).map_err(write_error)?;
-    if target.ci.as_ref().is_some_and(|ci| ci.annotations) {
+        };
+        result = Some(gherkin::rehearse(
+            &project,
+            &plan,
+            &run,
+            options,
+            interrupt,
+            &mut listener,
+        ));
+        report_error = reports.errors().first().map(ToString::to_string);
+    }
+    let mut exit = result.as_ref().map_or(Exit::Passed, |result| result.exit);
+    if let Some(ExploreTest(run)) = exploration {
+        let explored = (!interrupt.is_raised()).then(|| run(interrupt));
+        exit = exit.max(
+            explored
+                .as_ref()
+                .map_or(Exit::Interrupted, |(exit, _)| *exit),
+        );
+        progress.record(running.len(), explored);
+    }
+    progress.end(filtered_out).map_err(write_error)?;
+    if let Some(result) = result.filter(|_| target.ci.as_ref().is_some_and(|ci| ci.annotations)) {
         annotate(&result, out).map_err(|report| (Exit::HarnessError, report))?;
     }
-    match reports.errors().first() {
+    match report_error {
         Some(error) => Err((Exit::HarnessError, miette::miette!("{error}"))),
-        None => Ok(result.exit),
+        None => Ok(exit),
     }
 }
 

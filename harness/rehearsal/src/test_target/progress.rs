@@ -9,7 +9,7 @@ use rehearsal_core::normalized::SqlDetail;
 use rehearsal_gherkin::report::RerunCommand;
 use rehearsal_gherkin::report::terminal::color::Painter;
 use rehearsal_gherkin::report::terminal::results::format_scenario;
-use rehearsal_gherkin::{RunEvent, ScenarioInfo, ScenarioOutcome};
+use rehearsal_gherkin::{RunEvent, ScenarioInfo};
 use rehearsal_run::Exit;
 
 pub(super) struct Progress<'a> {
@@ -18,7 +18,8 @@ pub(super) struct Progress<'a> {
     rerun_command: RerunCommand,
     names: Vec<String>,
     infos: Vec<Arc<ScenarioInfo>>,
-    failures: BTreeMap<usize, Arc<ScenarioOutcome>>,
+    /// The output of each test that failed, by its position in `names`.
+    failures: BTreeMap<usize, String>,
     passed: usize,
     ignored: usize,
     started: Instant,
@@ -73,32 +74,41 @@ impl<'a> Progress<'a> {
     }
 
     pub(super) fn event(&mut self, event: &RunEvent) {
-        let written = match event {
-            RunEvent::RunStarted { scenarios, .. } => {
-                self.infos.clone_from(scenarios);
-                Ok(())
-            }
+        match event {
+            RunEvent::RunStarted { scenarios, .. } => self.infos.clone_from(scenarios),
             RunEvent::ScenarioEnded { scenario, outcome } => {
-                let number = scenario.0;
-                let name = self.names[number].clone();
-                if !outcome.ran {
-                    self.ignored += 1;
-                    self.line(&name, "ignored, the run stopped early", "i")
-                } else if outcome.verdict == Exit::Passed {
-                    self.passed += 1;
-                    self.line(&name, "ok", ".")
-                } else {
-                    self.failures.insert(number, Arc::clone(outcome));
-                    self.line(&name, "FAILED", "F")
-                }
+                let (info, painter) = (&self.infos[scenario.0], Painter { color: false });
+                let result = outcome.ran.then(|| {
+                    let text = format_scenario(info, outcome, painter, &self.rerun_command);
+                    (outcome.verdict, SqlDetail::Short.format_text(&text))
+                });
+                self.record(scenario.0, result);
             }
             RunEvent::RunEnded { result } => {
                 let problems = result.evidence.iter();
                 self.problems
                     .extend(problems.map(|one| format!("{}: {}", one.verdict, one.message)));
-                Ok(())
             }
-            _ => Ok(()),
+            _ => {}
+        }
+    }
+
+    /// Records the verdict and the output of a test, or `None` if the test did not run.
+    pub(super) fn record(&mut self, number: usize, result: Option<(Exit, String)>) {
+        let name = self.names[number].clone();
+        let written = match result {
+            None => {
+                self.ignored += 1;
+                self.line(&name, "ignored, the run stopped early", "i")
+            }
+            Some((Exit::Passed, _)) => {
+                self.passed += 1;
+                self.line(&name, "ok", ".")
+            }
+            Some((_, output)) => {
+                self.failures.insert(number, output);
+                self.line(&name, "FAILED", "F")
+            }
         };
         if let Err(error) = written {
             self.error.get_or_insert(error);
@@ -117,11 +127,7 @@ impl<'a> Progress<'a> {
         }
         if !self.failures.is_empty() {
             writeln!(self.out, "\nfailures:\n")?;
-            for (number, outcome) in &self.failures {
-                let painter = Painter { color: false };
-                let text =
-                    format_scenario(&self.infos[*number], outcome, painter, &self.rerun_command);
-                let text = SqlDetail::Short.format_text(&text);
+            for (number, text) in &self.failures {
                 writeln!(
                     self.out,
                     "---- {} stdout ----\n{text}\n",

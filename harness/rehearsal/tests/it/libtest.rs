@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use insta::Settings;
-use rehearsal::test_target::{Target, run};
+use rehearsal::test_target::{ExploreTest, Target, run};
 use rehearsal_run::{Exit, Interrupt};
 
 use crate::toy::ToyProject;
@@ -31,11 +31,18 @@ Feature: Delivery
 ";
 
 fn run_tests(arguments: &str) -> (Exit, String) {
+    run_with_exploration(arguments, None)
+}
+
+/// If `exploration` is set, the target has an exploration with that verdict.
+fn run_with_exploration(arguments: &str, exploration: Option<Exit>) -> (Exit, String) {
     let directory = tempfile::tempdir().unwrap();
     let features = directory.path().join("features");
     std::fs::create_dir_all(features.join("delivery")).unwrap();
     std::fs::write(features.join("delivery/a.feature"), FEATURE).unwrap();
-    let target = Target::new("rehearsals", &features).reports(directory.path().join("reports"));
+    let mut target = Target::new("rehearsals", &features).reports(directory.path().join("reports"));
+    target.exploration =
+        exploration.map(|exit| ExploreTest::new(move |_| (exit, "SUMMARY".to_owned())));
     let arguments = arguments
         .split('|')
         .filter(|word| !word.is_empty())
@@ -105,4 +112,23 @@ fn filter_without_matches_passes() {
     );
     assert_eq!(run_tests("--nope").0, Exit::Invalid);
     assert_eq!(run_tests("--ignored").0, Exit::Failed);
+}
+
+#[test]
+fn exploration_is_one_more_test() {
+    let run = |arguments, verdict| run_with_exploration(arguments, Some(verdict));
+    assert!(
+        run("--list|--format|terse", Exit::Passed)
+            .1
+            .ends_with("\nexplore: test\n")
+    );
+    assert_eq!(run("handled|explore", Exit::Passed).0, Exit::Passed);
+    let (exit, output) = run("handled|explore", Exit::Inconclusive);
+    assert_eq!(exit, Exit::Inconclusive);
+    assert!(
+        output.contains("SUMMARY") && output.contains("2 passed; 1 failed"),
+        "{output}"
+    );
+    assert_eq!(run("--exact|explore", Exit::Failed).0, Exit::Failed);
+    assert_eq!(run("handled", Exit::Failed).0, Exit::Passed);
 }

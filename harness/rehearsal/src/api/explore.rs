@@ -1,0 +1,317 @@
+//! Runs an exploration from a Rust test.
+
+use std::num::{NonZeroU32, NonZeroUsize};
+use std::sync::Arc;
+use std::time::Instant;
+
+use rehearsal_core::normalized::SqlDetail;
+use rehearsal_core::redact::printable;
+use rehearsal_explore::{
+    Coverage, ExploreError, FaultKind, Outcome, Outcomes, Request, Rerun, Summary,
+};
+use rehearsal_gherkin::report::{RerunCommand, describe_errors};
+use rehearsal_gherkin::{Evidence, Project as _, RunEvent, RunInfo, RunOptions, with_shared};
+use rehearsal_run::{Exit, Interrupt};
+
+use super::outcome::Verdict;
+use crate::exploration_report::to_results;
+use crate::suite::Suite;
+use crate::test_target::{self, Target};
+
+/// Selects one test by its ID, like `--point`. The `rerun:` line of a failure sets it.
+const POINT_VARIABLE: &str = "REHEARSE_POINT";
+
+/// Selects the tests of an exploration. The defaults are those of `rehearse explore`.
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub struct ExploreOptions {
+    faults: Option<Vec<FaultKind>>,
+    processes: Vec<String>,
+    messages: Option<u32>,
+    pairs: Option<usize>,
+    jobs: Option<usize>,
+    every_time: bool,
+    idle_points: bool,
+}
+
+impl ExploreOptions {
+    /// Creates options that kill each process at each of its crash points.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Sets the faults to inject, like `--fault`. [`FaultKind::ALL`] has all of them.
+    pub fn faults(mut self, faults: impl IntoIterator<Item = FaultKind>) -> Self {
+        self.faults = Some(faults.into_iter().collect());
+        self
+    }
+
+    /// Tests only this process, like `--process`. Call it again to add another one.
+    pub fn process(mut self, name: impl Into<String>) -> Self {
+        self.processes.push(name.into());
+        self
+    }
+
+    /// Sets the number of messages in each test, like `--messages`. The default is 1, or 3 for
+    /// [`FaultKind::Terminate`].
+    pub fn messages(mut self, count: u32) -> Self {
+        self.messages = Some(count);
+        self
+    }
+
+    /// Also tests up to `count` pairs of faults, like `--depth 2 --pairs COUNT`.
+    pub fn pairs(mut self, count: usize) -> Self {
+        self.pairs = Some(count);
+        self
+    }
+
+    /// Injects each fault on every attempt instead of once, like `--times every`.
+    pub fn every_time(mut self) -> Self {
+        self.every_time = true;
+        self
+    }
+
+    /// Also tests the calls at startup and while idle, like `--idle-points`.
+    pub fn idle_points(mut self) -> Self {
+        self.idle_points = true;
+        self
+    }
+
+    /// Sets the number of tests that run in parallel, like `--jobs`. The default is two per core.
+    pub fn jobs(mut self, count: usize) -> Self {
+        self.jobs = Some(count);
+        self
+    }
+
+    /// Adds these options to `request`. `point` is the ID of the only test to run.
+    fn apply(&self, mut request: Request, point: Option<String>) -> Result<Request, &'static str> {
+        if let Some(faults) = &self.faults {
+            let selected = FaultKind::ALL.into_iter().filter(|it| faults.contains(it));
+            request.fault_kinds = selected.collect();
+        }
+        if request.fault_kinds.is_empty() {
+            return Err("`faults` must have at least one fault");
+        }
+        if self
+            .messages
+            .is_some_and(|it| NonZeroU32::new(it).is_none())
+        {
+            return Err("`messages` must be at least 1");
+        }
+        let jobs = self
+            .jobs
+            .map_or_else(|| Some(RunOptions::default_jobs()), NonZeroUsize::new);
+        Ok(Request {
+            processes: self.processes.iter().map(|it| it.as_str().into()).collect(),
+            messages: self.messages,
+            pairs: self
+                .pairs
+                .filter(|_| point.as_ref().is_none_or(|id| id.contains('-'))),
+            jobs: jobs.ok_or("`jobs` must be at least 1")?,
+            every: self.every_time,
+            idle_points: self.idle_points,
+            point,
+            ..request
+        })
+    }
+}
+
+/// The results of an exploration.
+#[derive(Clone, Debug)]
+pub struct Exploration {
+    exit: Exit,
+    tests: Vec<Outcome>,
+    coverage: Coverage,
+    summary: String,
+}
+
+impl Exploration {
+    /// Returns the verdict, which corresponds to the exit code of `rehearse explore`.
+    pub fn verdict(&self) -> Verdict {
+        Verdict::of(self.exit)
+    }
+
+    /// Returns the result of each test, ordered by process and call. The list is empty if the
+    /// exploration ended early, for example because the system fails even without faults.
+    pub fn tests(&self) -> &[Outcome] {
+        &self.tests
+    }
+
+    /// Returns the tests in which the system violated an invariant.
+    pub fn failures(&self) -> Vec<&Outcome> {
+        let tests = self.tests.iter();
+        tests.filter(|test| test.mark.is_failure()).collect()
+    }
+
+    /// Returns what was compared, and what could not be tested.
+    pub fn coverage(&self) -> &Coverage {
+        &self.coverage
+    }
+
+    /// Returns the results as `rehearse explore` prints them. The wording is not stable.
+    pub fn summary(&self) -> &str {
+        &self.summary
+    }
+
+    pub(super) fn exit(&self) -> Exit {
+        self.exit
+    }
+
+    /// Returns an exploration that could not start.
+    pub(super) fn invalid(summary: String) -> Self {
+        Self {
+            exit: Exit::Invalid,
+            tests: Vec::new(),
+            coverage: Coverage::default(),
+            summary,
+        }
+    }
+
+    /// Explores `suite` and writes the reports. `test_command` runs the calling test again.
+    pub(super) fn run(
+        suite: Suite,
+        target: &Target,
+        options: &ExploreOptions,
+        test_command: &str,
+        interrupt: &Interrupt,
+    ) -> Self {
+        let (suite, started) = (Arc::new(suite), Instant::now());
+        let run = test_target::new_run(target, suite.system(), false);
+        let (explored, evidence) = explore(&suite, &run, options, interrupt);
+        let summary = explored.as_ref().map(|it| Summary {
+            plan: &it.plan,
+            outcomes: &it.outcomes,
+            rerun: Rerun::Test {
+                variable: POINT_VARIABLE,
+                command: test_command.to_owned(),
+            },
+        });
+        let (sql, mut text) = (SqlDetail::Short, String::new());
+        if let Some((summary, explored)) = summary.as_ref().zip(explored.as_ref()) {
+            let overview = summary.overview(explored.tested, explored.duration, sql);
+            text = format!(
+                "{}{}\n{overview}",
+                summary.tables(sql),
+                summary.failures(sql)
+            );
+        }
+        let mut lines = Vec::new();
+        for problem in &evidence {
+            lines.push(sql.format_text(&problem.message));
+            lines.extend(problem.help.iter().map(|help| format!("help: {help}")));
+        }
+        let (manifest, tests) = (
+            &suite.manifest().path,
+            summary.as_ref().map(|it| (it, None)),
+        );
+        let results = to_results(&run, manifest, tests, evidence, started.elapsed());
+        let rerun = RerunCommand::Recorded(Arc::new(results.rerun.clone()));
+        let mut reports = test_target::report_options(target, rerun).into_reports(&run);
+        results.replay(&mut reports);
+        let exit = if reports.errors().is_empty() {
+            lines.push(format!(
+                "report: {}",
+                run.directory.join("report.html").display()
+            ));
+            results.result.exit
+        } else {
+            // A test that expects a failure must not pass without its report.
+            lines.extend(describe_errors(reports.errors()));
+            Exit::HarnessError
+        };
+        let explored = explored.map(|it| (it.outcomes, it.plan.coverage));
+        let (tests, coverage) = explored.unwrap_or_default();
+        Self {
+            exit,
+            tests,
+            coverage,
+            summary: printable(&(text + &lines.join("\n"))),
+        }
+    }
+}
+
+/// Returns the results, if there are any, and the problems that belong to no test.
+fn explore(
+    suite: &Arc<Suite>,
+    run: &Arc<RunInfo>,
+    options: &ExploreOptions,
+    interrupt: &Interrupt,
+) -> (Option<rehearsal_explore::Exploration>, Vec<Evidence>) {
+    let to_evidence = |error: ExploreError| Evidence {
+        help: error.help(),
+        ..Evidence::new(error.exit(), error.to_string())
+    };
+    let request = Request {
+        seed: run.seed,
+        ..Request::new(run.id.to_string(), run.directory.clone())
+    };
+    let point = std::env::var(POINT_VARIABLE)
+        .ok()
+        .filter(|id| !id.is_empty());
+    let request = match options.apply(request, point) {
+        Ok(request) => request,
+        Err(problem) => {
+            let message = format!("invalid `ExploreOptions`: {problem}");
+            return (None, vec![Evidence::new(Exit::Invalid, message)]);
+        }
+    };
+    if let Err(error) = ExploreError::check_processes(&request.processes, suite.manifest()) {
+        return (None, vec![to_evidence(error)]);
+    }
+    let (result, failure) = with_shared(suite, run, interrupt, &mut |_: &RunEvent| {}, |shared| {
+        rehearsal_explore::explore(shared, &request, &Outcomes::new(), interrupt, &mut |_| {})
+    });
+    let mut evidence = Vec::from_iter(failure);
+    let explored = result.and_then(|it| it.map_err(|error| evidence.push(to_evidence(error))).ok());
+    // An interrupted run must not pass, whichever phase the interrupt hit.
+    if interrupt.is_raised() && evidence.is_empty() {
+        evidence.push(to_evidence(ExploreError::Interrupted));
+    }
+    (explored, evidence)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::PathBuf;
+
+    use super::*;
+
+    fn request(options: &ExploreOptions, point: Option<&str>) -> Result<Request, &'static str> {
+        options.apply(
+            Request::new(String::new(), PathBuf::new()),
+            point.map(str::to_owned),
+        )
+    }
+
+    #[test]
+    fn rejects_options_that_would_test_nothing() {
+        let new = ExploreOptions::new;
+        assert_eq!(
+            request(&new(), None).unwrap().fault_kinds,
+            [FaultKind::Kill]
+        );
+        for options in [new().faults([]), new().messages(0), new().jobs(0)] {
+            assert!(request(&options, None).is_err(), "{options:?}");
+        }
+    }
+
+    #[test]
+    fn tests_each_fault_once() {
+        let faults = [FaultKind::Rejected, FaultKind::Kill, FaultKind::Rejected];
+        let request = request(&ExploreOptions::new().faults(faults), None).unwrap();
+        assert_eq!(request.fault_kinds, [FaultKind::Kill, FaultKind::Rejected]);
+    }
+
+    #[test]
+    fn rerun_of_a_single_fault_tests_no_pairs() {
+        let pairs = |point| {
+            request(&ExploreOptions::new().pairs(5), point)
+                .unwrap()
+                .pairs
+        };
+        assert_eq!(
+            [None, Some("ab"), Some("ab-cd")].map(pairs),
+            [Some(5), None, Some(5)]
+        );
+    }
+}
