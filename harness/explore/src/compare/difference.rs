@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::filter::skeleton_address;
 use super::item::{Item, State};
 
-/// Longer values are shortened in a difference, because a record can hold a whole document.
+/// Longer values are shortened in a difference, because a record can hold a whole file.
 const MAX_CHARS: usize = 300;
 
 /// A record that is missing, extra or changed.

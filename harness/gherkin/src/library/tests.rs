@@ -153,11 +153,7 @@ fn compiles_only_patterns_whose_words_are_in_the_step() {
             .collect()
     };
     assert_eq!(compiled(), [false, false]);
-    assert!(
-        library
-            .matching_expression(StepKind::When, "2s passes")
-            .is_some()
-    );
+    assert_eq!(library.matching("2s passes").len(), 1);
     assert_eq!(compiled(), [false, true]);
 }
 
@@ -169,10 +165,7 @@ fn required_words_do_not_reject_a_matching_step() {
         .compile()
         .unwrap();
     for text in ["The jobs are done (at 3%)", "the job is done (at 3%)"] {
-        assert!(
-            library.matching_expression(StepKind::When, text).is_some(),
-            "{text}"
-        );
+        assert_eq!(library.matching(text).len(), 1, "{text}");
     }
 }
 

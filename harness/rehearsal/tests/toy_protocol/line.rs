@@ -28,6 +28,10 @@ impl Protocol for Line {
         "line"
     }
 
+    fn images(&self) -> &'static [&'static str] {
+        &["lined"]
+    }
+
     fn terms(&self) -> ProtocolTerms {
         ProtocolTerms {
             title: "Line",
