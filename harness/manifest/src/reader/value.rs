@@ -222,6 +222,16 @@ pub(crate) fn list<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> 
     }
 }
 
+/// Reads every item, and returns `None` if any of them is invalid. Unlike `collect`, this continues
+/// after an invalid item, so that the errors of all items are reported.
+pub(crate) fn read_each<I: IntoIterator, T, C: FromIterator<T>>(
+    items: I,
+    read: impl FnMut(I::Item) -> Option<T>,
+) -> Option<C> {
+    let results: Vec<_> = items.into_iter().map(read).collect();
+    results.into_iter().collect()
+}
+
 /// Parses a JSON path that selects a single value.
 pub(crate) fn json_path(cx: &mut Context<'_>, span: Span, written: &str) -> Option<Vec<PathStep>> {
     let single = |steps: Vec<PathStep>| {

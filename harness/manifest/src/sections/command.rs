@@ -8,7 +8,9 @@ use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
 use crate::reader::tls::check_variable;
-use crate::reader::value::{child_path, item_path, list, mapping, template, text, wrong_type};
+use crate::reader::value::{
+    child_path, item_path, list, mapping, read_each, template, text, wrong_type,
+};
 use crate::values::command_line::{CommandLineError, split_command_line};
 use crate::values::template::{Lookup, Template, TemplatePart, UnknownPlaceholder, render_table};
 use crate::yaml::node::{Node, Value};
@@ -92,36 +94,31 @@ pub(crate) fn read_commands<'n>(
 ) -> Option<Vec<Command>> {
     let items = list(cx, node, title)?;
     let is_prepare = title == PREPARE;
-    let commands: Vec<_> = items
-        .iter()
-        .enumerate()
-        .map(|(index, item)| {
-            let title = item_path(title, index);
-            if matches!(item.value, Value::Table(_)) {
-                let table = Table::read(cx, item, CommandKeys::ALL, title)?;
-                if !is_prepare {
-                    reject_inputs(cx, &table);
-                }
-                let inputs = table.optional(cx, CommandKeys::INPUTS, |cx, node| {
-                    read_inputs(cx, node, &table.key_path(CommandKeys::INPUTS)).map(Some)
-                });
-                let command = read_command(cx, &table, placeholders)?;
-                Some(Command {
-                    inputs: inputs?,
-                    ..command
-                })
-            } else {
-                let words = read_words(cx, item, &title, placeholders)?;
-                Some(Command {
-                    words,
-                    environment: BTreeMap::new(),
-                    inputs: None,
-                    line: Some(cx.source.locate(item.span).line),
-                })
+    read_each(items.iter().enumerate(), |(index, item)| {
+        let title = item_path(title, index);
+        if matches!(item.value, Value::Table(_)) {
+            let table = Table::read(cx, item, CommandKeys::ALL, title)?;
+            if !is_prepare {
+                reject_inputs(cx, &table);
             }
-        })
-        .collect();
-    commands.into_iter().collect()
+            let inputs = table.optional(cx, CommandKeys::INPUTS, |cx, node| {
+                read_inputs(cx, node, &table.key_path(CommandKeys::INPUTS)).map(Some)
+            });
+            let command = read_command(cx, &table, placeholders)?;
+            Some(Command {
+                inputs: inputs?,
+                ..command
+            })
+        } else {
+            let words = read_words(cx, item, &title, placeholders)?;
+            Some(Command {
+                words,
+                environment: BTreeMap::new(),
+                inputs: None,
+                line: Some(cx.source.locate(item.span).line),
+            })
+        }
+    })
 }
 
 /// The title of the `prepare` commands in error messages.
@@ -132,11 +129,9 @@ pub(crate) fn reject_inputs<'n>(cx: &mut Context<'n>, table: &Table<'n>) {
 }
 
 fn read_inputs<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Option<Vec<String>> {
-    let inputs: Vec<_> = list(cx, node, key_path)?
-        .iter()
-        .map(|item| text(cx, item, key_path).map(str::to_owned))
-        .collect();
-    inputs.into_iter().collect()
+    read_each(list(cx, node, key_path)?, |item| {
+        text(cx, item, key_path).map(str::to_owned)
+    })
 }
 
 /// Reads the `command` and `environment` keys of a mapping.
@@ -190,24 +185,15 @@ fn read_words<'n>(
 ) -> Option<Vec<Template>> {
     match &node.value {
         Value::Text(line) => match split_command_line(line) {
-            Ok(words) => {
-                let words: Vec<_> = words
-                    .iter()
-                    .map(|word| cx.template(node.span, word, placeholders))
-                    .collect();
-                words.into_iter().collect()
-            }
+            Ok(words) => read_each(&words, |word| cx.template(node.span, word, placeholders)),
             Err(error) => {
                 cx.report(node.span, ManifestErrorKind::CommandLine { error });
                 None
             }
         },
         Value::List(items) => {
-            let words: Vec<_> = items
-                .iter()
-                .map(|item| template(cx, item, key_path, placeholders))
-                .collect();
-            let words: Vec<_> = words.into_iter().collect::<Option<_>>()?;
+            let words: Vec<_> =
+                read_each(items, |item| template(cx, item, key_path, placeholders))?;
             if words.first().is_none_or(|program| program.parts.is_empty()) {
                 cx.report(
                     node.span,

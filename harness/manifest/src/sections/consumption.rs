@@ -8,7 +8,7 @@ use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
-use crate::reader::value::{list, scalar, template, text, wrong_type};
+use crate::reader::value::{list, read_each, scalar, template, text, wrong_type};
 use crate::values::template::Template;
 use crate::yaml::node::Node;
 
@@ -115,25 +115,15 @@ pub(crate) fn read_consumption<'n>(cx: &mut Context<'n>, node: &'n Node) -> Opti
         .map(|(normal, _)| normal.to_owned());
     let key_path = table.key_path(ConsumptionKeys::PAUSED_MODES);
     let paused_modes = table.optional(cx, ConsumptionKeys::PAUSED_MODES, |cx, node| {
-        list(cx, node, &key_path).and_then(|items| {
-            let modes: Vec<_> = items
-                .iter()
-                .map(|item| text(cx, item, &key_path).map(str::to_owned))
-                .collect();
-            modes.into_iter().collect()
-        })
+        list(cx, node, &key_path)
+            .and_then(|items| read_each(items, |item| text(cx, item, &key_path).map(str::to_owned)))
     });
     let paused = stage(cx, &table, ConsumptionKeys::PAUSED);
     let stopped = stage(cx, &table, ConsumptionKeys::STOPPED);
     let key_path = table.key_path(ConsumptionKeys::RESUMED);
     let resumed = table.optional(cx, ConsumptionKeys::RESUMED, |cx, node| {
-        list(cx, node, &key_path).and_then(|items| {
-            let stages: Vec<_> = items
-                .iter()
-                .map(|item| read_stage_name(cx, item, &key_path))
-                .collect();
-            stages.into_iter().collect()
-        })
+        list(cx, node, &key_path)
+            .and_then(|items| read_each(items, |item| read_stage_name(cx, item, &key_path)))
     });
     let key_path = table.key_path(ConsumptionKeys::PROBES);
     let probes = match table.get(ConsumptionKeys::PROBES) {

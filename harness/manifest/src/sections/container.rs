@@ -8,7 +8,7 @@ use rehearsal_core::driver::ContainerSettings;
 use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::table::Table;
-use crate::reader::value::{child_path, choice, mapping, scalar, wrong_type};
+use crate::reader::value::{child_path, choice, mapping, read_each, scalar, wrong_type};
 use crate::yaml::node::{Node, Value};
 
 /// The settings that apply when a process runs in a container.
@@ -87,14 +87,10 @@ pub(crate) fn read_plain_environment<'n>(
     node: &'n Node,
     title: &str,
 ) -> Option<BTreeMap<String, String>> {
-    let variables: Vec<_> = mapping(cx, node, title)?
-        .into_iter()
-        .map(|(name, _, value)| {
-            let value = scalar(cx, value, &child_path(title, name))?;
-            Some((name.to_owned(), value.to_owned()))
-        })
-        .collect();
-    variables.into_iter().collect()
+    read_each(mapping(cx, node, title)?, |(name, _, value)| {
+        let value = scalar(cx, value, &child_path(title, name))?;
+        Some((name.to_owned(), value.to_owned()))
+    })
 }
 
 /// Reads a memory size such as `256MiB` and returns it in bytes.

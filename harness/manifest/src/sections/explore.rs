@@ -4,7 +4,7 @@ use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::table::Table;
-use crate::reader::value::{list, text};
+use crate::reader::value::{list, read_each, text};
 use crate::suggestion::nearest;
 use crate::values::noun::Noun;
 use crate::yaml::node::Node;
@@ -74,13 +74,9 @@ pub(crate) fn read_texts<'n>(
         return Some(Vec::new());
     };
     let key_path = table.key_path(key);
-    let texts: Vec<_> = list(cx, node, &key_path)?
-        .iter()
-        .map(|item| {
-            let written = text(cx, item, &key_path)?;
-            check(cx, item, written)?;
-            Some(written.to_owned())
-        })
-        .collect();
-    texts.into_iter().collect()
+    read_each(list(cx, node, &key_path)?, |item| {
+        let written = text(cx, item, &key_path)?;
+        check(cx, item, written)?;
+        Some(written.to_owned())
+    })
 }

@@ -21,7 +21,7 @@ use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
 use crate::reader::value::{
-    child_path, choice, mapping, named_entries, template, text, wrong_type,
+    child_path, choice, mapping, named_entries, read_each, template, text, wrong_type,
 };
 use crate::values::noun::Noun;
 use crate::values::route::{RouteError, split_request};
@@ -397,14 +397,10 @@ fn read_form<'n>(
     title: &str,
     placeholders: &Placeholders,
 ) -> Option<Vec<(String, Template)>> {
-    let fields: Vec<_> = mapping(cx, node, title)?
-        .into_iter()
-        .map(|(name, _, value)| {
-            let value = template(cx, value, &child_path(title, name), placeholders)?;
-            Some((name.to_owned(), value))
-        })
-        .collect();
-    fields.into_iter().collect()
+    read_each(mapping(cx, node, title)?, |(name, _, value)| {
+        let value = template(cx, value, &child_path(title, name), placeholders)?;
+        Some((name.to_owned(), value))
+    })
 }
 
 fn read_headers<'n>(
@@ -445,21 +441,12 @@ fn read_json<'n>(
             Some(Json::String(text.clone()))
         }
         Value::List(items) => {
-            let items: Vec<_> = items
-                .iter()
-                .map(|item| read_json(cx, item, title, placeholders))
-                .collect();
-            items.into_iter().collect::<Option<_>>().map(Json::Array)
+            read_each(items, |item| read_json(cx, item, title, placeholders)).map(Json::Array)
         }
-        Value::Table(_) => {
-            let members: Vec<_> = mapping(cx, node, title)?
-                .into_iter()
-                .map(|(name, _, value)| {
-                    Some((name.to_owned(), read_json(cx, value, title, placeholders)?))
-                })
-                .collect();
-            members.into_iter().collect::<Option<_>>().map(Json::Object)
-        }
+        Value::Table(_) => read_each(mapping(cx, node, title)?, |(name, _, value)| {
+            Some((name.to_owned(), read_json(cx, value, title, placeholders)?))
+        })
+        .map(Json::Object),
     }
 }
 
@@ -578,11 +565,9 @@ fn read_kinds<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<IndexMap<Strin
         );
         return None;
     }
-    let kinds: Vec<_> = entries
-        .into_iter()
-        .map(|(name, node)| Some((name.to_owned(), read_kind(cx, name, node)?)))
-        .collect();
-    kinds.into_iter().collect()
+    read_each(entries, |(name, node)| {
+        Some((name.to_owned(), read_kind(cx, name, node)?))
+    })
 }
 
 keys! {

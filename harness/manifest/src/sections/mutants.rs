@@ -11,7 +11,7 @@ use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
-use crate::reader::value::{child_path, list, mapping, scalar, text};
+use crate::reader::value::{child_path, list, mapping, read_each, scalar, text};
 use crate::yaml::node::{Node, Value};
 
 /// The placeholder that stands for the mutant's name in the value of an environment variable.
@@ -111,16 +111,12 @@ pub(crate) fn read_named_mutants<'n>(
     node: &'n Node,
     title: &str,
 ) -> Option<IndexMap<String, CodeMutant>> {
-    let mutants: Vec<_> = mapping(cx, node, title)?
-        .into_iter()
-        .map(|(name, _, node)| {
-            Some((
-                name.to_owned(),
-                read_mutant(cx, &child_path(title, name), node)?,
-            ))
-        })
-        .collect();
-    mutants.into_iter().collect()
+    read_each(mapping(cx, node, title)?, |(name, _, node)| {
+        Some((
+            name.to_owned(),
+            read_mutant(cx, &child_path(title, name), node)?,
+        ))
+    })
 }
 
 keys! {
@@ -194,9 +190,7 @@ fn read_list<'n>(
     if matches!(node.value, Value::Text(_)) {
         return Some(vec![text(cx, node, &key_path)?.to_owned()]);
     }
-    let items: Vec<_> = list(cx, node, &key_path)?
-        .iter()
-        .map(|item| scalar(cx, item, &key_path).map(str::to_owned))
-        .collect();
-    items.into_iter().collect()
+    read_each(list(cx, node, &key_path)?, |item| {
+        scalar(cx, item, &key_path).map(str::to_owned)
+    })
 }

@@ -11,7 +11,7 @@ use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
-use crate::reader::value::{child_path, named_entries};
+use crate::reader::value::{child_path, named_entries, read_each};
 use crate::values::json_path::PathStep;
 use crate::values::noun::Noun;
 use crate::values::route::{RouteError, split_request};
@@ -62,16 +62,12 @@ pub(crate) fn read_operator<'n>(
 ) -> Option<IndexMap<String, OperatorCommand>> {
     let entries = named_entries(cx, node, "`operator`", Noun::OperatorCommand, &[])?;
     let placeholders = Placeholders::for_operator(&cx.names);
-    let commands: Vec<_> = entries
-        .into_iter()
-        .map(|(name, node)| {
-            let table = Table::read(cx, node, CommandKeys::ALL, child_path("`operator`", name))?;
-            reject_inputs(cx, &table);
-            let command = read_command(cx, &table, &placeholders)?;
-            Some((name.to_owned(), OperatorCommand { command }))
-        })
-        .collect();
-    commands.into_iter().collect()
+    read_each(entries, |(name, node)| {
+        let table = Table::read(cx, node, CommandKeys::ALL, child_path("`operator`", name))?;
+        reject_inputs(cx, &table);
+        let command = read_command(cx, &table, &placeholders)?;
+        Some((name.to_owned(), OperatorCommand { command }))
+    })
 }
 
 pub(crate) fn read_observations<'n>(
@@ -79,11 +75,9 @@ pub(crate) fn read_observations<'n>(
     node: &'n Node,
 ) -> Option<IndexMap<String, Observation>> {
     let entries = named_entries(cx, node, "`observations`", Noun::Observation, &[])?;
-    let observations: Vec<_> = entries
-        .into_iter()
-        .map(|(name, node)| Some((name.to_owned(), read_observation(cx, name, node)?)))
-        .collect();
-    observations.into_iter().collect()
+    read_each(entries, |(name, node)| {
+        Some((name.to_owned(), read_observation(cx, name, node)?))
+    })
 }
 
 keys! {

@@ -13,7 +13,9 @@ use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
-use crate::reader::value::{child_path, choice, fixed_port, named_entries, text, wrong_type};
+use crate::reader::value::{
+    child_path, choice, fixed_port, named_entries, read_each, text, wrong_type,
+};
 use crate::values::noun::Noun;
 use crate::values::route::RouteError;
 use crate::yaml::node::{Node, Value};
@@ -102,11 +104,9 @@ pub(crate) fn read_processes<'n>(
         );
         return None;
     }
-    let processes: Vec<_> = entries
-        .into_iter()
-        .map(|(name, node)| Some((name.into(), read_process(cx, name, node)?)))
-        .collect();
-    processes.into_iter().collect()
+    read_each(entries, |(name, node)| {
+        Some((name.into(), read_process(cx, name, node)?))
+    })
 }
 
 keys! {
@@ -305,11 +305,7 @@ pub(crate) fn read_consumed<'n>(
         cx.report(node.anchor(), ManifestErrorKind::Empty { key_path });
         return None;
     }
-    let queues: Vec<_> = items
-        .iter()
-        .map(|item| read_queue(cx, item, key_path))
-        .collect();
-    queues.into_iter().collect()
+    read_each(items, |item| read_queue(cx, item, key_path))
 }
 
 keys! {

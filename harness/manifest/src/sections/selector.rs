@@ -7,7 +7,7 @@ use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::table::Table;
-use crate::reader::value::{choice, item_path, number, text, wrong_type};
+use crate::reader::value::{choice, item_path, number, read_each, text, wrong_type};
 use crate::values::key_pattern::KeyPattern;
 use crate::values::pipeline::{Pipeline, PipelineError, split_pipeline};
 use crate::values::selector::{Selector, SelectorTarget};
@@ -355,12 +355,9 @@ pub(crate) fn read_list<'n, T>(
         );
         return None;
     }
-    let items: Vec<_> = items
-        .iter()
-        .enumerate()
-        .map(|(index, item)| read(cx, item, &item_path(title, index)))
-        .collect();
-    items.into_iter().collect()
+    read_each(items.iter().enumerate(), |(index, item)| {
+        read(cx, item, &item_path(title, index))
+    })
 }
 
 /// Returns whether `target` supports this kind of selector, such as `header`.

@@ -5,7 +5,7 @@ use indexmap::IndexMap;
 use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::table::Table;
-use crate::reader::value::{child_path, named_entries, scalar};
+use crate::reader::value::{child_path, named_entries, read_each, scalar};
 use crate::values::noun::Noun;
 use crate::yaml::node::Node;
 
@@ -35,18 +35,14 @@ pub(crate) fn read_settings<'n>(
     node: &'n Node,
 ) -> Option<IndexMap<String, Setting>> {
     let entries = named_entries(cx, node, "`settings`", Noun::Setting, &[])?;
-    let settings: Vec<_> = entries
-        .into_iter()
-        .map(|(name, node)| {
-            let table = Table::read(cx, node, SettingKeys::ALL, child_path("`settings`", name))?;
-            let key_path = table.key_path(SettingKeys::DEFAULT);
-            let default = table
-                .require(cx, SettingKeys::DEFAULT)
-                .and_then(|node| scalar(cx, node, &key_path));
-            let doc = table.text(cx, SettingKeys::DOC);
-            let (default, doc) = (default?.to_owned(), doc?.map(|(doc, _)| doc.to_owned()));
-            Some((name.to_owned(), Setting { default, doc }))
-        })
-        .collect();
-    settings.into_iter().collect()
+    read_each(entries, |(name, node)| {
+        let table = Table::read(cx, node, SettingKeys::ALL, child_path("`settings`", name))?;
+        let key_path = table.key_path(SettingKeys::DEFAULT);
+        let default = table
+            .require(cx, SettingKeys::DEFAULT)
+            .and_then(|node| scalar(cx, node, &key_path));
+        let doc = table.text(cx, SettingKeys::DOC);
+        let (default, doc) = (default?.to_owned(), doc?.map(|(doc, _)| doc.to_owned()));
+        Some((name.to_owned(), Setting { default, doc }))
+    })
 }

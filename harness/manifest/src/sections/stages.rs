@@ -15,7 +15,7 @@ use crate::keys::keys;
 use crate::protocol::CallPattern;
 use crate::reader::context::Context;
 use crate::reader::table::Table;
-use crate::reader::value::{child_path, mapping, named_entries, scalar, text};
+use crate::reader::value::{child_path, mapping, named_entries, read_each, scalar, text};
 use crate::values::noun::Noun;
 use crate::values::selector::SelectorTarget;
 use crate::yaml::node::{Node, Value};
@@ -93,11 +93,9 @@ pub(crate) fn read_stages<'n>(
     node: &'n Node,
 ) -> Option<IndexMap<StageName, Stage>> {
     let entries = named_entries(cx, node, "`stages`", Noun::Stage, &[])?;
-    let stages: Vec<_> = entries
-        .into_iter()
-        .map(|(name, node)| Some((name.into(), read_stage(cx, name, node)?)))
-        .collect();
-    stages.into_iter().collect()
+    read_each(entries, |(name, node)| {
+        Some((name.into(), read_stage(cx, name, node)?))
+    })
 }
 
 keys! {
@@ -232,15 +230,11 @@ fn read_when<'n>(
     capture: &BTreeMap<String, CaptureSource>,
 ) -> Option<BTreeMap<String, String>> {
     let known: Vec<&str> = capture.keys().map(String::as_str).collect();
-    let expected: Vec<_> = mapping(cx, node, title)?
-        .into_iter()
-        .map(|(name, span, value)| {
-            cx.check_name(span, Noun::Capture, name, &known)?;
-            let value = scalar(cx, value, &child_path(title, name))?;
-            Some((name.to_owned(), value.to_owned()))
-        })
-        .collect();
-    expected.into_iter().collect()
+    read_each(mapping(cx, node, title)?, |(name, span, value)| {
+        cx.check_name(span, Noun::Capture, name, &known)?;
+        let value = scalar(cx, value, &child_path(title, name))?;
+        Some((name.to_owned(), value.to_owned()))
+    })
 }
 
 impl Stage {
@@ -278,17 +272,13 @@ fn read_roles<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Optio
         Value::List(items) if !items.is_empty() => items.as_slice(),
         _ => std::slice::from_ref(node),
     };
-    let roles: Vec<_> = nodes
-        .iter()
-        .map(|node| {
-            let role = text(cx, node, key_path)?;
-            if role != OPERATOR || cx.names.operator.is_empty() {
-                cx.process(node.span, role)?;
-            }
-            Some(RoleName::new(role))
-        })
-        .collect();
-    roles.into_iter().collect()
+    read_each(nodes, |node| {
+        let role = text(cx, node, key_path)?;
+        if role != OPERATOR || cx.names.operator.is_empty() {
+            cx.process(node.span, role)?;
+        }
+        Some(RoleName::new(role))
+    })
 }
 
 /// Reads `before`, `after` or `checkpoint`. Also returns the target for the stage's selectors. SQL
@@ -333,12 +323,8 @@ fn read_captures<'n>(
     has_rows: bool,
 ) -> Option<BTreeMap<String, CaptureSource>> {
     let entries = named_entries(cx, node, title, Noun::Capture, &[])?;
-    let captures: Vec<_> = entries
-        .into_iter()
-        .map(|(name, node)| {
-            let source = read_capture(cx, node, child_path(title, name), target, has_rows)?;
-            Some((name.to_owned(), source))
-        })
-        .collect();
-    captures.into_iter().collect()
+    read_each(entries, |(name, node)| {
+        let source = read_capture(cx, node, child_path(title, name), target, has_rows)?;
+        Some((name.to_owned(), source))
+    })
 }

@@ -10,7 +10,7 @@ use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::query::Query;
 use crate::reader::table::Table;
-use crate::reader::value::{child_path, item_path, list, named_entries, number, text};
+use crate::reader::value::{child_path, item_path, list, named_entries, number, read_each, text};
 use crate::values::noun::Noun;
 use crate::yaml::node::Node;
 use crate::yaml::source::Span;
@@ -133,11 +133,9 @@ pub(crate) fn read_totals<'n>(
     node: &'n Node,
 ) -> Option<IndexMap<String, Total>> {
     let entries = named_entries(cx, node, "`totals`", Noun::Total, built_in_totals::ALL)?;
-    let totals: Vec<_> = entries
-        .into_iter()
-        .map(|(name, node)| Some((name.to_owned(), read_total(cx, name, node)?)))
-        .collect();
-    totals.into_iter().collect()
+    read_each(entries, |(name, node)| {
+        Some((name.to_owned(), read_total(cx, name, node)?))
+    })
 }
 
 keys! {
@@ -310,18 +308,14 @@ fn read_stage_names<'n>(
     node: &'n Node,
     key_path: &str,
 ) -> Option<Vec<NamedStage<'n>>> {
-    let stages: Vec<_> = list(cx, node, key_path)?
-        .iter()
-        .map(|item| {
-            let name = text(cx, item, key_path)?;
-            let captured = cx.stage(item.span, name)?;
-            Some(NamedStage {
-                name: name.into(),
-                captured,
-            })
+    read_each(list(cx, node, key_path)?, |item| {
+        let name = text(cx, item, key_path)?;
+        let captured = cx.stage(item.span, name)?;
+        Some(NamedStage {
+            name: name.into(),
+            captured,
         })
-        .collect();
-    stages.into_iter().collect()
+    })
 }
 
 fn check_captured(cx: &mut Context<'_>, span: Span, stage: &NamedStage<'_>, by: &str) {
@@ -358,10 +352,9 @@ keys! {
 }
 
 pub(crate) fn read_order<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Vec<Order>> {
-    let orders: Vec<_> = list(cx, node, "`order`")?
-        .iter()
-        .enumerate()
-        .map(|(index, item)| {
+    read_each(
+        list(cx, node, "`order`")?.iter().enumerate(),
+        |(index, item)| {
             let table = Table::read(cx, item, OrderKeys::ALL, item_path("`order`", index))?;
             let stage = table
                 .require(cx, OrderKeys::STAGE)
@@ -373,9 +366,8 @@ pub(crate) fn read_order<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Vec
                 stage: stage?,
                 after: after?,
             })
-        })
-        .collect();
-    orders.into_iter().collect()
+        },
+    )
 }
 
 pub(crate) fn read_parked<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Vec<StageName>> {
@@ -456,18 +448,14 @@ fn read_expectation<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Optio
 fn read_writes<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Option<Vec<String>> {
     let dependencies = cx.names.dependencies.values();
     let known: Vec<&str> = dependencies.flat_map(|it| it.writes.clone()).collect();
-    let routes: Vec<Option<String>> = list(cx, node, key_path)?
-        .iter()
-        .map(|item| {
-            let route = text(cx, item, key_path)?;
-            cx.check_name(item.span, Noun::WriteRoute, route, &known)?;
-            let Some((method, path)) = route.trim().split_once(char::is_whitespace) else {
-                return Some(route.to_owned());
-            };
-            Some(format!("{} {}", method.to_ascii_uppercase(), path.trim()))
-        })
-        .collect();
-    routes.into_iter().collect()
+    read_each(list(cx, node, key_path)?, |item| {
+        let route = text(cx, item, key_path)?;
+        cx.check_name(item.span, Noun::WriteRoute, route, &known)?;
+        let Some((method, path)) = route.trim().split_once(char::is_whitespace) else {
+            return Some(route.to_owned());
+        };
+        Some(format!("{} {}", method.to_ascii_uppercase(), path.trim()))
+    })
 }
 
 pub(crate) fn read_terminal<'n>(

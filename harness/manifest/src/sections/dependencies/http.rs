@@ -7,7 +7,7 @@ use crate::protocol::http::{HttpConfig, ReplyBody, Route, RouteReply, is_write_b
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
-use crate::reader::value::{choice, item_path, list, scalar, text};
+use crate::reader::value::{choice, item_path, list, read_each, scalar, text};
 use crate::sections::pattern::read_request_pattern;
 use crate::sections::selector::{SelectorKeys, check_header, read_selector};
 use crate::values::selector::{Selector, SelectorTarget};
@@ -38,15 +38,10 @@ fn read_routes<'n>(
     stub: bool,
 ) -> Option<Vec<Route>> {
     let items = list(cx, node, title)?;
-    let routes: Vec<_> = items
-        .iter()
-        .enumerate()
-        .map(|(index, node)| {
-            let title = item_path(title, index);
-            read_route(cx, node, title, stub)
-        })
-        .collect();
-    routes.into_iter().collect()
+    read_each(items.iter().enumerate(), |(index, node)| {
+        let title = item_path(title, index);
+        read_route(cx, node, title, stub)
+    })
 }
 
 keys! {
@@ -220,12 +215,9 @@ fn read_replies<'n>(
                 cx.report(node.span, ManifestErrorKind::Empty { key_path: title });
                 return None;
             }
-            let replies: Vec<_> = items
-                .iter()
-                .enumerate()
-                .map(|(index, node)| read_reply(cx, node, &item_path(&title, index)))
-                .collect();
-            replies.into_iter().collect()
+            read_each(items.iter().enumerate(), |(index, node)| {
+                read_reply(cx, node, &item_path(&title, index))
+            })
         }
         (Some(_), Some(_)) => {
             table.exactly_one(cx, &[RouteKeys::REPLY, RouteKeys::REPLIES]);

@@ -33,7 +33,9 @@ use crate::protocol::{self, Config, Protocol};
 use crate::reader::context::Context;
 use crate::reader::placeholders::RESERVED;
 use crate::reader::table::Table;
-use crate::reader::value::{child_path, choice, fixed_port, list, named_entries, number, text};
+use crate::reader::value::{
+    child_path, choice, fixed_port, list, named_entries, number, read_each, text,
+};
 use crate::values::noun::Noun;
 use crate::yaml::node::Node;
 use crate::yaml::source::Span;
@@ -132,11 +134,9 @@ pub(crate) fn read_dependencies<'n>(
     node: &'n Node,
 ) -> Option<IndexMap<DependencyName, Dependency>> {
     let entries = named_entries(cx, node, "`dependencies`", Noun::Dependency, RESERVED)?;
-    let dependencies: Vec<_> = entries
-        .into_iter()
-        .map(|(name, node)| Some((name.into(), read_dependency(cx, name, node)?)))
-        .collect();
-    dependencies.into_iter().collect()
+    read_each(entries, |(name, node)| {
+        Some((name.into(), read_dependency(cx, name, node)?))
+    })
 }
 
 keys! {
@@ -407,16 +407,12 @@ fn read_queues<'n, T>(
 ) -> Option<IndexMap<String, T>> {
     let entries = named_entries(cx, node, title, Noun::Queue, &[])?;
     let names: Vec<_> = entries.iter().map(|&(name, _)| name).collect();
-    let queues: Vec<_> = entries
-        .iter()
-        .map(|&(name, node)| {
-            Some((
-                name.to_owned(),
-                read_queue(cx, name, &child_path(title, name), node, &names)?,
-            ))
-        })
-        .collect();
-    queues.into_iter().collect()
+    read_each(&entries, |&(name, node)| {
+        Some((
+            name.to_owned(),
+            read_queue(cx, name, &child_path(title, name), node, &names)?,
+        ))
+    })
 }
 
 /// Checks that `target` is a valid dead-letter queue for `queue`: a different queue of the same

@@ -5,7 +5,7 @@ use crate::keys::keys;
 use crate::protocol::postgres::{PgConfig, TableQueue};
 use crate::reader::context::Context;
 use crate::reader::table::Table;
-use crate::reader::value::text;
+use crate::reader::value::{read_each, text};
 use crate::yaml::node::{Node, Value};
 
 pub(super) fn read_postgres<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<PgConfig> {
@@ -134,9 +134,5 @@ fn read_words<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Optio
         Value::List(items) => items.as_slice(),
         _ => std::slice::from_ref(node),
     };
-    let words: Vec<_> = nodes
-        .iter()
-        .map(|node| text(cx, node, key_path).map(str::to_owned))
-        .collect();
-    words.into_iter().collect()
+    read_each(nodes, |node| text(cx, node, key_path).map(str::to_owned))
 }

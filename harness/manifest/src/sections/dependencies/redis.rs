@@ -5,7 +5,7 @@ use crate::keys::keys;
 use crate::protocol::redis::{KeyKind, RedisConfig, RedisQueue};
 use crate::reader::context::Context;
 use crate::reader::table::Table;
-use crate::reader::value::text;
+use crate::reader::value::{read_each, text};
 use crate::sections::selector::read_key;
 use crate::values::key_pattern::KeyPattern;
 use crate::yaml::node::{Node, Value};
@@ -121,9 +121,5 @@ fn read_keys<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Option
         Value::List(items) => items.as_slice(),
         _ => std::slice::from_ref(node),
     };
-    let keys: Vec<_> = nodes
-        .iter()
-        .map(|node| read_key(cx, node, key_path))
-        .collect();
-    keys.into_iter().collect()
+    read_each(nodes, |node| read_key(cx, node, key_path))
 }

@@ -12,7 +12,7 @@ use crate::protocol::sqs::{FIFO_QUEUE, QUEUE_ATTRIBUTES, Queue, SqsConfig};
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
-use crate::reader::value::{child_path, mapping, named_entries, template};
+use crate::reader::value::{child_path, mapping, named_entries, read_each, template};
 use crate::suggestion::nearest;
 use crate::values::noun::Noun;
 use crate::values::template::Template;
@@ -57,16 +57,12 @@ fn read_queues<'n>(
         return None;
     }
     let names: Vec<_> = entries.iter().map(|&(name, _)| name).collect();
-    let queues: Vec<_> = entries
-        .iter()
-        .map(|&(name, node)| {
-            Some((
-                name.to_owned(),
-                read_queue(cx, name, &child_path(title, name), node, &names)?,
-            ))
-        })
-        .collect();
-    let queues: IndexMap<String, Queue> = queues.into_iter().collect::<Option<_>>()?;
+    let queues: IndexMap<String, Queue> = read_each(&entries, |&(name, node)| {
+        Some((
+            name.to_owned(),
+            read_queue(cx, name, &child_path(title, name), node, &names)?,
+        ))
+    })?;
     for (name, node) in entries {
         let queue = &queues[name];
         let Some(dead_letter) = &queue.dead_letter else {
