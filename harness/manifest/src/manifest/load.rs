@@ -275,12 +275,10 @@ fn read_root<'n>(cx: &mut Context<'n>, file: &'n Node) -> Option<Table<'n>> {
     {
         // Stop here. A different format version may have different keys, so any further errors
         // would be misleading.
-        cx.report(node.span, ManifestErrorKind::Version(written.to_owned()));
-        return None;
+        return cx.fail(node.span, ManifestErrorKind::Version(written.to_owned()));
     }
     if !matches!(file.value, Value::Table(_)) {
-        cx.report(file.span, ManifestErrorKind::RootType(file.kind()));
-        return None;
+        return cx.fail(file.span, ManifestErrorKind::RootType(file.kind()));
     }
     let table = Table::read(cx, file, RootKeys::ALL, "the manifest")?;
     if let Some(node) = table.require(cx, RootKeys::VERSION)

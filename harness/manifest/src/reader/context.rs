@@ -117,6 +117,12 @@ impl<'n> Context<'n> {
         });
     }
 
+    /// Reports an error and returns `None`, which is the result of reading an invalid value.
+    pub(crate) fn fail<T>(&mut self, span: Span, kind: ManifestErrorKind) -> Option<T> {
+        self.report(span, kind);
+        None
+    }
+
     pub(crate) fn report_conflict(&mut self, span: Span, earlier: Span, kind: ManifestErrorKind) {
         let location = self.source.locate(span);
         let conflict = Some(self.source.locate(earlier));
@@ -160,16 +166,13 @@ impl<'n> Context<'n> {
         match self.dependency(span, name)?.protocol {
             Some(protocol) if protocol != needed => {
                 let (key_path, dependency) = (key_path.to_owned(), name.to_owned());
-                self.report(
-                    span,
-                    ManifestErrorKind::WrongProtocol {
-                        key_path,
-                        needed,
-                        dependency,
-                        protocol,
-                    },
-                );
-                None
+                let kind = ManifestErrorKind::WrongProtocol {
+                    key_path,
+                    needed,
+                    dependency,
+                    protocol,
+                };
+                self.fail(span, kind)
             }
             _ => Some(()),
         }
@@ -191,8 +194,7 @@ impl<'n> Context<'n> {
             return Some(());
         }
         let (key_path, process) = (key_path.to_owned(), name.to_owned());
-        self.report(span, ManifestErrorKind::NotListening { key_path, process });
-        None
+        self.fail(span, ManifestErrorKind::NotListening { key_path, process })
     }
 
     /// Returns the names of the values that a stage captures. Reports an error if the stage does
@@ -237,14 +239,11 @@ impl<'n> Context<'n> {
                     }
                     TemplateError::LoneDollar => span,
                 };
-                self.report(
-                    span,
-                    ManifestErrorKind::Template {
-                        written: text.to_owned(),
-                        error,
-                    },
-                );
-                return None;
+                let kind = ManifestErrorKind::Template {
+                    written: text.to_owned(),
+                    error,
+                };
+                return self.fail(span, kind);
             }
         };
         let before = self.problems.len();

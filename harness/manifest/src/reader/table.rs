@@ -135,8 +135,7 @@ impl<'n> Table<'n> {
         let mut present = keys.iter().filter_map(|&key| Some((key, self.get(key)?)));
         let Some(first) = present.next() else {
             let (keys, table) = (keys.to_vec(), self.title.clone());
-            cx.report(self.anchor, ManifestErrorKind::MissingOneOf { keys, table });
-            return None;
+            return cx.fail(self.anchor, ManifestErrorKind::MissingOneOf { keys, table });
         };
         if let Some(second) = present.next() {
             let table = self.title.clone();
@@ -258,14 +257,11 @@ impl<'n> Table<'n> {
                 // `parse_nonzero` may give another error.
                 let number = matches!(node.value, Value::Number(_));
                 let error = if number { DurationError::NoUnit } else { error };
-                cx.report(
-                    node.span,
-                    ManifestErrorKind::Duration {
-                        written: written.clone(),
-                        error,
-                    },
-                );
-                None
+                let kind = ManifestErrorKind::Duration {
+                    written: written.clone(),
+                    error,
+                };
+                cx.fail(node.span, kind)
             }
         }
     }

@@ -152,8 +152,7 @@ pub(crate) fn report_tls_error<T>(
     error: TlsOptionError,
 ) -> Option<T> {
     let span = cx.source.narrow(span, &option);
-    cx.report(span, ManifestErrorKind::Encryption { option, error });
-    None
+    cx.fail(span, ManifestErrorKind::Encryption { option, error })
 }
 
 /// Returns the `name=value` pairs in a URL query or connection string.

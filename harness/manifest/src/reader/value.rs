@@ -140,28 +140,22 @@ pub(crate) fn wrong_type<T>(
         Value::Null => node.anchor(),
         _ => node.span,
     };
-    cx.report(
-        span,
-        ManifestErrorKind::WrongType {
-            key_path,
-            expected: expected.into(),
-            found: node.kind(),
-        },
-    );
-    None
+    let kind = ManifestErrorKind::WrongType {
+        key_path,
+        expected: expected.into(),
+        found: node.kind(),
+    };
+    cx.fail(span, kind)
 }
 
 /// Reads a non-empty string.
 pub(crate) fn text<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Option<&'n str> {
     match &node.value {
         Value::Text(text) if text.trim().is_empty() => {
-            cx.report(
-                node.span,
-                ManifestErrorKind::Empty {
-                    key_path: key_path.to_owned(),
-                },
-            );
-            None
+            let kind = ManifestErrorKind::Empty {
+                key_path: key_path.to_owned(),
+            };
+            cx.fail(node.span, kind)
         }
         Value::Text(text) => Some(text),
         _ => wrong_type(cx, node, key_path.to_owned(), Expected::String),
@@ -201,16 +195,13 @@ pub(crate) fn number(
         Ok(number) if (min..=max).contains(&number) => Some(number),
         _ => {
             let written = written.clone();
-            cx.report(
-                node.span,
-                ManifestErrorKind::OutOfRange {
-                    key_path,
-                    written,
-                    min,
-                    max,
-                },
-            );
-            None
+            let kind = ManifestErrorKind::OutOfRange {
+                key_path,
+                written,
+                min,
+                max,
+            };
+            cx.fail(node.span, kind)
         }
     }
 }
@@ -245,14 +236,11 @@ pub(crate) fn json_path(cx: &mut Context<'_>, span: Span, written: &str) -> Opti
     match parse_json_path(written).and_then(single) {
         Ok(steps) => Some(steps),
         Err(error) => {
-            cx.report(
-                span,
-                ManifestErrorKind::JsonPath {
-                    written: written.to_owned(),
-                    error,
-                },
-            );
-            None
+            let kind = ManifestErrorKind::JsonPath {
+                written: written.to_owned(),
+                error,
+            };
+            cx.fail(span, kind)
         }
     }
 }

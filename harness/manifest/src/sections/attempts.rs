@@ -74,8 +74,7 @@ fn read_started<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Option<St
     cx.check_name(span, Noun::Total, total, &known)?;
     if !cx.names.totals[total] {
         let total = total.to_owned();
-        cx.report(span, ManifestErrorKind::NotObserved { total });
-        return None;
+        return cx.fail(span, ManifestErrorKind::NotObserved { total });
     }
     Some(Some(total.to_owned()))
 }
@@ -172,8 +171,7 @@ fn read_label<'n>(
             name: by.to_owned(),
             captured: captured.iter().map(|&name| name.to_owned()).collect(),
         };
-        cx.report(span, kind);
-        return None;
+        return cx.fail(span, kind);
     }
     Some(Some((by.to_owned(), label?.0.to_owned())))
 }

@@ -276,8 +276,7 @@ fn read_backlog<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> Opti
                         return Some(path.to_owned());
                     }
                     let (written, error) = (written.to_owned(), RouteError::NoSlash);
-                    cx.report(span, ManifestErrorKind::Route { written, error });
-                    None
+                    cx.fail(span, ManifestErrorKind::Route { written, error })
                 });
             let json = table.require_json_path(cx, BacklogKeys::JSON);
             Some(Backlog::Request {

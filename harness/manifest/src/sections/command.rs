@@ -186,22 +186,16 @@ fn read_words<'n>(
     match &node.value {
         Value::Text(line) => match split_command_line(line) {
             Ok(words) => read_each(&words, |word| cx.template(node.span, word, placeholders)),
-            Err(error) => {
-                cx.report(node.span, ManifestErrorKind::CommandLine { error });
-                None
-            }
+            Err(error) => cx.fail(node.span, ManifestErrorKind::CommandLine { error }),
         },
         Value::List(items) => {
             let words: Vec<_> =
                 read_each(items, |item| template(cx, item, key_path, placeholders))?;
             if words.first().is_none_or(|program| program.parts.is_empty()) {
-                cx.report(
-                    node.span,
-                    ManifestErrorKind::CommandLine {
-                        error: CommandLineError::Empty,
-                    },
-                );
-                return None;
+                let kind = ManifestErrorKind::CommandLine {
+                    error: CommandLineError::Empty,
+                };
+                return cx.fail(node.span, kind);
             }
             Some(words)
         }

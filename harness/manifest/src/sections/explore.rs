@@ -44,16 +44,13 @@ pub(crate) fn read_explore<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<E
             return Some(());
         }
         let known: Vec<&str> = cx.names.terminals.keys().copied().collect();
-        cx.report(
-            node.span,
-            ManifestErrorKind::UnknownName {
-                noun: Noun::Terminal,
-                name: terminal.to_owned(),
-                nearest: nearest(terminal, known.iter().copied()),
-                known: known.iter().map(|&name| name.to_owned()).collect(),
-            },
-        );
-        None
+        let kind = ManifestErrorKind::UnknownName {
+            noun: Noun::Terminal,
+            name: terminal.to_owned(),
+            nearest: nearest(terminal, known.iter().copied()),
+            known: known.iter().map(|&name| name.to_owned()).collect(),
+        };
+        cx.fail(node.span, kind)
     });
     // Table names cannot be checked until the database exists, so `rehearse explore` checks them
     // later.

@@ -320,8 +320,7 @@ fn read_queue_submit<'n>(
     let is_table =
         is_table.and_then(|names| names.protocol?.receive_mode()) == Some(ReceiveMode::Claimed);
     if is_table && cx.queues_without_insert.contains(&queue) {
-        cx.report(node.span, ManifestErrorKind::MissingInsert { queue });
-        return None;
+        return cx.fail(node.span, ManifestErrorKind::MissingInsert { queue });
     }
     let placeholders = Placeholders::for_submit(&cx.names);
     let body = table
@@ -541,14 +540,11 @@ fn check_segments(
         {
             let span = cx.source.narrow(node.span, segment);
             let (dependency, segment) = (dependency.to_owned(), segment.clone());
-            cx.report(
-                span,
-                ManifestErrorKind::UnknownSegment {
-                    dependency,
-                    segment,
-                },
-            );
-            return None;
+            let kind = ManifestErrorKind::UnknownSegment {
+                dependency,
+                segment,
+            };
+            return cx.fail(span, kind);
         }
     }
     Some(correlate)
@@ -557,13 +553,10 @@ fn check_segments(
 fn read_kinds<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<IndexMap<String, MessageKind>> {
     let entries = named_entries(cx, node, "`messages.kinds`", Noun::Kind, &[])?;
     if entries.is_empty() {
-        cx.report(
-            node.anchor(),
-            ManifestErrorKind::Empty {
-                key_path: "`messages.kinds`".to_owned(),
-            },
-        );
-        return None;
+        let kind = ManifestErrorKind::Empty {
+            key_path: "`messages.kinds`".to_owned(),
+        };
+        return cx.fail(node.anchor(), kind);
     }
     read_each(entries, |(name, node)| {
         Some((name.to_owned(), read_kind(cx, name, node)?))
@@ -594,8 +587,7 @@ fn read_kind<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<Mes
         let written = text(cx, node, &key_path)?;
         let path = cx.root.join(written);
         if !path.is_file() {
-            cx.report(node.span, ManifestErrorKind::FileNotFound { path });
-            return None;
+            return cx.fail(node.span, ManifestErrorKind::FileNotFound { path });
         }
         Some(PathBuf::from(written))
     });
@@ -609,13 +601,10 @@ fn read_kind<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<Mes
                     && !written.contains('\n')
             });
             if !is_well_formed {
-                cx.report(
-                    span,
-                    ManifestErrorKind::MediaType {
-                        written: written.to_owned(),
-                    },
-                );
-                return None;
+                let kind = ManifestErrorKind::MediaType {
+                    written: written.to_owned(),
+                };
+                return cx.fail(span, kind);
             }
             Some(written.to_owned())
         });

@@ -212,14 +212,11 @@ fn read_request_observation<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Opti
             match path {
                 Ok(path) => cx.template(span, path, &Placeholders::for_observation()),
                 Err(error) => {
-                    cx.report(
-                        span,
-                        ManifestErrorKind::Route {
-                            written: written.to_owned(),
-                            error,
-                        },
-                    );
-                    None
+                    let kind = ManifestErrorKind::Route {
+                        written: written.to_owned(),
+                        error,
+                    };
+                    cx.fail(span, kind)
                 }
             }
         });

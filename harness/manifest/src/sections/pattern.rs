@@ -165,15 +165,12 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
     let protocol = protocol?;
     if !protocol.syntax().patterns.contains(&key) {
         let dependency = name.to_owned();
-        cx.report(
-            node.anchor(),
-            ManifestErrorKind::UnsupportedPattern {
-                key,
-                dependency,
-                protocol,
-            },
-        );
-        return None;
+        let kind = ManifestErrorKind::UnsupportedPattern {
+            key,
+            dependency,
+            protocol,
+        };
+        return cx.fail(node.anchor(), kind);
     }
     reject_unrelated_keys(cx, table, key);
     let pattern = match key {
@@ -264,8 +261,7 @@ fn read_row<'n>(
         Some((written, span)) => {
             let Some((column, value)) = written.split_once('=') else {
                 let written = written.to_owned();
-                cx.report(span, ManifestErrorKind::Becomes { written });
-                return None;
+                return cx.fail(span, ManifestErrorKind::Becomes { written });
             };
             let value = value.trim().trim_matches('\'');
             Some((column.trim().to_owned(), value.to_owned()))
@@ -297,8 +293,7 @@ pub(crate) fn read_request_pattern(
         Ok(request) => Some(request),
         Err(error) => {
             let written = written.to_owned();
-            cx.report(node.span, ManifestErrorKind::Route { written, error });
-            None
+            cx.fail(node.span, ManifestErrorKind::Route { written, error })
         }
     }
 }

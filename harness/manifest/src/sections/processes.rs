@@ -96,13 +96,10 @@ pub(crate) fn read_processes<'n>(
 ) -> Option<IndexMap<RoleName, Process>> {
     let entries = named_entries(cx, node, "`processes`", Noun::Process, &["client"])?;
     if entries.is_empty() {
-        cx.report(
-            node.anchor(),
-            ManifestErrorKind::Empty {
-                key_path: "`processes`".to_owned(),
-            },
-        );
-        return None;
+        let kind = ManifestErrorKind::Empty {
+            key_path: "`processes`".to_owned(),
+        };
+        return cx.fail(node.anchor(), kind);
     }
     read_each(entries, |(name, node)| {
         Some((name.into(), read_process(cx, name, node)?))
@@ -234,11 +231,8 @@ fn read_listens<'n>(
     let port = fixed_port(cx, node, table.key_path(ProcessKeys::LISTENS))?;
     if instances > Some(1) {
         let process = process.to_owned();
-        cx.report(
-            node.span,
-            ManifestErrorKind::InstancesOnFixedPort { process, port },
-        );
-        return None;
+        let kind = ManifestErrorKind::InstancesOnFixedPort { process, port };
+        return cx.fail(node.span, kind);
     }
     Some((true, Some(port)))
 }
@@ -302,8 +296,7 @@ pub(crate) fn read_consumed<'n>(
     };
     if items.is_empty() {
         let key_path = key_path.to_owned();
-        cx.report(node.anchor(), ManifestErrorKind::Empty { key_path });
-        return None;
+        return cx.fail(node.anchor(), ManifestErrorKind::Empty { key_path });
     }
     read_each(items, |item| read_queue(cx, item, key_path))
 }
@@ -348,14 +341,11 @@ fn read_ready<'n>(cx: &mut Context<'n>, node: &'n Node, process: &str) -> Option
             cx.check_listens(node.anchor(), process, &key_path)?;
             if !path.starts_with('/') {
                 let error = RouteError::NoSlash;
-                cx.report(
-                    node.span,
-                    ManifestErrorKind::Route {
-                        written: path.to_owned(),
-                        error,
-                    },
-                );
-                return None;
+                let kind = ManifestErrorKind::Route {
+                    written: path.to_owned(),
+                    error,
+                };
+                return cx.fail(node.span, kind);
             }
             Some(Ready::Http(path.to_owned()))
         }
@@ -381,28 +371,22 @@ pub(crate) fn read_queue<'n>(
 ) -> Option<(DependencyName, String)> {
     let written = text(cx, node, key_path)?;
     let Some((dependency, queue)) = written.split_once('/') else {
-        cx.report(
-            node.span,
-            ManifestErrorKind::Consumes {
-                written: written.to_owned(),
-            },
-        );
-        return None;
+        let kind = ManifestErrorKind::Consumes {
+            written: written.to_owned(),
+        };
+        return cx.fail(node.span, kind);
     };
     let names = cx.dependency(node.span, dependency)?;
     if let Some(protocol) = names.protocol.filter(|&protocol| !protocol.has_queues()) {
         let (key_path, dependency) = (key_path.to_owned(), dependency.to_owned());
         let needed = crate::protocol::sqs::SQS;
-        cx.report(
-            node.span,
-            ManifestErrorKind::WrongProtocol {
-                key_path,
-                needed,
-                dependency,
-                protocol,
-            },
-        );
-        return None;
+        let kind = ManifestErrorKind::WrongProtocol {
+            key_path,
+            needed,
+            dependency,
+            protocol,
+        };
+        return cx.fail(node.span, kind);
     }
     cx.check_name(node.span, Noun::Queue, queue, &names.queues)?;
     Some((dependency.into(), queue.to_owned()))

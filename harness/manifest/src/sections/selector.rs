@@ -87,11 +87,8 @@ pub(crate) fn read_single_selector<'n>(
     };
     if pipeline.has_wildcard() {
         let (key_path, written) = (title.to_owned(), pipeline.to_string());
-        cx.report(
-            node.anchor(),
-            ManifestErrorKind::MultipleValues { key_path, written },
-        );
-        return None;
+        let kind = ManifestErrorKind::MultipleValues { key_path, written };
+        return cx.fail(node.anchor(), kind);
     }
     Some(selector)
 }
@@ -104,23 +101,19 @@ fn read_selector_keys<'n>(
     let (key, node) = table.exactly_one(cx, SELECTOR_KEYS)?;
     if !supports_selector(target, key) {
         let (key_path, target) = (table.title.clone(), target.name());
-        cx.report(
-            node.anchor(),
-            ManifestErrorKind::UnsupportedSelector {
-                key_path,
-                key,
-                holder: target,
-            },
-        );
-        return None;
+        let kind = ManifestErrorKind::UnsupportedSelector {
+            key_path,
+            key,
+            holder: target,
+        };
+        return cx.fail(node.anchor(), kind);
     }
     let key_path = table.key_path(key);
     if key == SelectorKeys::KEY {
         let pattern = read_key(cx, node, &key_path)?;
         if !pattern.has_id() {
             let written = pattern.to_string();
-            cx.report(node.span, ManifestErrorKind::KeyWithoutId { written });
-            return None;
+            return cx.fail(node.span, ManifestErrorKind::KeyWithoutId { written });
         }
         return Some(Selector::Key(pattern));
     }
@@ -151,8 +144,7 @@ fn read_body(cx: &mut Context<'_>, span: Span, written: &str) -> Option<Pipeline
         (Ok(pipeline), _) => Some(pipeline),
         (Err(PipelineError::JsonPath { error, .. }), [_]) => {
             let written = written.to_owned();
-            cx.report(span, ManifestErrorKind::JsonPath { written, error });
-            None
+            cx.fail(span, ManifestErrorKind::JsonPath { written, error })
         }
         (Err(error), _) => report_pipeline_error(cx, span, written, error),
     }
@@ -179,8 +171,7 @@ fn report_pipeline_error<T>(
     error: PipelineError,
 ) -> Option<T> {
     let written = written.to_owned();
-    cx.report(span, ManifestErrorKind::Pipeline { written, error });
-    None
+    cx.fail(span, ManifestErrorKind::Pipeline { written, error })
 }
 
 /// Checks that `name` is a valid HTTP header name.
@@ -189,13 +180,10 @@ pub(crate) fn check_header(cx: &mut Context<'_>, span: Span, name: &str) -> Opti
     if !name.is_empty() && name.chars().all(token) {
         return Some(());
     }
-    cx.report(
-        span,
-        ManifestErrorKind::HeaderName {
-            name: name.to_owned(),
-        },
-    );
-    None
+    let kind = ManifestErrorKind::HeaderName {
+        name: name.to_owned(),
+    };
+    cx.fail(span, kind)
 }
 
 keys! {
@@ -323,14 +311,11 @@ pub(crate) fn read_capture<'n>(
         }
         (None, None, Some(_)) => {
             let (keys, table_title) = (SELECTOR_KEYS.to_vec(), table.title.clone());
-            cx.report(
-                table.anchor,
-                ManifestErrorKind::MissingOneOf {
-                    keys,
-                    table: table_title,
-                },
-            );
-            None
+            let kind = ManifestErrorKind::MissingOneOf {
+                keys,
+                table: table_title,
+            };
+            cx.fail(table.anchor, kind)
         }
     }
 }
@@ -347,13 +332,10 @@ pub(crate) fn read_list<'n, T>(
         return wrong_type(cx, node, title.to_owned(), expected);
     };
     if items.is_empty() {
-        cx.report(
-            node.span,
-            ManifestErrorKind::Empty {
-                key_path: title.to_owned(),
-            },
-        );
-        return None;
+        let kind = ManifestErrorKind::Empty {
+            key_path: title.to_owned(),
+        };
+        return cx.fail(node.span, kind);
     }
     read_each(items.iter().enumerate(), |(index, item)| {
         read(cx, item, &item_path(title, index))
@@ -384,8 +366,7 @@ pub(crate) fn read_key<'n>(
         Ok(pattern) => Some(pattern),
         Err(part) => {
             let written = written.to_owned();
-            cx.report(node.span, ManifestErrorKind::KeyPattern { written, part });
-            None
+            cx.fail(node.span, ManifestErrorKind::KeyPattern { written, part })
         }
     }
 }

@@ -302,8 +302,7 @@ fn read_trigger<'n>(
     let target = calls.protocol.syntax().selector_target;
     let (dependency, pattern) = (calls.dependency, calls.pattern);
     if side == Side::Before && matches!(pattern, Pattern::Row { .. }) {
-        cx.report(node.anchor(), ManifestErrorKind::RowBefore);
-        return None;
+        return cx.fail(node.anchor(), ManifestErrorKind::RowBefore);
     }
     Some((
         StageTrigger::Call {

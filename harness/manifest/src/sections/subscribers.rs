@@ -38,8 +38,7 @@ pub(crate) fn subscribe(
     let shared = others.find_map(|it| it.queues.iter().find(|queue| queues.contains(queue)));
     if let Some((dependency, queue)) = shared {
         let key_path = format!("queue `{dependency}/{queue}`");
-        cx.report(span, ManifestErrorKind::SharedBySubscribers { key_path });
-        return None;
+        return cx.fail(span, ManifestErrorKind::SharedBySubscribers { key_path });
     }
     let index = known.unwrap_or_else(|| {
         all.push(Subscriber {
@@ -64,8 +63,7 @@ pub(crate) fn check_stage_not_shared(
     let mut same = earlier.values().filter(|it| it.stage == terminal.stage);
     if same.any(|it| it.subscriber != terminal.subscriber) {
         let key_path = format!("stage `{}`", terminal.stage);
-        cx.report(span, ManifestErrorKind::SharedBySubscribers { key_path });
-        return None;
+        return cx.fail(span, ManifestErrorKind::SharedBySubscribers { key_path });
     }
     Some(terminal)
 }

@@ -183,14 +183,11 @@ fn read_total<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<To
         .is_none()
     {
         let keys = vec![TotalKeys::OBSERVED, TotalKeys::REPORTED];
-        cx.report(
-            table.anchor,
-            ManifestErrorKind::MissingOneOf {
-                keys,
-                table: table.title.clone(),
-            },
-        );
-        return None;
+        let kind = ManifestErrorKind::MissingOneOf {
+            keys,
+            table: table.title.clone(),
+        };
+        return cx.fail(table.anchor, kind);
     }
     let (observed, reported) = (observed?, reported?);
     let labels = read_labels(cx, &table, observed.as_ref())?;
@@ -221,15 +218,12 @@ fn read_labels<'n>(
         (None, Some(true)) => table.require(cx, TotalKeys::LABELS)?,
         (None, _) => return Some(Vec::new()),
         (Some(node), Some(false)) => {
-            cx.report(
-                node.span,
-                ManifestErrorKind::KeyNotAllowed {
-                    key: TotalKeys::LABELS,
-                    table: table.title.clone(),
-                    applies_to: "a total with `observed.by`, or with only `reported`",
-                },
-            );
-            return None;
+            let kind = ManifestErrorKind::KeyNotAllowed {
+                key: TotalKeys::LABELS,
+                table: table.title.clone(),
+                applies_to: "a total with `observed.by`, or with only `reported`",
+            };
+            return cx.fail(node.span, kind);
         }
         (Some(node), _) => node,
     };
@@ -240,8 +234,7 @@ fn read_labels<'n>(
         .collect();
     let labels = labels?;
     if labels.is_empty() {
-        cx.report(node.span, ManifestErrorKind::Empty { key_path });
-        return None;
+        return cx.fail(node.span, ManifestErrorKind::Empty { key_path });
     }
     Some(labels)
 }
@@ -266,13 +259,10 @@ fn read_stage_count<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> 
     let add = table.require(cx, ObservedKeys::ADD).and_then(|node| {
         let stages = read_stage_names(cx, node, &key_path)?;
         if stages.is_empty() {
-            cx.report(
-                node.span,
-                ManifestErrorKind::Empty {
-                    key_path: key_path.clone(),
-                },
-            );
-            return None;
+            let kind = ManifestErrorKind::Empty {
+                key_path: key_path.clone(),
+            };
+            return cx.fail(node.span, kind);
         }
         Some(stages)
     });
@@ -423,15 +413,12 @@ fn read_expectation<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Optio
     let expected = table.text(cx, TerminalKeys::EXPECTED)?;
     let Some((name, span)) = table.text(cx, TerminalKeys::OBSERVATION)? else {
         if let Some((_, span)) = expected {
-            cx.report(
-                span,
-                ManifestErrorKind::KeyNotAllowed {
-                    key: TerminalKeys::EXPECTED,
-                    table: table.title.clone(),
-                    applies_to: "a terminal state with `observation`",
-                },
-            );
-            return None;
+            let kind = ManifestErrorKind::KeyNotAllowed {
+                key: TerminalKeys::EXPECTED,
+                table: table.title.clone(),
+                applies_to: "a terminal state with `observation`",
+            };
+            return cx.fail(span, kind);
         }
         return Some(None);
     };
@@ -464,13 +451,10 @@ pub(crate) fn read_terminal<'n>(
 ) -> Option<(IndexMap<String, Terminal>, Vec<Subscriber>)> {
     let entries = named_entries(cx, node, "`terminal`", Noun::Terminal, &[])?;
     if entries.is_empty() {
-        cx.report(
-            node.anchor(),
-            ManifestErrorKind::Empty {
-                key_path: "`terminal`".to_owned(),
-            },
-        );
-        return None;
+        let kind = ManifestErrorKind::Empty {
+            key_path: "`terminal`".to_owned(),
+        };
+        return cx.fail(node.anchor(), kind);
     }
     let (mut terminals, mut subscribers) = (IndexMap::new(), Vec::new());
     let count = entries.len();
@@ -487,8 +471,7 @@ pub(crate) fn read_terminal<'n>(
     }
     if let [only] = &subscribers[..] {
         let name = only.name.clone();
-        cx.report(node.anchor(), ManifestErrorKind::SingleSubscriber { name });
-        return None;
+        return cx.fail(node.anchor(), ManifestErrorKind::SingleSubscriber { name });
     }
     Some((terminals, subscribers))
 }
@@ -543,8 +526,7 @@ fn read_terminal_state<'n>(
             cx.stage(span, stage)?;
             if cx.names.before_stages.contains(&stage) {
                 let stage = stage.to_owned();
-                cx.report(span, ManifestErrorKind::TerminalBeforeCall { stage });
-                return None;
+                return cx.fail(span, ManifestErrorKind::TerminalBeforeCall { stage });
             }
             Some(StageName::new(stage))
         });

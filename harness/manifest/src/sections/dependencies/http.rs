@@ -144,8 +144,7 @@ fn read_route<'n>(
         .iter()
         .find(|(reply, _)| matches!(reply.body, ReplyBody::Message));
     if let (Some((_, span)), false, true) = (with_message, has_id_in_path, job.is_none()) {
-        cx.report(*span, ManifestErrorKind::ReplyWithoutMessage);
-        return None;
+        return cx.fail(*span, ManifestErrorKind::ReplyWithoutMessage);
     }
     Some(Route {
         method,
@@ -183,8 +182,7 @@ fn read_route_selector<'n>(
             key: SelectorKeys::PATH,
             holder: "a route without that path segment",
         };
-        cx.report(node.span, kind);
-        return None;
+        return cx.fail(node.span, kind);
     }
     Some(Some(selector))
 }
@@ -212,8 +210,7 @@ fn read_replies<'n>(
             let title = table.key_path(RouteKeys::REPLIES);
             let items = list(cx, node, &title)?;
             if items.is_empty() {
-                cx.report(node.span, ManifestErrorKind::Empty { key_path: title });
-                return None;
+                return cx.fail(node.span, ManifestErrorKind::Empty { key_path: title });
             }
             read_each(items.iter().enumerate(), |(index, node)| {
                 read_reply(cx, node, &item_path(&title, index))

@@ -340,8 +340,7 @@ fn read_hosts<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Optio
         let host = text(cx, item, key_path)?.to_ascii_lowercase();
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
         if host.is_empty() || !host.chars().all(is_allowed) {
-            cx.report(item.span, ManifestErrorKind::HostName { host });
-            return None;
+            return cx.fail(item.span, ManifestErrorKind::HostName { host });
         }
         if let Some(earlier) = cx.hosts.insert(host.clone(), item.span) {
             cx.report_conflict(
@@ -426,8 +425,7 @@ fn check_dead_letter(
     cx.check_name(span, Noun::Queue, target, queues)?;
     if target == queue {
         let queue = queue.to_owned();
-        cx.report(span, ManifestErrorKind::SelfDeadLetter { queue });
-        return None;
+        return cx.fail(span, ManifestErrorKind::SelfDeadLetter { queue });
     }
     Some(target.to_owned())
 }
@@ -441,11 +439,8 @@ fn read_provide<'n>(
     allow_external: bool,
 ) -> Option<Provide> {
     if !protocol.syntax().provide_values.contains(&provide) {
-        cx.report(
-            span,
-            ManifestErrorKind::UnsupportedProvide { provide, protocol },
-        );
-        return None;
+        let kind = ManifestErrorKind::UnsupportedProvide { provide, protocol };
+        return cx.fail(span, kind);
     }
     if provide != "external" {
         table.reject(
@@ -510,20 +505,16 @@ fn read_url<'n>(
         .and_then(|url| url.host_str())
         .filter(|host| !host.is_empty());
     let Some(host) = host else {
-        cx.report(
-            span,
-            ManifestErrorKind::Url {
-                key_path: table.key_path(DependencyKeys::URL),
-                protocol,
-            },
-        );
-        return None;
+        let kind = ManifestErrorKind::Url {
+            key_path: table.key_path(DependencyKeys::URL),
+            protocol,
+        };
+        return cx.fail(span, kind);
     };
     if !allow_external && !is_loopback(host) {
         let span = cx.source.narrow(span, host);
         let (dependency, host) = (name.to_owned(), host.to_owned());
-        cx.report(span, ManifestErrorKind::NotLoopback { dependency, host });
-        return None;
+        return cx.fail(span, ManifestErrorKind::NotLoopback { dependency, host });
     }
     Some(written.to_owned())
 }

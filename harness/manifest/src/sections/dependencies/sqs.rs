@@ -48,13 +48,10 @@ fn read_queues<'n>(
 ) -> Option<IndexMap<String, Queue>> {
     let entries = named_entries(cx, node, title, Noun::Queue, &[])?;
     if entries.is_empty() {
-        cx.report(
-            node.anchor(),
-            ManifestErrorKind::Empty {
-                key_path: title.to_owned(),
-            },
-        );
-        return None;
+        let kind = ManifestErrorKind::Empty {
+            key_path: title.to_owned(),
+        };
+        return cx.fail(node.anchor(), kind);
     }
     let names: Vec<_> = entries.iter().map(|&(name, _)| name).collect();
     let queues: IndexMap<String, Queue> = read_each(&entries, |&(name, node)| {
