@@ -139,7 +139,7 @@ async fn rehearse(environment: &Arc<Environment>, directory: &Path) -> [Duration
     let mut rehearsal = started.unwrap();
     let ready = start.elapsed();
     for message in &messages {
-        rehearsal.submit(message).await.unwrap();
+        rehearsal.client().submit(message).await.unwrap();
     }
     let snapshot = rehearsal.snapshot().await.unwrap().unwrap();
     let until_snapshot = start.elapsed();

@@ -193,7 +193,7 @@ impl Deployment {
         let mut deadline = None;
         loop {
             self.open_submissions.update(|count| count + 1);
-            let submission = self.rehearsal.submit(&message).await;
+            let submission = self.rehearsal.client().submit(&message).await;
             self.open_submissions.update(|count| count - 1);
             self.disturb();
             let Submission::Rejected { reason, status } = submission? else {
@@ -201,7 +201,7 @@ impl Deployment {
             };
             let limit = self.manifest().limits.idle;
             let deadline = *deadline.get_or_insert_with(|| now() + limit);
-            let cause = self.rehearsal.rejection_cause(&message, status);
+            let cause = self.rehearsal.observer().rejection_cause(&message, status);
             if cause == RejectionCause::Command {
                 let reason =
                     format!("the `messages.submit` command failed without a fault: {reason}");

@@ -389,7 +389,7 @@ impl<'a> Trial<'a> {
     /// Returns the reason why the system was allowed to give up on a message.
     async fn excuse(&self, deployment: &Deployment) -> Result<Option<String>, RehearsalError> {
         let (manifest, rehearsal) = (deployment.manifest(), deployment.rehearsal());
-        let allowed = rehearsal.ledger(|ledger| {
+        let allowed = rehearsal.observer().ledger(|ledger| {
             ledger.subscriber_accounts().find_map(|subscriber| {
                 let (_, state) = subscriber.account.terminals.last()?;
                 let is_allowed = manifest.explore.allowed.contains(state);
@@ -404,7 +404,7 @@ impl<'a> Trial<'a> {
             if manifest.dependencies[dependency]
                 .config
                 .is_dead_letter(queue)
-                && rehearsal.visible_count(queue).await? > 0
+                && rehearsal.queues().visible_count(queue).await? > 0
             {
                 return Ok(Some(format!(
                     "a message moved to the dead-letter queue `{queue}`"

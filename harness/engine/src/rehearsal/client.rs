@@ -92,7 +92,7 @@ impl ClientResponse {
 }
 
 /// Submits messages and reads their state.
-pub(super) struct Client {
+pub struct Client {
     manifest: Arc<Manifest>,
     coordinator: Coordinator,
     contents: Arc<Contents>,
@@ -122,7 +122,11 @@ impl Client {
         &self.commands
     }
 
-    pub(super) async fn submit(&self, message: &MessageName) -> Result<Submission, RehearsalError> {
+    /// Submits a message once.
+    ///
+    /// # Errors
+    /// Fails if the process that accepts submissions is not running.
+    pub async fn submit(&self, message: &MessageName) -> Result<Submission, RehearsalError> {
         self.coordinator.messages().record_submitting(message);
         let submission = self.try_submit(message).await;
         match &submission {
@@ -141,7 +145,12 @@ impl Client {
         submission
     }
 
-    pub(super) async fn submit_all(
+    /// Submits messages concurrently. Once the system rejects a message, no more submissions are
+    /// started. Returns the first rejected message and its outcome, if any.
+    ///
+    /// # Errors
+    /// Fails if the process that accepts submissions is not running.
+    pub async fn submit_all(
         &self,
         messages: &[MessageName],
         concurrency: usize,
@@ -171,7 +180,9 @@ impl Client {
         first_failure
     }
 
-    pub(super) fn submits_in_order(&self) -> bool {
+    /// Returns whether messages must be submitted one at a time, because there is a FIFO queue or a
+    /// fault that targets a submission.
+    pub fn submits_in_order(&self) -> bool {
         let mut dependencies = self.manifest.dependencies.values();
         let has_fifo = dependencies.any(|dependency| dependency.config.is_ordered());
         has_fifo || self.coordinator.log().has_submission_fault()
@@ -188,7 +199,11 @@ impl Client {
         })
     }
 
-    pub(super) async fn post(
+    /// Sends one submission request without recording it as accepted or rejected.
+    ///
+    /// # Errors
+    /// Fails if the process that accepts submissions is not running.
+    pub async fn post(
         &self,
         submission: &SubmissionRequest,
     ) -> Result<ClientResponse, RehearsalError> {
@@ -364,7 +379,11 @@ impl Client {
         })
     }
 
-    pub(super) async fn submit_concurrently(
+    /// Submits a message several times concurrently, with the same idempotency key.
+    ///
+    /// # Errors
+    /// Fails if the process that accepts submissions is not running.
+    pub async fn submit_concurrently(
         &self,
         message: &MessageName,
         times: usize,

@@ -11,7 +11,7 @@ use super::error::RehearsalError;
 use super::resources::Resources;
 
 /// Reads the consumption mode, which says whether the system's consumers are running.
-pub(super) struct ConsumptionMode {
+pub struct ConsumptionMode {
     manifest: Arc<Manifest>,
     coordinator: Coordinator,
     dependencies: Arc<Dependencies>,
@@ -26,7 +26,13 @@ impl ConsumptionMode {
         }
     }
 
-    pub(super) async fn mode(&self) -> Result<Option<String>, RehearsalError> {
+    /// Returns the *consumption mode*, which says whether the system's consumers are running,
+    /// paused or stopped. Returns `None` if the manifest has no query for the mode, or the query
+    /// returns no value.
+    ///
+    /// # Errors
+    /// Fails if the query fails.
+    pub async fn mode(&self) -> Result<Option<String>, RehearsalError> {
         let Some(consumption) = &self.manifest.consumption else {
             return Ok(None);
         };
@@ -41,7 +47,11 @@ impl ConsumptionMode {
             .await?)
     }
 
-    pub(super) async fn wait_for_mode(&self, expected: &str) -> Result<(), RehearsalError> {
+    /// Waits until [`Self::mode`] returns `mode`. Checks again after each new history entry.
+    ///
+    /// # Errors
+    /// Fails if the query fails.
+    pub async fn wait_for_mode(&self, expected: &str) -> Result<(), RehearsalError> {
         let mut watch = self.coordinator.history().watch();
         loop {
             watch.mark_unchanged();

@@ -52,20 +52,17 @@ use std::sync::Arc;
 use futures::future::{BoxFuture, OptionFuture};
 use indexmap::IndexSet;
 use nix::sys::signal::Signal;
-use rehearsal_checker::check::{CheckResult, Evidence, Ledger, check_with_ledger};
+use rehearsal_checker::check::{CheckResult, check_with_ledger};
 use rehearsal_checker::history::{Conclusion, Event, History, SCHEMA};
 use rehearsal_checker::timeline::Record;
 use rehearsal_core::excerpt::TIMELINE_FILE;
 use rehearsal_core::ids::{DependencyName, FaultId, Incarnation, MessageName, RoleName, StageName};
 use rehearsal_core::state::Store;
 use rehearsal_manifest::Manifest;
-use rehearsal_manifest::protocol::CallPattern;
 use tokio::sync::{Mutex, MutexGuard};
 
 use self::backlog::BacklogProbe;
 use self::bypass::BypassAudit;
-use self::client::Client;
-use self::consumption::ConsumptionMode;
 use self::coordinator::{Coordinator, CoordinatorSlot, Injector};
 use self::dependencies::Dependencies;
 use self::external_requests::ExternalRequests;
@@ -74,17 +71,15 @@ use self::idle::IdleWaiter;
 use self::idle_report::IdleReport;
 use self::messages::Contents;
 use self::not_idle::describe_active_faults;
-use self::observer::Observer;
-use self::operator::Operator;
 use self::processes::Processes;
-use self::queue_admin::QueueAdmin;
 use self::resources::Resources;
 use self::snapshot::Snapshotter;
 use crate::fault::Fault;
 
 pub use addresses::AddressError;
-pub use client::{ClientResponse, Submission, SubmissionRequest};
+pub use client::{Client, ClientResponse, Submission, SubmissionRequest};
 pub use commands::OperatorOutput;
+pub use consumption::ConsumptionMode;
 pub use error::{BacklogError, RehearsalError};
 
 pub use coordinator::{AnsweredCall, ExpireError, Hit, RecordedCall, SurveyedCall};
@@ -93,12 +88,13 @@ pub use dependencies::DependencyError;
 pub use environment::{Environment, EnvironmentError, EnvironmentOptions, clean_cache};
 
 pub use not_idle::{Blame, ExplainedReason, IdleError, NotIdle, ProgressStatus, Reason};
-pub use observer::RejectionCause;
-pub use operator::OperatorError;
+pub use observer::{Observer, RejectionCause};
+pub use operator::{Operator, OperatorError};
 pub use overrides::Overrides;
 pub use plan::{ExpectedExit, Plan, PlanError};
 pub use preflight::unchecked_warning;
 pub use process_error::ProcessError;
+pub use queue_admin::QueueAdmin;
 pub use snapshot::Snapshot;
 
 /// Sequences start after this value, so that a key from the database cannot be mistaken for another
@@ -122,7 +118,7 @@ pub struct RehearsalInfo {
 
 /// A running scenario with its own deployment.
 ///
-/// Scenario steps call the methods of this type, which delegate the work to its components.
+/// Scenario steps call the methods of this type and of its components, such as [`Self::client`].
 pub struct Rehearsal {
     manifest: Arc<Manifest>,
     coordinator: Coordinator,
@@ -607,6 +603,31 @@ impl Rehearsal {
         &self.manifest
     }
 
+    /// Returns the component that answers questions about what has happened so far.
+    pub fn observer(&self) -> &Observer {
+        &self.observer
+    }
+
+    /// Returns the component that reads and changes queues directly.
+    pub fn queues(&self) -> &QueueAdmin {
+        &self.queues
+    }
+
+    /// Returns the component that submits messages.
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Returns the component that runs operator commands and reads observations.
+    pub fn operator(&self) -> &Operator {
+        &self.operator
+    }
+
+    /// Returns the component that reads whether the consumers are running.
+    pub fn consumption(&self) -> &ConsumptionMode {
+        &self.consumption
+    }
+
     /// Allows a process to exit on its own from now on.
     pub fn expect_exit(&self, exit: ExpectedExit) {
         self.coordinator.processes().expect_exit(exit);
@@ -852,11 +873,6 @@ impl Rehearsal {
         describe_active_faults(&self.observer.active_faults())
     }
 
-    /// Calls `f` with the history so far and the [`Ledger`] that summarizes it.
-    pub fn with_ledger<T>(&self, f: impl FnOnce(Evidence<'_>, &Ledger) -> T) -> T {
-        self.observer.with_ledger(f)
-    }
-
     /// Writes the timeline for the HTML report next to the history. A `detailed` timeline also has
     /// the calls and the output of the processes. `cited` lists the entries that it must include.
     ///
@@ -871,255 +887,12 @@ impl Rehearsal {
                 .flatten()
                 .flatten();
             logs.for_each(|log| rehearsal_process::flush_log(&log.path()));
-            self.with_ledger(|evidence, ledger| Record::with_calls(evidence, ledger, cited))
+            self.observer
+                .with_ledger(|evidence, ledger| Record::with_calls(evidence, ledger, cited))
                 .with_output(&processes)
         } else {
-            self.with_ledger(Record::without_calls)
+            self.observer.with_ledger(Record::without_calls)
         };
         std::fs::write(history.with_file_name(TIMELINE_FILE), record.to_gzip()?)
-    }
-
-    /// Returns the job ID that the client received for a message. If the client received none,
-    /// returns an ID that the harness saw in the traffic. For a message that the harness enqueued
-    /// itself, that is its `MessageId`.
-    pub fn job_of(&self, message: &MessageName) -> Option<String> {
-        self.observer.job_of(message)
-    }
-
-    /// Describes each unreached stage that a fault targets, and lists the most similar calls.
-    pub fn unreached_stages(&self) -> Vec<String> {
-        self.observer.unreached_stages()
-    }
-
-    /// Returns the times at which a process made calls that match `pattern`, in microseconds since
-    /// the rehearsal began.
-    pub fn call_times(
-        &self,
-        role: &RoleName,
-        instance: Option<u32>,
-        pattern: &CallPattern,
-    ) -> Vec<u64> {
-        self.observer.call_times(role, instance, pattern)
-    }
-
-    /// Suggests a corrected pattern if `pattern` seems to contain a typo.
-    pub fn suggest_pattern(
-        &self,
-        role: &RoleName,
-        instance: Option<u32>,
-        pattern: &CallPattern,
-    ) -> Option<CallPattern> {
-        self.observer.suggest_pattern(role, instance, pattern)
-    }
-
-    /// Explains that no call matched `pattern`, and lists the process's most similar calls.
-    pub fn describe_missing_call(
-        &self,
-        role: &RoleName,
-        instance: Option<u32>,
-        pattern: &CallPattern,
-    ) -> String {
-        self.observer.describe_missing_call(role, instance, pattern)
-    }
-
-    /// Moves all messages in a dead-letter queue back to their source queues. Returns how many were
-    /// moved.
-    ///
-    /// # Errors
-    /// Fails if a queue request fails or a message has no source queue.
-    pub async fn redrive(&mut self, queue: &str) -> Result<usize, RehearsalError> {
-        self.queues.redrive(queue).await
-    }
-
-    /// Returns the number of visible messages in `queue`, which is a name from the manifest.
-    ///
-    /// # Errors
-    /// Fails if the queue request fails.
-    pub async fn visible_count(&self, queue: &str) -> Result<i64, RehearsalError> {
-        self.queues.visible_count(queue).await
-    }
-
-    /// Waits for the first delivery of a message, then sends a duplicate of it to a queue.
-    ///
-    /// # Errors
-    /// Fails if the queue rejects the message.
-    pub async fn put_duplicate(
-        &mut self,
-        message: &MessageName,
-        queue: &str,
-    ) -> Result<(), RehearsalError> {
-        self.queues.put_duplicate(message, queue).await
-    }
-
-    /// Returns the warnings so far, including those from the checks that ran before the rehearsal
-    /// started.
-    pub fn warnings(&self) -> Vec<String> {
-        self.observer.warnings()
-    }
-
-    /// Returns the captured value `name` from the last time `message` reached `stage`.
-    pub fn captured(&self, message: &MessageName, stage: &StageName, name: &str) -> Option<String> {
-        self.observer.captured(message, stage, name)
-    }
-
-    /// Returns the log path and last output lines of the role's newest process. The text starts
-    /// with a newline, or is empty if the process printed nothing.
-    pub fn output_tail(&self, role: &RoleName) -> String {
-        self.observer.output_tail(role)
-    }
-
-    /// Returns whether any incarnation of a role has printed this text.
-    pub fn has_logged(&self, role: &RoleName, text: &str) -> bool {
-        self.observer.has_logged(role, text)
-    }
-
-    /// Submits a message once.
-    ///
-    /// # Errors
-    /// Fails if the process that accepts submissions is not running.
-    pub async fn submit(&self, message: &MessageName) -> Result<Submission, RehearsalError> {
-        self.client.submit(message).await
-    }
-
-    /// Submits messages concurrently. Once the system rejects a message, no more submissions are
-    /// started. Returns the first rejected message and its outcome, if any.
-    ///
-    /// # Errors
-    /// Fails if the process that accepts submissions is not running.
-    pub async fn submit_all(
-        &self,
-        messages: &[MessageName],
-        concurrency: usize,
-    ) -> Result<Option<(MessageName, Submission)>, RehearsalError> {
-        self.client.submit_all(messages, concurrency).await
-    }
-
-    /// Returns whether messages must be submitted one at a time, because there is a FIFO queue or a
-    /// fault that targets a submission.
-    pub fn submits_in_order(&self) -> bool {
-        self.client.submits_in_order()
-    }
-
-    /// Sends one submission request without recording it as accepted or rejected.
-    ///
-    /// # Errors
-    /// Fails if the process that accepts submissions is not running.
-    pub async fn post(
-        &self,
-        submission: &SubmissionRequest,
-    ) -> Result<ClientResponse, RehearsalError> {
-        self.client.post(submission).await
-    }
-
-    /// Submits a message several times concurrently, with the same idempotency key.
-    ///
-    /// # Errors
-    /// Fails if the process that accepts submissions is not running.
-    pub async fn submit_concurrently(
-        &mut self,
-        message: &MessageName,
-        times: usize,
-    ) -> Result<Vec<ClientResponse>, RehearsalError> {
-        self.client.submit_concurrently(message, times).await
-    }
-
-    /// Returns why the system gave no job ID when `message` was last submitted.
-    pub fn rejection_cause(&self, message: &MessageName, status: Option<u16>) -> RejectionCause {
-        self.observer.rejection_cause(message, status)
-    }
-
-    /// Returns how much each of `messages` contributes to the total called `name`. Returns `None`
-    /// if the harness does not count that total itself.
-    pub fn total_of_each(&self, name: &str, messages: &[MessageName]) -> Option<Vec<i64>> {
-        self.observer.total_of_each(name, messages)
-    }
-
-    /// Calls `f` with the [`Ledger`], which summarizes what has happened to each message so far.
-    pub fn ledger<T>(&self, f: impl FnOnce(&Ledger) -> T) -> T {
-        self.observer.ledger(f)
-    }
-
-    /// Waits until a message is sent with a delay, and ends that delay.
-    ///
-    /// # Errors
-    /// Fails if the queue does not support this.
-    pub async fn end_delay(&self, message: &MessageName) -> Result<(), RehearsalError> {
-        self.queues.end_delay(message).await
-    }
-
-    /// Waits until a stub or queue starts deduplicating `message`, then ends that deduplication.
-    ///
-    /// # Errors
-    /// Fails if the queue does not support this.
-    pub async fn end_deduplication(&self, message: &MessageName) -> Result<(), RehearsalError> {
-        self.queues.end_deduplication(message).await
-    }
-
-    /// Puts a message with this body on `queue`, which is a name from the manifest.
-    ///
-    /// # Errors
-    /// Fails if the queue rejects the message.
-    pub async fn put(
-        &mut self,
-        message: &MessageName,
-        queue: &str,
-        body: &str,
-    ) -> Result<(), RehearsalError> {
-        self.queues.put(message, queue, body).await
-    }
-
-    /// Runs an operator command and waits for it to exit.
-    ///
-    /// # Errors
-    /// Fails if the command cannot be started. A nonzero exit code is not an error.
-    pub async fn run_operator_command(
-        &mut self,
-        name: &str,
-        message: Option<&MessageName>,
-        argument: Option<&str>,
-    ) -> Result<OperatorOutput, RehearsalError> {
-        self.operator.run_command(name, message, argument).await
-    }
-
-    /// Reads one of the manifest's observations for a message.
-    ///
-    /// # Errors
-    /// Returns the outer error if the harness cannot make the request. Returns the inner error if
-    /// the system provides no usable value.
-    pub async fn observe(
-        &mut self,
-        name: &str,
-        message: &MessageName,
-    ) -> Result<Result<Option<Vec<u8>>, OperatorError>, RehearsalError> {
-        self.operator.observe(name, message).await
-    }
-
-    /// Returns the *consumption mode*, which says whether the system's consumers are running,
-    /// paused or stopped. Returns `None` if the manifest has no query for the mode, or the query
-    /// returns no value.
-    ///
-    /// # Errors
-    /// Fails if the query fails.
-    pub async fn mode(&self) -> Result<Option<String>, RehearsalError> {
-        self.consumption.mode().await
-    }
-
-    /// Waits until [`Self::mode`] returns `mode`. Checks again after each new history entry.
-    ///
-    /// # Errors
-    /// Fails if the query fails.
-    pub async fn wait_for_mode(&self, mode: &str) -> Result<(), RehearsalError> {
-        self.consumption.wait_for_mode(mode).await
-    }
-
-    /// Returns a description if the consumers have stopped and the scenario did not expect that.
-    pub fn unexpected_stop(&self) -> Option<String> {
-        self.observer.unexpected_stop()
-    }
-
-    /// Waits until `role` has made `calls` more calls. Returns a description of each stage hit,
-    /// delivery, deletion, exit and external write that happened in the meantime.
-    pub async fn events_during_calls(&self, role: &RoleName, calls: usize) -> Vec<String> {
-        self.observer.events_during_calls(role, calls).await
     }
 }

@@ -43,7 +43,7 @@ pub enum RejectionCause {
 }
 
 /// Answers questions about what has happened so far.
-pub(super) struct Observer {
+pub struct Observer {
     manifest: Arc<Manifest>,
     coordinator: Coordinator,
     directory: PathBuf,
@@ -69,13 +69,15 @@ impl Observer {
             .read(|entries| f(Evidence { manifest, entries }))
     }
 
-    pub(super) fn ledger<T>(&self, f: impl FnOnce(&Ledger) -> T) -> T {
+    /// Calls `f` with the [`Ledger`], which summarizes what has happened to each message so far.
+    pub fn ledger<T>(&self, f: impl FnOnce(&Ledger) -> T) -> T {
         let mut ledger = self.ledger.lock().unwrap_or_else(PoisonError::into_inner);
         self.evidence(|evidence| ledger.catch_up(evidence));
         f(&ledger)
     }
 
-    pub(super) fn with_ledger<T>(&self, f: impl FnOnce(Evidence<'_>, &Ledger) -> T) -> T {
+    /// Calls `f` with the history so far and the [`Ledger`] that summarizes it.
+    pub fn with_ledger<T>(&self, f: impl FnOnce(Evidence<'_>, &Ledger) -> T) -> T {
         let mut ledger = self.ledger.lock().unwrap_or_else(PoisonError::into_inner);
         self.evidence(|evidence| {
             ledger.catch_up(evidence);
@@ -83,12 +85,16 @@ impl Observer {
         })
     }
 
-    pub(super) fn job_of(&self, message: &MessageName) -> Option<String> {
+    /// Returns the job ID that the client received for a message. If the client received none,
+    /// returns an ID that the harness saw in the traffic. For a message that the harness enqueued
+    /// itself, that is its `MessageId`.
+    pub fn job_of(&self, message: &MessageName) -> Option<String> {
         let history = self.coordinator.history();
         history.tally(|tally| tally.job(message).map(ToString::to_string))
     }
 
-    pub(super) fn unexpected_stop(&self) -> Option<String> {
+    /// Returns a description if the consumers have stopped and the scenario did not expect that.
+    pub fn unexpected_stop(&self) -> Option<String> {
         if self.stop_expected {
             return None;
         }
@@ -124,7 +130,9 @@ impl Observer {
         faults
     }
 
-    pub(super) fn total_of_each(&self, name: &str, messages: &[MessageName]) -> Option<Vec<i64>> {
+    /// Returns how much each of `messages` contributes to the total called `name`. Returns `None`
+    /// if the harness does not count that total itself.
+    pub fn total_of_each(&self, name: &str, messages: &[MessageName]) -> Option<Vec<i64>> {
         let count_in_accounts = |f: fn(&Account) -> usize| {
             self.ledger(|ledger| {
                 let count = |message| ledger.accounts.get(message).map_or(0, f);
@@ -149,11 +157,8 @@ impl Observer {
         Some(messages.iter().map(count).collect())
     }
 
-    pub(super) fn rejection_cause(
-        &self,
-        message: &MessageName,
-        status: Option<u16>,
-    ) -> RejectionCause {
+    /// Returns why the system gave no job ID when `message` was last submitted.
+    pub fn rejection_cause(&self, message: &MessageName, status: Option<u16>) -> RejectionCause {
         if self.manifest.messages.submit.command().is_some() && status.is_none() {
             // A command does not say why it failed, so any earlier fault may be the cause.
             let history = self.coordinator.history();
@@ -204,7 +209,9 @@ impl Observer {
         message_ids
     }
 
-    pub(super) fn warnings(&self) -> Vec<String> {
+    /// Returns the warnings so far, including those from the checks that ran before the rehearsal
+    /// started.
+    pub fn warnings(&self) -> Vec<String> {
         self.coordinator.history().read(|entries| {
             let warnings = entries.iter().filter_map(|entry| match &entry.event {
                 Event::Warned { warning } => Some(warning.clone()),
@@ -214,12 +221,8 @@ impl Observer {
         })
     }
 
-    pub(super) fn captured(
-        &self,
-        message: &MessageName,
-        stage: &StageName,
-        name: &str,
-    ) -> Option<String> {
+    /// Returns the captured value `name` from the last time `message` reached `stage`.
+    pub fn captured(&self, message: &MessageName, stage: &StageName, name: &str) -> Option<String> {
         let history = self.coordinator.history();
         let last = history.tally(|tally| tally.last_hit(message, stage));
         history.read(|entries| {
@@ -231,7 +234,9 @@ impl Observer {
         })
     }
 
-    pub(super) fn output_tail(&self, role: &RoleName) -> String {
+    /// Returns the log path and last output lines of the role's newest process. The text starts
+    /// with a newline, or is empty if the process printed nothing.
+    pub fn output_tail(&self, role: &RoleName) -> String {
         let last = self.coordinator.history().read(|entries| {
             entries.iter().rev().find_map(|entry| match &entry.event {
                 Event::Started { incarnation, .. } if incarnation.role == *role => {
@@ -255,7 +260,8 @@ impl Observer {
         format!("\nlast output of {incarnation} ({log}):\n  {lines}")
     }
 
-    pub(super) fn has_logged(&self, role: &RoleName, text: &str) -> bool {
+    /// Returns whether any incarnation of a role has printed this text.
+    pub fn has_logged(&self, role: &RoleName, text: &str) -> bool {
         let started: Vec<Incarnation> = self.coordinator.history().read(|entries| {
             let started = entries.iter().filter_map(|entry| match &entry.event {
                 Event::Started { incarnation, .. } if incarnation.role == *role => {
@@ -277,7 +283,9 @@ impl Observer {
         stage.is_some_and(|stage| stage.is_global() && stage.is_bound_to_receive())
     }
 
-    pub(super) async fn events_during_calls(&self, role: &RoleName, calls: usize) -> Vec<String> {
+    /// Waits until `role` has made `calls` more calls. Returns a description of each stage hit,
+    /// delivery, deletion, exit and external write that happened in the meantime.
+    pub async fn events_during_calls(&self, role: &RoleName, calls: usize) -> Vec<String> {
         let history = self.coordinator.history();
         let start = history.last();
         let count = || history.tally(|tally| tally.calls(role));
@@ -317,7 +325,8 @@ impl Observer {
         })
     }
 
-    pub(super) fn unreached_stages(&self) -> Vec<String> {
+    /// Describes each unreached stage that a fault targets, and lists the most similar calls.
+    pub fn unreached_stages(&self) -> Vec<String> {
         let manifest = &self.manifest;
         let awaited = self.coordinator.log().awaited_stages();
         self.coordinator.history().tally(|tally| {
@@ -342,7 +351,9 @@ impl Observer {
         })
     }
 
-    pub(super) fn call_times(
+    /// Returns the times at which a process made calls that match `pattern`, in microseconds since
+    /// the rehearsal began.
+    pub fn call_times(
         &self,
         role: &RoleName,
         instance: Option<u32>,
@@ -362,7 +373,8 @@ impl Observer {
         })
     }
 
-    pub(super) fn suggest_pattern(
+    /// Suggests a corrected pattern if `pattern` seems to contain a typo.
+    pub fn suggest_pattern(
         &self,
         role: &RoleName,
         instance: Option<u32>,
@@ -377,7 +389,8 @@ impl Observer {
         })
     }
 
-    pub(super) fn describe_missing_call(
+    /// Explains that no call matched `pattern`, and lists the process's most similar calls.
+    pub fn describe_missing_call(
         &self,
         role: &RoleName,
         instance: Option<u32>,

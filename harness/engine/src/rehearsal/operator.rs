@@ -54,7 +54,7 @@ pub enum OperatorError {
 }
 
 /// Runs operator commands and reads observations.
-pub(super) struct Operator {
+pub struct Operator {
     manifest: Arc<Manifest>,
     coordinator: Coordinator,
     contents: Arc<Contents>,
@@ -75,7 +75,11 @@ impl Operator {
         }
     }
 
-    pub(super) async fn run_command(
+    /// Runs an operator command and waits for it to exit.
+    ///
+    /// # Errors
+    /// Fails if the command cannot be started. A nonzero exit code is not an error.
+    pub async fn run_command(
         &self,
         name: &str,
         message: Option<&MessageName>,
@@ -92,7 +96,12 @@ impl Operator {
         commands.run(command, values, COMMAND_TIMEOUT).await
     }
 
-    pub(super) async fn observe(
+    /// Reads one of the manifest's observations for a message.
+    ///
+    /// # Errors
+    /// Returns the outer error if the harness cannot make the request. Returns the inner error if
+    /// the system provides no usable value.
+    pub async fn observe(
         &self,
         name: &str,
         message: &MessageName,

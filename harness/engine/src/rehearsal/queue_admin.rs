@@ -51,7 +51,7 @@ impl Sends {
 }
 
 /// Performs the harness's own operations on the queues of a rehearsal.
-pub(super) struct QueueAdmin {
+pub struct QueueAdmin {
     manifest: Arc<Manifest>,
     coordinator: Coordinator,
     dependencies: Arc<Dependencies>,
@@ -68,7 +68,12 @@ impl QueueAdmin {
         }
     }
 
-    pub(super) async fn redrive(&self, queue: &str) -> Result<usize, RehearsalError> {
+    /// Moves all messages in a dead-letter queue back to their source queues. Returns how many were
+    /// moved.
+    ///
+    /// # Errors
+    /// Fails if a queue request fails or a message has no source queue.
+    pub async fn redrive(&self, queue: &str) -> Result<usize, RehearsalError> {
         let dependency = self.dependency_of(queue);
         let messages = self.coordinator.messages();
         let moved = self
@@ -84,12 +89,20 @@ impl QueueAdmin {
         Ok(moved.await?)
     }
 
-    pub(super) async fn visible_count(&self, queue: &str) -> Result<i64, RehearsalError> {
+    /// Returns the number of visible messages in `queue`, which is a name from the manifest.
+    ///
+    /// # Errors
+    /// Fails if the queue request fails.
+    pub async fn visible_count(&self, queue: &str) -> Result<i64, RehearsalError> {
         let dependency = self.dependency_of(queue);
         Ok(self.dependencies.counts(&dependency, queue).await?.visible)
     }
 
-    pub(super) async fn put_duplicate(
+    /// Waits for the first delivery of a message, then sends a duplicate of it to a queue.
+    ///
+    /// # Errors
+    /// Fails if the queue rejects the message.
+    pub async fn put_duplicate(
         &self,
         message: &MessageName,
         queue: &str,
@@ -118,14 +131,19 @@ impl QueueAdmin {
         dependency.expect("steps only accept queues that are in the manifest")
     }
 
-    pub(super) async fn end_delay(&self, message: &MessageName) -> Result<(), RehearsalError> {
+    /// Waits until a message is sent with a delay, and ends that delay.
+    ///
+    /// # Errors
+    /// Fails if the queue does not support this.
+    pub async fn end_delay(&self, message: &MessageName) -> Result<(), RehearsalError> {
         self.end_timer(message, MessageTimer::Delay).await
     }
 
-    pub(super) async fn end_deduplication(
-        &self,
-        message: &MessageName,
-    ) -> Result<(), RehearsalError> {
+    /// Waits until a stub or queue starts deduplicating `message`, then ends that deduplication.
+    ///
+    /// # Errors
+    /// Fails if the queue does not support this.
+    pub async fn end_deduplication(&self, message: &MessageName) -> Result<(), RehearsalError> {
         let mut expired = 0;
         for stub in &self.dependencies.stubs {
             expired += stub.forget_keys(|job| self.coordinator.messages().identifies(job, message));
@@ -195,7 +213,11 @@ impl QueueAdmin {
         self.dependencies.release_polls(dependency, queue).await
     }
 
-    pub(super) async fn put(
+    /// Puts a message with this body on `queue`, which is a name from the manifest.
+    ///
+    /// # Errors
+    /// Fails if the queue rejects the message.
+    pub async fn put(
         &self,
         message: &MessageName,
         queue: &str,

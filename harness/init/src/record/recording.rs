@@ -326,7 +326,7 @@ async fn submit_and_wait(
     messages: &[MessageName],
 ) -> Result<Option<String>, RehearsalError> {
     for message in messages {
-        if let Submission::Rejected { reason, .. } = rehearsal.submit(message).await? {
+        if let Submission::Rejected { reason, .. } = rehearsal.client().submit(message).await? {
             return Ok(Some(format!(
                 "the system did not accept {message}: {reason}"
             )));

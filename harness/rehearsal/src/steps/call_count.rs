@@ -136,10 +136,14 @@ async fn matching_calls(
     let pattern = parse_pattern(world.manifest(), call)?;
     world.snapshot().await?;
     let rehearsal = world.running().await?;
-    let timestamps = rehearsal.call_times(&process.role, process.instance, &pattern);
+    let timestamps = rehearsal
+        .observer()
+        .call_times(&process.role, process.instance, &pattern);
     if timestamps.is_empty()
         && let Some(suggestion) =
-            rehearsal.suggest_pattern(&process.role, process.instance, &pattern)
+            rehearsal
+                .observer()
+                .suggest_pattern(&process.role, process.instance, &pattern)
     {
         let role = &process.role;
         let text =
@@ -158,7 +162,10 @@ async fn no_matching_call(
     pattern: &CallPattern,
 ) -> StepResult {
     let rehearsal = world.running().await?;
-    let message = rehearsal.describe_missing_call(&process.role, process.instance, pattern);
+    let message =
+        rehearsal
+            .observer()
+            .describe_missing_call(&process.role, process.instance, pattern);
     Err(StepError::inconclusive(message))
 }
 

@@ -112,7 +112,7 @@ pub(super) fn submissions() -> Vec<Step> {
             .example("When the client submits M1 20 times at once")
             .run(async |world: &mut ScenarioWorld, message: MessageName, Occurrences(times): Occurrences| {
                 world.check_declared([&message])?;
-                let responses = world.running().await?.submit_concurrently(&message, times).await;
+                let responses = world.running().await?.client().submit_concurrently(&message, times).await;
                 world.record_responses(responses.map_err(StepError::harness_error)?);
                 Ok(())
             }),
@@ -152,7 +152,7 @@ pub(super) fn responses() -> Vec<Step> {
             .example("Then the response has the job ID of M1")
             .run(async |world: &mut ScenarioWorld, message: MessageName| {
                 let returned = world.client_responses()?.last().and_then(|response| response.job.clone());
-                let known = world.running().await?.job_of(&message);
+                let known = world.running().await?.observer().job_of(&message);
                 ensure(returned.is_some() && returned == known, || format!("the response has job ID {returned:?}, but {message} has {known:?}"))
             }),
         StepDefinition::then("the response status is {int}")
@@ -217,6 +217,7 @@ async fn submit(
     world.check_declared([message])?;
     let rehearsal = world.running().await?;
     let submission = rehearsal
+        .client()
         .submit(message)
         .await
         .map_err(StepError::harness_error)?;
@@ -240,6 +241,7 @@ async fn post(world: &mut ScenarioWorld, request: SubmissionRequest) -> StepResu
     world.check_declared([&request.content, &request.key])?;
     let rehearsal = world.running().await?;
     let response = rehearsal
+        .client()
         .post(&request)
         .await
         .map_err(StepError::harness_error)?;

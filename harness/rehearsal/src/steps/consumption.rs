@@ -60,13 +60,13 @@ pub(super) fn modes(manifest: &Arc<Manifest>) -> Vec<Step> {
             .example("When consumption becomes \"paused\"")
             .run(async |world: &mut ScenarioWorld, mode: String| {
                 world.report_progress(&format!("waiting until consumption is {mode}"));
-                world.running().await?.wait_for_mode(&mode).await.map_err(StepError::harness_error)
+                world.running().await?.consumption().wait_for_mode(&mode).await.map_err(StepError::harness_error)
             }),
         StepDefinition::then("consumption is {string}")
             .doc("Waits until the system is idle, then checks the consumption mode that it reports.")
             .example("Then consumption is \"stopped\"")
             .run(async |world: &mut ScenarioWorld, expected: String| {
-                let actual = world.wait_until_idle().await?.mode().await.map_err(StepError::harness_error)?;
+                let actual = world.wait_until_idle().await?.consumption().mode().await.map_err(StepError::harness_error)?;
                 let actual = actual.unwrap_or_else(|| "unknown".to_owned());
                 ensure(actual == expected, || format!("expected consumption to be {expected:?}, got {actual:?}"))
             }),
@@ -100,7 +100,7 @@ pub(super) fn counts() -> Vec<Step> {
              reached, no message is delivered or deleted, and no external request is made.")
             .example("Then nothing happens during the next 20 calls of the worker")
             .run(async |world: &mut ScenarioWorld, calls: usize, role: RoleName| {
-                let activity = world.wait_until_idle().await?.events_during_calls(&role, calls).await;
+                let activity = world.wait_until_idle().await?.observer().events_during_calls(&role, calls).await;
                 ensure(activity.is_empty(), || format!("expected no activity, but observed: {}", activity.join(", ")))
             }),
         StepDefinition::then("at most {int}% of the last {int} finished messages are {state}")
@@ -221,12 +221,13 @@ async fn check_percentage(
     window: usize,
     state: String,
 ) -> StepResult {
-    let mut states: Vec<(u64, String)> = world.wait_until_idle().await?.ledger(|ledger| {
-        let accounts = ledger.accounts.values();
-        accounts
-            .flat_map(|account| account.terminals.clone())
-            .collect()
-    });
+    let mut states: Vec<(u64, String)> =
+        world.wait_until_idle().await?.observer().ledger(|ledger| {
+            let accounts = ledger.accounts.values();
+            accounts
+                .flat_map(|account| account.terminals.clone())
+                .collect()
+        });
     states.sort();
     let latest = &states[states.len().saturating_sub(window)..];
     if latest.is_empty() {

@@ -63,7 +63,7 @@ pub(super) fn definitions() -> Vec<Step> {
             .run(async |world: &mut ScenarioWorld, message: MessageName, queue: String| {
                 world.check_declared([&message])?;
                 let timeout = world.wait_timeout();
-                let copied = world.running().await?.put_duplicate(&message, &queue);
+                let copied = world.running().await?.queues().put_duplicate(&message, &queue);
                 with_timeout(timeout, copied, format!("{message} was not delivered")).await
             }),
         StepDefinition::when("the queue {queue} is redriven to its source")
@@ -80,6 +80,7 @@ async fn redrive(world: &mut ScenarioWorld, queue: String) -> StepResult {
     let deadline = tokio::time::Instant::now() + timeout;
     let rehearsal = world.running().await?;
     while rehearsal
+        .queues()
         .visible_count(&queue)
         .await
         .map_err(StepError::harness_error)?
@@ -92,6 +93,7 @@ async fn redrive(world: &mut ScenarioWorld, queue: String) -> StepResult {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     let moved = rehearsal
+        .queues()
         .redrive(&queue)
         .await
         .map_err(StepError::harness_error)?;
@@ -106,6 +108,6 @@ async fn put(
     body: String,
 ) -> StepResult {
     world.declare_enqueued(&message)?;
-    let put = world.running().await?.put(&message, &queue, &body);
+    let put = world.running().await?.queues().put(&message, &queue, &body);
     put.await.map_err(StepError::harness_error)
 }

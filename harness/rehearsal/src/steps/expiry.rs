@@ -17,7 +17,7 @@ pub(super) fn definitions() -> Vec<Step> {
             .run(async |world: &mut ScenarioWorld, message: MessageName| {
                 world.check_declared([&message])?;
                 let timeout = world.wait_timeout();
-                let expiry = world.running().await?.end_delay(&message);
+                let expiry = world.running().await?.queues().end_delay(&message);
                 with_timeout(
                     timeout,
                     expiry,
@@ -35,7 +35,7 @@ pub(super) fn definitions() -> Vec<Step> {
             .run(async |world: &mut ScenarioWorld, message: MessageName| {
                 world.check_declared([&message])?;
                 let timeout = world.wait_timeout();
-                let expiry = world.running().await?.end_deduplication(&message);
+                let expiry = world.running().await?.queues().end_deduplication(&message);
                 with_timeout(
                     timeout,
                     expiry,

@@ -98,7 +98,7 @@ async fn submit(
         return Err(StepError::invalid("there are no messages to submit")
             .with_help("declare them first: `Given the messages M1 to M5`"));
     };
-    let in_order = world.running().await?.submits_in_order();
+    let in_order = world.running().await?.client().submits_in_order();
     let concurrency = match concurrency {
         Concurrency::Exactly(count) => count,
         Concurrency::Auto if in_order || messages.len() <= MAX_SEQUENTIAL => 1,
@@ -126,7 +126,7 @@ async fn submit_all(
     concurrency: usize,
 ) -> StepResult {
     let rehearsal = world.running().await?;
-    let submitted = rehearsal.submit_all(messages, concurrency);
+    let submitted = rehearsal.client().submit_all(messages, concurrency);
     match submitted.await.map_err(StepError::harness_error)? {
         Some((message, Submission::Rejected { reason, status })) => {
             Err(submission_error(rehearsal, &message, &reason, status))
@@ -144,9 +144,11 @@ fn submission_error(
 ) -> StepError {
     let submit = &rehearsal.manifest().messages.submit;
     let role = submit.role().map_or("queue", RoleName::as_str);
-    match rehearsal.rejection_cause(message, status) {
+    match rehearsal.observer().rejection_cause(message, status) {
         RejectionCause::System => {
-            let output = submit.role().map(|role| rehearsal.output_tail(role));
+            let output = submit
+                .role()
+                .map(|role| rehearsal.observer().output_tail(role));
             StepError::failed(format!(
                 "{message} was not accepted: {reason}{}{}",
                 rehearsal.describe_active_faults(),
@@ -172,7 +174,7 @@ fn submission_error(
             "cannot submit {message}: {reason}{}",
             submit
                 .role()
-                .map(|role| rehearsal.output_tail(role))
+                .map(|role| rehearsal.observer().output_tail(role))
                 .unwrap_or_default()
         ))
         .with_help("fix the command in `messages.submit`; it must succeed if no fault is injected"),

@@ -103,7 +103,12 @@ async fn read_now(
     message: &MessageName,
 ) -> Result<String, StepError> {
     world.check_declared([message])?;
-    let observed = world.running().await?.observe(name, message).await;
+    let observed = world
+        .running()
+        .await?
+        .operator()
+        .observe(name, message)
+        .await;
     let observed = observed.map_err(StepError::harness_error)?;
     Ok(observed.map_or_else(|error| error.to_string(), display_value))
 }
@@ -170,6 +175,7 @@ async fn observe(
     world.check_declared([message])?;
     let rehearsal = world.running().await?;
     let actual = rehearsal
+        .operator()
         .observe(observation, message)
         .await
         .map_err(StepError::harness_error)?;

@@ -31,7 +31,7 @@ pub(super) fn definitions() -> Vec<Step> {
             .example("Then the operator may not run replay for M3")
             .run(async |world: &mut ScenarioWorld, command: String, message: MessageName| {
                 world.check_declared([&message])?;
-                let result = world.running().await?.run_operator_command(&command, Some(&message), None).await;
+                let result = world.running().await?.operator().run_command(&command, Some(&message), None).await;
                 let result = result.map_err(StepError::harness_error)?;
                 ensure(!result.outcome.is_success(), || format!("expected `{}` to fail, but it succeeded", result.command))?;
                 world.record_command(result);
@@ -60,7 +60,8 @@ async fn run_command(
     world.check_declared(message)?;
     let rehearsal = world.running().await?;
     let result = rehearsal
-        .run_operator_command(command, message, argument)
+        .operator()
+        .run_command(command, message, argument)
         .await
         .map_err(StepError::harness_error)?;
     if !result.outcome.is_success() {

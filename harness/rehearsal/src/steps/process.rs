@@ -146,7 +146,7 @@ pub(super) fn lifecycle() -> Vec<Step> {
                 if expected_text.trim().is_empty() {
                     return Err(StepError::invalid("the expected log text must not be empty"));
                 }
-                let logged = world.running().await?.has_logged(&role, &expected_text);
+                let logged = world.running().await?.observer().has_logged(&role, &expected_text);
                 ensure(logged, || format!("the {role} did not log {expected_text:?}"))
             }),
     ]

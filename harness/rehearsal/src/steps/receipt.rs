@@ -59,7 +59,7 @@ pub(super) fn definitions() -> Vec<Step> {
                 world.check_countable(&messages, expected).await?;
                 world.snapshot().await?;
                 world.check_queues_observable()?;
-                world.running().await?.ledger(|ledger| {
+                world.running().await?.observer().ledger(|ledger| {
                     messages.iter().try_for_each(|message| {
                         let sent = ledger.accounts.get(message).map_or(0, |account| account.sent.len());
                         expected.check(format!("sends of {message}"), sent)

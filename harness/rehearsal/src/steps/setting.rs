@@ -88,7 +88,7 @@ pub(super) fn preflight() -> Vec<Step> {
             )
             .example("Then the preflight warned \"maxReceiveCount is 3\"")
             .run(async |world: &mut ScenarioWorld, text: String| {
-                let warnings = world.running().await?.warnings();
+                let warnings = world.running().await?.observer().warnings();
                 let warned = warnings.iter().any(|warning| warning.contains(&text));
                 ensure(warned, || {
                     format!("no preflight warning contains {text:?}; the warnings are {warnings:?}")
@@ -98,7 +98,7 @@ pub(super) fn preflight() -> Vec<Step> {
             .doc("Checks that the preflight produced no warnings.")
             .example("Then the preflight had no warnings")
             .run(async |world: &mut ScenarioWorld| {
-                let warnings = world.running().await?.warnings();
+                let warnings = world.running().await?.observer().warnings();
                 ensure(warnings.is_empty(), || {
                     format!("expected no preflight warnings, got {warnings:?}")
                 })

@@ -54,8 +54,8 @@ pub(super) fn captures(manifest: &Arc<Manifest>) -> Vec<Step> {
                        name: String| {
                     let rehearsal = world.wait_until_idle().await?;
                     let (job, actual) = (
-                        rehearsal.job_of(&message),
-                        rehearsal.captured(&message, &stage, &name),
+                        rehearsal.observer().job_of(&message),
+                        rehearsal.observer().captured(&message, &stage, &name),
                     );
                     if job.is_some() && job == actual {
                         return Ok(());

@@ -48,7 +48,7 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
             .example("Then M4 and M5 finished as completed")
             .run(async |world: &mut ScenarioWorld, messages: Messages, terminal: String| {
                 world.check_declared(&messages)?;
-                let other = world.wait_until_idle().await?.ledger(|ledger| {
+                let other = world.wait_until_idle().await?.observer().ledger(|ledger| {
                     let finished = ledger.finished_as(&terminal);
                     messages.iter().find(|message| !finished.contains(message)).cloned()
                 });
@@ -106,6 +106,7 @@ async fn check_per_message(
     let Some(counts) = world
         .wait_until_idle()
         .await?
+        .observer()
         .total_of_each(&total, &messages)
     else {
         return check_observed(world.manifest(), &total);
@@ -127,7 +128,7 @@ async fn check_deliveries(
     world.check_countable(&messages, expected).await?;
     world.snapshot().await?;
     world.check_queues_observable()?;
-    let deliveries: Vec<usize> = world.running().await?.ledger(|ledger| {
+    let deliveries: Vec<usize> = world.running().await?.observer().ledger(|ledger| {
         let accounts = messages.iter().map(|message| ledger.accounts.get(message));
         accounts
             .map(|it| it.map_or(0, |account| account.delivered.len()))

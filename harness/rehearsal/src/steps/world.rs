@@ -259,7 +259,7 @@ impl ScenarioWorld {
                 self.directory.clone(),
             );
             let rehearsal = started.await.map_err(StepError::harness_error)?;
-            for warning in rehearsal.warnings() {
+            for warning in rehearsal.observer().warnings() {
                 // The live display has room for only one line.
                 let (problem, _) = rehearsal_core::warning::split(&warning);
                 self.notes.send(format!("warning: {problem}"));
@@ -271,7 +271,7 @@ impl ScenarioWorld {
             .rehearsal
             .as_mut()
             .expect("the system was started above");
-        if let Some(stop) = rehearsal.unexpected_stop() {
+        if let Some(stop) = rehearsal.observer().unexpected_stop() {
             return Err(StepError::failed(stop));
         }
         Ok(rehearsal)
@@ -431,7 +431,7 @@ impl ScenarioWorld {
             close_result = close_result.with_evidence(evidence);
         }
         if !close_result.evidence.is_empty() || outcome.verdict != Exit::Passed {
-            for message in rehearsal.unreached_stages() {
+            for message in rehearsal.observer().unreached_stages() {
                 close_result =
                     close_result.with_evidence(Evidence::new(Exit::Inconclusive, message));
             }

@@ -109,11 +109,19 @@ async fn check_restarts(rehearsal: &mut Rehearsal, url: &str, address: &str) {
     redis(address, "XGROUP CREATE events g 0 MKSTREAM").await;
     let queues = ["jobs", "events", "orders"];
     for (message, queue) in ["M1", "M2", "M3"].into_iter().zip(queues) {
-        rehearsal.put(&message.into(), queue, "{}").await.unwrap();
+        rehearsal
+            .queues()
+            .put(&message.into(), queue, "{}")
+            .await
+            .unwrap();
     }
     for (name, queue) in ["database", "redis", "queue"].into_iter().zip(queues) {
         rehearsal.restart_dependency(&name.into()).await.unwrap();
-        assert_eq!(rehearsal.visible_count(queue).await.unwrap(), 1, "{queue}");
+        assert_eq!(
+            rehearsal.queues().visible_count(queue).await.unwrap(),
+            1,
+            "{queue}"
+        );
     }
     assert!(connection.execute("select 1").await.is_err());
     for (query, count) in [("select * from cache", 0), ("select * from kept", 1)] {
@@ -139,7 +147,7 @@ async fn check_expiry(rehearsal: &Rehearsal, url: &str, address: &str) {
     }
     redis(address, "XREADGROUP GROUP g one STREAMS events >").await;
     assert_eq!(rehearsal.expire_deliveries(&worker).await, 2);
-    assert_eq!(rehearsal.visible_count("jobs").await.unwrap(), 1);
+    assert_eq!(rehearsal.queues().visible_count("jobs").await.unwrap(), 1);
     let claimed = redis(address, "XAUTOCLAIM events g two 60000 0").await;
     assert!(claimed.contains("body"), "{claimed}");
 }
@@ -165,7 +173,10 @@ async fn check_restart_before_scan(rehearsal: &mut Rehearsal, url: &str) {
             .restart_dependency(&"database".into())
             .await
             .unwrap();
-        assert_eq!(rehearsal.visible_count("jobs").await.unwrap(), remaining);
+        assert_eq!(
+            rehearsal.queues().visible_count("jobs").await.unwrap(),
+            remaining
+        );
         rehearsal.history().read(|entries| {
             let events = entries[start..].iter().filter_map(|it| match it.event {
                 Event::Delivered { .. } => Some("delivered"),

@@ -354,10 +354,14 @@ async fn snapshot_survives_restarts_and_is_not_a_bypass() {
     for name in &dependencies {
         plan.dedicated(name.clone());
     }
-    let mut rehearsal = system.start_with(plan).await;
+    let rehearsal = system.start_with(plan).await;
     for body in ["one", "two"] {
         let message = MessageName::new(body);
-        rehearsal.put(&message, "orders", body).await.unwrap();
+        rehearsal
+            .queues()
+            .put(&message, "orders", body)
+            .await
+            .unwrap();
     }
     let records = store(&rehearsal, "queue/orders").await.records;
     assert_eq!(values(&records, &["body"]), json!([["one"], ["two"]]));
@@ -366,7 +370,7 @@ async fn snapshot_survives_restarts_and_is_not_a_bypass() {
         rehearsal.restart_dependency(name).await.unwrap();
         assert_eq!(rehearsal.state().await.unwrap(), before, "{name}");
     }
-    assert_eq!(rehearsal.visible_count("orders").await.unwrap(), 2);
+    assert_eq!(rehearsal.queues().visible_count("orders").await.unwrap(), 2);
     let history = Arc::clone(rehearsal.history());
     system.close(rehearsal).await;
     let is_error = |event: &Event| matches!(event, Event::HarnessError { .. });
