@@ -106,6 +106,27 @@ impl<'n> Table<'n> {
         }
     }
 
+    /// Like [`Self::optional`], but also passes the key's path to `read`.
+    pub(crate) fn or_default<T: Default>(
+        &self,
+        cx: &mut Context<'n>,
+        key: &'static str,
+        read: impl FnOnce(&mut Context<'n>, &'n Node, &str) -> Option<T>,
+    ) -> Option<T> {
+        self.optional(cx, key, |cx, node| read(cx, node, &self.key_path(key)))
+    }
+
+    /// Like [`Self::or_default`], but returns `Some(None)` if the key is absent.
+    #[expect(clippy::option_option, reason = "`None` means invalid")]
+    pub(crate) fn if_set<T>(
+        &self,
+        cx: &mut Context<'n>,
+        key: &'static str,
+        read: impl FnOnce(&mut Context<'n>, &'n Node, &str) -> Option<T>,
+    ) -> Option<Option<T>> {
+        self.or_default(cx, key, |cx, node, path| read(cx, node, path).map(Some))
+    }
+
     /// Returns the keys and spans of the mapping under `key`. The result is empty if the value is
     /// not a mapping.
     pub(crate) fn keys_of(&self, key: &'static str) -> Vec<(&'n str, Span)> {

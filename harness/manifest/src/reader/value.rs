@@ -213,6 +213,14 @@ pub(crate) fn list<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> 
     }
 }
 
+/// Returns the items of a list. Any other value counts as a list with one item.
+pub(crate) fn one_or_many(node: &Node) -> &[Node] {
+    match &node.value {
+        Value::List(items) => items,
+        _ => std::slice::from_ref(node),
+    }
+}
+
 /// Reads every item, and returns `None` if any of them is invalid. Unlike `collect`, this continues
 /// after an invalid item, so that the errors of all items are reported.
 pub(crate) fn read_each<I: IntoIterator, T, C: FromIterator<T>>(

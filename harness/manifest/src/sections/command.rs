@@ -101,9 +101,7 @@ pub(crate) fn read_commands<'n>(
             if !is_prepare {
                 reject_inputs(cx, &table);
             }
-            let inputs = table.optional(cx, CommandKeys::INPUTS, |cx, node| {
-                read_inputs(cx, node, &table.key_path(CommandKeys::INPUTS)).map(Some)
-            });
+            let inputs = table.if_set(cx, CommandKeys::INPUTS, read_inputs);
             let command = read_command(cx, &table, placeholders)?;
             Some(Command {
                 inputs: inputs?,
@@ -160,13 +158,8 @@ pub(crate) fn read_command_in<'n>(
     {
         check_program(cx, node, words);
     }
-    let environment = table.optional(cx, CommandKeys::ENVIRONMENT, |cx, node| {
-        read_environment(
-            cx,
-            node,
-            &table.key_path(CommandKeys::ENVIRONMENT),
-            placeholders,
-        )
+    let environment = table.or_default(cx, CommandKeys::ENVIRONMENT, |cx, node, path| {
+        read_environment(cx, node, path, placeholders)
     });
     let (words, node) = words?;
     Some(Command {

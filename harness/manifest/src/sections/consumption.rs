@@ -95,16 +95,11 @@ pub(crate) fn read_consumption<'n>(cx: &mut Context<'n>, node: &'n Node) -> Opti
         )?;
         read_query(cx, &table, (0, 1))
     });
-    let orphaned_attempts = table.optional(cx, ConsumptionKeys::ORPHANED_ATTEMPTS, |cx, node| {
-        Table::read(
-            cx,
-            node,
-            QueryKeys::ALL,
-            table.key_path(ConsumptionKeys::ORPHANED_ATTEMPTS),
-        )
-        .and_then(|table| read_query(cx, &table, (0, 2)))
-        .map(Some)
-    });
+    let orphaned_attempts =
+        table.if_set(cx, ConsumptionKeys::ORPHANED_ATTEMPTS, |cx, node, path| {
+            Table::read(cx, node, QueryKeys::ALL, path)
+                .and_then(|table| read_query(cx, &table, (0, 2)))
+        });
     let key_path = table.key_path(ConsumptionKeys::IN_FLIGHT);
     let placeholders = Placeholders::settings_only(&cx.names);
     let in_flight = table
@@ -156,8 +151,5 @@ fn stage<'n>(
     table: &Table<'n>,
     key: &'static str,
 ) -> Option<Option<StageName>> {
-    table.optional(cx, key, |cx, node| {
-        let key_path = table.key_path(key);
-        read_stage_name(cx, node, &key_path).map(Some)
-    })
+    table.if_set(cx, key, read_stage_name)
 }

@@ -292,9 +292,8 @@ fn read_submit<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Submit> {
 fn read_command_submit<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<SubmitCommand> {
     let placeholders = Placeholders::for_submit_command(&cx.names);
     let command = read_command(cx, table, &placeholders);
-    let job = table.optional(cx, SubmitKeys::JOB, |cx, node| {
-        let key_path = table.key_path(SubmitKeys::JOB);
-        read_single_selector(cx, node, &key_path, SelectorTarget::Response).map(Some)
+    let job = table.if_set(cx, SubmitKeys::JOB, |cx, node, path| {
+        read_single_selector(cx, node, path, SelectorTarget::Response)
     });
     let command = command?;
     let role = command
@@ -355,27 +354,20 @@ fn read_request<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<SubmitReq
             .ok()?;
             Some((method.to_owned(), cx.template(span, path, &placeholders)?))
         });
-    let headers = table.optional(cx, SubmitKeys::HEADERS, |cx, node| {
-        read_headers(
-            cx,
-            node,
-            &table.key_path(SubmitKeys::HEADERS),
-            &placeholders,
-        )
+    let headers = table.or_default(cx, SubmitKeys::HEADERS, |cx, node, path| {
+        read_headers(cx, node, path, &placeholders)
     });
-    let body = table.optional(cx, SubmitKeys::BODY, |cx, node| {
-        read_json(cx, node, &table.key_path(SubmitKeys::BODY), &placeholders)
+    let body = table.or_default(cx, SubmitKeys::BODY, |cx, node, path| {
+        read_json(cx, node, path, &placeholders)
     });
     let key_path = table.key_path(SubmitKeys::JOB);
     let job = table.optional(cx, SubmitKeys::JOB, |cx, node| {
         read_single_selector(cx, node, &key_path, SelectorTarget::Response).map(Some)
     });
-    let durable = table.optional(cx, SubmitKeys::DURABLE, |cx, node| {
-        read_stage_name(cx, node, &table.key_path(SubmitKeys::DURABLE)).map(Some)
-    });
-    let form = table.optional(cx, SubmitKeys::FORM, |cx, node| {
+    let durable = table.if_set(cx, SubmitKeys::DURABLE, read_stage_name);
+    let form = table.if_set(cx, SubmitKeys::FORM, |cx, node, path| {
         table.exactly_one(cx, &[SubmitKeys::BODY, SubmitKeys::FORM])?;
-        read_form(cx, node, &table.key_path(SubmitKeys::FORM), &placeholders).map(Some)
+        read_form(cx, node, path, &placeholders)
     });
     let (method, path) = request?;
     Some(SubmitRequest {

@@ -87,17 +87,12 @@ keys! {
 
 pub(crate) fn read_mutants<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Mutants> {
     let table = Table::read(cx, node, MutantsKeys::ALL, "`mutants`")?;
-    let build = table.optional(cx, MutantsKeys::BUILD, |cx, node| {
-        let key_path = table.key_path(MutantsKeys::BUILD);
-        read_commands(cx, node, &key_path, &Placeholders::for_build()).map(Some)
+    let build = table.if_set(cx, MutantsKeys::BUILD, |cx, node, path| {
+        read_commands(cx, node, path, &Placeholders::for_build())
     });
-    let environment = table.optional(cx, MutantsKeys::ENVIRONMENT, |cx, node| {
-        read_plain_environment(cx, node, &table.key_path(MutantsKeys::ENVIRONMENT))
-    });
+    let environment = table.or_default(cx, MutantsKeys::ENVIRONMENT, read_plain_environment);
     let file = table.text(cx, MutantsKeys::FILE);
-    let named = table.optional(cx, MutantsKeys::NAMED, |cx, node| {
-        read_named_mutants(cx, node, &table.key_path(MutantsKeys::NAMED))
-    });
+    let named = table.or_default(cx, MutantsKeys::NAMED, read_named_mutants);
     Some(Mutants {
         build: build?,
         environment: environment?,
@@ -157,9 +152,7 @@ keys! {
 fn read_mutant<'n>(cx: &mut Context<'n>, title: &str, node: &'n Node) -> Option<CodeMutant> {
     let table = Table::read(cx, node, MutantKeys::ALL, title)?;
     let description = table.text(cx, MutantKeys::DESCRIPTION);
-    let environment = table.optional(cx, MutantKeys::ENVIRONMENT, |cx, node| {
-        read_plain_environment(cx, node, &table.key_path(MutantKeys::ENVIRONMENT)).map(Some)
-    });
+    let environment = table.if_set(cx, MutantKeys::ENVIRONMENT, read_plain_environment);
     let rules = read_list(cx, &table, MutantKeys::RULES);
     let build = match table.get(MutantKeys::BUILD) {
         None => Some(None),

@@ -178,10 +178,7 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
             let written = text(cx, node, &table.key_path(key))?;
             let command = written.to_ascii_uppercase();
             cx.check_name(node.span, Noun::Command, &command, &redis::known())?;
-            let key = match table.get(CallKeys::KEY) {
-                None => None,
-                Some(node) => Some(read_key(cx, node, &table.key_path(CallKeys::KEY))?),
-            };
+            let key = table.if_set(cx, CallKeys::KEY, read_key)?;
             Pattern::Command { command, key }
         }
         CallKeys::ROW => read_row(cx, node, table, &names.queues)?,

@@ -182,9 +182,7 @@ fn read_process<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<
         None => Some(Restart::After(Duration::ZERO)),
         Some(node) => read_restart(cx, node, table.key_path(ProcessKeys::RESTART)),
     };
-    let consumes = table.optional(cx, ProcessKeys::CONSUMES, |cx, node| {
-        read_consumed(cx, node, &table.key_path(ProcessKeys::CONSUMES))
-    });
+    let consumes = table.or_default(cx, ProcessKeys::CONSUMES, read_consumed);
     let ready = match table.get(ProcessKeys::READY) {
         Some(node) => read_ready(cx, node, name),
         None => Some(

@@ -167,15 +167,8 @@ fn read_total<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<To
     let observed = table.optional(cx, TotalKeys::OBSERVED, |cx, node| {
         read_stage_count(cx, node, table.key_path(TotalKeys::OBSERVED)).map(Some)
     });
-    let reported = table.optional(cx, TotalKeys::REPORTED, |cx, node| {
-        Table::read(
-            cx,
-            node,
-            QueryKeys::ALL,
-            table.key_path(TotalKeys::REPORTED),
-        )
-        .and_then(|table| read_query(cx, &table, (0, 2)))
-        .map(Some)
+    let reported = table.if_set(cx, TotalKeys::REPORTED, |cx, node, path| {
+        Table::read(cx, node, QueryKeys::ALL, path).and_then(|table| read_query(cx, &table, (0, 2)))
     });
     if table
         .get(TotalKeys::OBSERVED)
@@ -266,9 +259,7 @@ fn read_stage_count<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> 
         }
         Some(stages)
     });
-    let subtract = table.optional(cx, ObservedKeys::SUBTRACT, |cx, node| {
-        read_stage_names(cx, node, &table.key_path(ObservedKeys::SUBTRACT))
-    });
+    let subtract = table.or_default(cx, ObservedKeys::SUBTRACT, read_stage_names);
     let distinct = table.flag(cx, ObservedKeys::DISTINCT);
     let by = table.text(cx, ObservedKeys::BY);
     let (add, subtract) = (add?, subtract?);
@@ -540,9 +531,7 @@ fn read_terminal_state<'n>(
     {
         cx.report(node.anchor(), ManifestErrorKind::NoWriteRoute);
     }
-    let writes = table.optional(cx, TerminalKeys::WRITES, |cx, node| {
-        read_writes(cx, node, &table.key_path(TerminalKeys::WRITES))
-    });
+    let writes = table.or_default(cx, TerminalKeys::WRITES, read_writes);
     let expectation = read_expectation(cx, &table);
     let subscriber = if let Some(node) = table.get(TerminalKeys::SUBSCRIBER) {
         let queues = read_consumed(cx, node, &table.key_path(TerminalKeys::SUBSCRIBER));

@@ -19,14 +19,7 @@ pub(super) fn read_amqp<'n>(
     if provide.is_some_and(|provide| provide != "external") {
         table.reject(cx, &[DependencyKeys::MANAGEMENT_PORT], EXTERNAL_BROKER);
     }
-    let queues = table.optional(cx, DependencyKeys::QUEUES, |cx, node| {
-        read_queues(
-            cx,
-            node,
-            &table.key_path(DependencyKeys::QUEUES),
-            read_queue,
-        )
-    });
+    let queues = read_queues(cx, table, read_queue);
     let management_port = match table.get(DependencyKeys::MANAGEMENT_PORT) {
         None => None,
         Some(node) => {

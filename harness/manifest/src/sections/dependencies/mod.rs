@@ -119,9 +119,7 @@ pub(crate) fn read_container_keys<'n>(
         (Some(node), _) => number(cx, node, table.key_path(DependencyKeys::PORT), (1, 65_535))
             .and_then(|port| u16::try_from(port).ok()),
     };
-    let environment = table.optional(cx, DependencyKeys::ENVIRONMENT, |cx, node| {
-        read_plain_environment(cx, node, &table.key_path(DependencyKeys::ENVIRONMENT))
-    });
+    let environment = table.or_default(cx, DependencyKeys::ENVIRONMENT, read_plain_environment);
     Some(Provide::Container {
         image: image?,
         port: port?,
@@ -318,9 +316,7 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
     let address = table.optional(cx, DependencyKeys::ADDRESS, |cx, node| {
         fixed_port(cx, node, table.key_path(DependencyKeys::ADDRESS)).map(Some)
     });
-    let hosts = table.optional(cx, DependencyKeys::HOSTS, |cx, node| {
-        read_hosts(cx, node, &table.key_path(DependencyKeys::HOSTS))
-    });
+    let hosts = table.or_default(cx, DependencyKeys::HOSTS, read_hosts);
     Some(Dependency {
         preset,
         recovery: recovery?,
@@ -396,14 +392,17 @@ fn read_config<'n>(
     })
 }
 
-/// Reads a mapping of queues by calling `read_queue` for each entry. The callback receives the
+/// Reads the optional `queues` key by calling `read_queue` for each entry. The callback receives the
 /// queue's name, key path and node, followed by the names of all queues.
 fn read_queues<'n, T>(
     cx: &mut Context<'n>,
-    node: &'n Node,
-    title: &str,
+    table: &Table<'n>,
     read_queue: impl Fn(&mut Context<'n>, &str, &str, &'n Node, &[&str]) -> Option<T>,
 ) -> Option<IndexMap<String, T>> {
+    let Some(node) = table.get(DependencyKeys::QUEUES) else {
+        return Some(IndexMap::new());
+    };
+    let title = &table.key_path(DependencyKeys::QUEUES);
     let entries = named_entries(cx, node, title, Noun::Queue, &[])?;
     let names: Vec<_> = entries.iter().map(|&(name, _)| name).collect();
     read_each(&entries, |&(name, node)| {

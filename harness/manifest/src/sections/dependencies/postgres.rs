@@ -1,22 +1,15 @@
 //! Reads queues that are stored in PostgreSQL tables.
 
-use super::{DependencyKeys, check_dead_letter, read_queues};
+use super::{check_dead_letter, read_queues};
 use crate::keys::keys;
 use crate::protocol::postgres::{PgConfig, TableQueue};
 use crate::reader::context::Context;
 use crate::reader::table::Table;
-use crate::reader::value::{read_each, text};
-use crate::yaml::node::{Node, Value};
+use crate::reader::value::{one_or_many, read_each, text};
+use crate::yaml::node::Node;
 
 pub(super) fn read_postgres<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<PgConfig> {
-    let queues = table.optional(cx, DependencyKeys::QUEUES, |cx, node| {
-        read_queues(
-            cx,
-            node,
-            &table.key_path(DependencyKeys::QUEUES),
-            read_queue,
-        )
-    })?;
+    let queues = read_queues(cx, table, read_queue)?;
     Some(PgConfig { queues })
 }
 
@@ -100,10 +93,7 @@ fn read_queue<'n>(
         Some(table.text(cx, key)?.map(|(text, _)| text.to_owned()))
     };
     let required = |cx: &mut Context<'n>, key| Some(table.require_text(cx, key)?.0.to_owned());
-    let calls = match table.get(TableQueueKeys::CALLS) {
-        Some(node) => read_words(cx, node, &table.key_path(TableQueueKeys::CALLS))?,
-        None => Vec::new(),
-    };
+    let calls = table.or_default(cx, TableQueueKeys::CALLS, read_words)?;
     let dead_letter = match table.text(cx, TableQueueKeys::DEAD_LETTER)? {
         None => None,
         Some(target) => Some(check_dead_letter(cx, name, target, names)?),
@@ -130,9 +120,7 @@ fn read_queue<'n>(
 
 /// Reads a string or a list of strings.
 fn read_words<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Option<Vec<String>> {
-    let nodes = match &node.value {
-        Value::List(items) => items.as_slice(),
-        _ => std::slice::from_ref(node),
-    };
-    read_each(nodes, |node| text(cx, node, key_path).map(str::to_owned))
+    read_each(one_or_many(node), |node| {
+        text(cx, node, key_path).map(str::to_owned)
+    })
 }

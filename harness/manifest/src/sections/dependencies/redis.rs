@@ -1,24 +1,17 @@
 //! Reads the queues of a Redis dependency.
 
-use super::{DependencyKeys, check_dead_letter, read_queues};
+use super::{check_dead_letter, read_queues};
 use crate::keys::keys;
 use crate::protocol::redis::{KeyKind, RedisConfig, RedisQueue};
 use crate::reader::context::Context;
 use crate::reader::table::Table;
-use crate::reader::value::{read_each, text};
+use crate::reader::value::{one_or_many, read_each, text};
 use crate::sections::selector::read_key;
 use crate::values::key_pattern::KeyPattern;
-use crate::yaml::node::{Node, Value};
+use crate::yaml::node::Node;
 
 pub(super) fn read_redis<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<RedisConfig> {
-    let queues = table.optional(cx, DependencyKeys::QUEUES, |cx, node| {
-        read_queues(
-            cx,
-            node,
-            &table.key_path(DependencyKeys::QUEUES),
-            read_queue,
-        )
-    })?;
+    let queues = read_queues(cx, table, read_queue)?;
     Some(RedisConfig { queues })
 }
 
@@ -93,16 +86,11 @@ fn read_queue<'n>(
             KeyKind::Stream { key, group }
         }
         _ => {
-            let claim = match table.get(RedisQueueKeys::CLAIM) {
-                None => None,
-                Some(node) => Some(read_key(cx, node, &table.key_path(RedisQueueKeys::CLAIM))?),
-            };
+            let claim = table.if_set(cx, RedisQueueKeys::CLAIM, read_key)?;
             KeyKind::Sorted { key, claim }
         }
     };
-    let processing = table.optional(cx, RedisQueueKeys::PROCESSING, |cx, node| {
-        read_keys(cx, node, &table.key_path(RedisQueueKeys::PROCESSING))
-    })?;
+    let processing = table.or_default(cx, RedisQueueKeys::PROCESSING, read_keys)?;
     let dead_letter = match table.text(cx, RedisQueueKeys::DEAD_LETTER)? {
         None => None,
         Some(target) => Some(check_dead_letter(cx, name, target, names)?),
@@ -117,9 +105,5 @@ fn read_queue<'n>(
 
 /// Reads one Redis key pattern or a list of them.
 fn read_keys<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Option<Vec<KeyPattern>> {
-    let nodes = match &node.value {
-        Value::List(items) => items.as_slice(),
-        _ => std::slice::from_ref(node),
-    };
-    read_each(nodes, |node| read_key(cx, node, key_path))
+    read_each(one_or_many(node), |node| read_key(cx, node, key_path))
 }

@@ -107,25 +107,11 @@ fn read_queue<'n>(
     }
     let table = Table::read(cx, node, QueueKeys::ALL, title)?;
     let placeholders = Placeholders::settings_only(&cx.names);
-    let attributes = table.optional(cx, QueueKeys::ATTRIBUTES, |cx, node| {
-        read_attributes(
-            cx,
-            name,
-            node,
-            &table.key_path(QueueKeys::ATTRIBUTES),
-            &placeholders,
-        )
+    let attributes = table.or_default(cx, QueueKeys::ATTRIBUTES, |cx, node, path| {
+        read_attributes(cx, name, node, path, &placeholders)
     });
-    let dead_letter = table.optional(cx, QueueKeys::DEAD_LETTER, |cx, node| {
-        read_dead_letter(
-            cx,
-            name,
-            &table.key_path(QueueKeys::DEAD_LETTER),
-            node,
-            queues,
-            &placeholders,
-        )
-        .map(Some)
+    let dead_letter = table.if_set(cx, QueueKeys::DEAD_LETTER, |cx, node, path| {
+        read_dead_letter(cx, name, path, node, queues, &placeholders)
     });
     let consumed = table.flag(cx, QueueKeys::CONSUMED);
     Some(Queue {
@@ -275,8 +261,8 @@ fn read_dead_letter<'n>(
             template(cx, node, &key_path, placeholders)
         });
     let mut optional = |key: &'static str| {
-        table.optional(cx, key, |cx, node| {
-            template(cx, node, &table.key_path(key), placeholders).map(Some)
+        table.if_set(cx, key, |cx, node, path| {
+            template(cx, node, path, placeholders)
         })
     };
     let (attempts, extra_receives) = (
