@@ -55,6 +55,15 @@ pub fn hex(bytes: &[u8]) -> String {
     hex
 }
 
+/// Returns the message of the innermost source error. The outer errors of an HTTP client often only
+/// repeat the URL.
+pub fn root_cause(mut error: &dyn std::error::Error) -> String {
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    error.to_string()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

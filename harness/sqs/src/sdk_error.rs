@@ -3,6 +3,7 @@
 use std::error::Error;
 
 use aws_sdk_sqs::error::{ProvideErrorMetadata, SdkError};
+use rehearsal_core::text::root_cause;
 
 /// Returns the error's code and message, or the connection problem if there was no valid response.
 pub(crate) fn describe_error<E, R>(error: &SdkError<E, R>) -> String
@@ -29,13 +30,4 @@ where
         }
         _ => format!("the server is unreachable ({})", root_cause(error)),
     }
-}
-
-/// Returns the message of the innermost source error.
-fn root_cause(error: &dyn Error) -> String {
-    let mut cause = error;
-    while let Some(source) = cause.source() {
-        cause = source;
-    }
-    cause.to_string()
 }

@@ -10,9 +10,7 @@ use clap::{Args, ValueEnum};
 use rehearsal::internal::suite::Suite;
 use rehearsal_gherkin::report::terminal::results::plural;
 use rehearsal_gherkin::report::update_latest;
-use rehearsal_gherkin::{
-    PathFilter, Plan, Project as _, RunInfo, RunOptions, Scenario, Selection, SelectionError,
-};
+use rehearsal_gherkin::{PathFilter, Plan, Project as _, RunInfo, RunOptions, Scenario, Selection};
 use rehearsal_mutate::{
     AcceptedMutants, Coverage, Journal, MutantKind, MutateError, Progress, Request, Results,
     Summary, mutate as run,
@@ -22,6 +20,7 @@ use rehearsal_run::shards::{Command, ShardFile, Shards};
 use rehearsal_run::{Exit, Shard};
 
 use super::options::{AcceptArguments, AcceptedFiles, SystemArguments, report_regressions};
+use super::selection::parse_all;
 use super::{Application, CommandError, Console, FEATURES};
 
 /// The values of `--only`.
@@ -272,14 +271,6 @@ pub(super) fn merge(
 }
 
 fn selection(arguments: &MutateArguments) -> Result<Selection, CommandError> {
-    fn all<T: std::str::FromStr<Err = SelectionError>>(
-        texts: &[String],
-    ) -> Result<Vec<T>, CommandError> {
-        let parsed = texts.iter().map(|text| text.parse());
-        parsed
-            .collect::<Result<_, _>>()
-            .map_err(CommandError::invalid)
-    }
     let default_path = || {
         arguments
             .system
@@ -294,8 +285,8 @@ fn selection(arguments: &MutateArguments) -> Result<Selection, CommandError> {
         &arguments.paths
     };
     Ok(Selection {
-        paths: all::<PathFilter>(paths)?,
-        tags: all(&arguments.tags)?,
+        paths: parse_all::<PathFilter>(paths)?,
+        tags: parse_all(&arguments.tags)?,
         ..Selection::default()
     })
 }

@@ -87,14 +87,6 @@ impl SelectionArguments {
     }
 
     fn selection(&self, default_dir: &Path) -> Result<Selection, CommandError> {
-        fn all<T: std::str::FromStr<Err = SelectionError>>(
-            texts: &[String],
-        ) -> Result<Vec<T>, CommandError> {
-            let parsed = texts.iter().map(|text| text.parse());
-            parsed
-                .collect::<Result<_, _>>()
-                .map_err(CommandError::invalid)
-        }
         let names = self.name.iter().map(|name| {
             Regex::new(name).map_err(|error| {
                 let help = "use a valid regular expression; escape special characters with `\\`";
@@ -107,11 +99,11 @@ impl SelectionArguments {
         let paths = if self.paths.is_empty() {
             vec![PathFilter::Path(default_dir.to_owned())]
         } else {
-            all::<PathFilter>(&self.paths)?
+            parse_all::<PathFilter>(&self.paths)?
         };
         Ok(Selection {
             paths,
-            tags: all(&self.tags)?,
+            tags: parse_all(&self.tags)?,
             names: names.collect::<Result<_, _>>()?,
             shard: self
                 .shard
@@ -175,4 +167,12 @@ fn similar_command(path: &Path) -> Option<String> {
     let max_distance = |name: &String| if name.len() > 3 { 2 } else { 1 };
     let is_similar = |name: &String| strsim::damerau_levenshtein(name, word) <= max_distance(name);
     names.into_iter().find(is_similar)
+}
+
+/// Parses each value of an option that selects scenarios.
+pub(super) fn parse_all<T: std::str::FromStr<Err = SelectionError>>(
+    texts: &[String],
+) -> Result<Vec<T>, CommandError> {
+    let parse = |text: &String| text.parse().map_err(CommandError::invalid);
+    texts.iter().map(parse).collect()
 }

@@ -11,11 +11,12 @@ use std::time::Duration;
 
 use rehearsal_core::ids::RoleName;
 use rehearsal_core::redact::redactor;
+use rehearsal_core::text::root_cause;
 use rehearsal_manifest::lookup;
 use rehearsal_manifest::{Backlog, Command, Manifest, PathStep};
 use rehearsal_process::{Child, Logs, ProcessSpec};
 
-use super::client::{http_client, root_cause};
+use super::client::http_client;
 use super::dependencies::Dependencies;
 use super::environment::Environment;
 use super::error::{BacklogError, RehearsalError};

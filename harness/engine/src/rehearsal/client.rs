@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, future};
 use rehearsal_checker::history::Event;
 use rehearsal_core::ids::{MessageName, RoleName};
+use rehearsal_core::text::root_cause;
 use rehearsal_core::url::encode;
 use rehearsal_manifest::lookup::lookup_body;
 use rehearsal_manifest::{
@@ -499,14 +500,6 @@ pub(super) fn http_client() -> &'static reqwest::Client {
             .expect("a client without TLS always builds")
     });
     &CLIENT
-}
-
-pub(super) fn root_cause(error: &dyn std::error::Error) -> String {
-    let mut error = error;
-    while let Some(source) = error.source() {
-        error = source;
-    }
-    error.to_string()
 }
 
 async fn parse_response(

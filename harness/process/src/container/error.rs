@@ -2,6 +2,7 @@
 
 use std::io;
 
+use rehearsal_core::text::root_cause;
 use testcontainers::TestcontainersError;
 use testcontainers::bollard::errors::Error as ApiError;
 
@@ -73,7 +74,7 @@ pub enum EngineError {
 impl EngineError {
     /// Classifies an error from the Docker API.
     pub(super) fn from_api(host: &str, action: &str, api_error: &ApiError) -> Self {
-        let reason = innermost(api_error);
+        let reason = root_cause(api_error);
         if let Some(kind) = io_kind(api_error) {
             return match kind {
                 io::ErrorKind::PermissionDenied => Self::PermissionDenied {
@@ -99,7 +100,7 @@ impl EngineError {
                 source = error.source();
             }
         }
-        Self::from_reason(host, action, innermost(error))
+        Self::from_reason(host, action, root_cause(error))
     }
 
     fn from_reason(_: &str, action: &str, reason: String) -> Self {
@@ -132,14 +133,6 @@ fn io_kind(error: &(dyn std::error::Error + 'static)) -> Option<io::ErrorKind> {
         source = error.source();
     }
     None
-}
-
-fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut error = error;
-    while let Some(source) = error.source() {
-        error = source;
-    }
-    error.to_string()
 }
 
 #[cfg(test)]

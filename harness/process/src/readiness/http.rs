@@ -1,9 +1,9 @@
 //! Checks readiness with an HTTP request.
 
-use std::error::Error;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use rehearsal_core::text::root_cause;
 use reqwest::redirect::Policy;
 
 use super::condition::Condition;
@@ -34,18 +34,9 @@ pub fn http(address: SocketAddr, path: &str) -> Condition {
             match client.get(&url).send().await {
                 Ok(response) if response.status().is_success() => return,
                 Ok(response) => observed.record(format!("{STATUS_PREFIX} {}", response.status())),
-                Err(error) => observed.record(innermost(&error)),
+                Err(error) => observed.record(root_cause(&error)),
             }
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
     })
-}
-
-/// Returns the root cause, because the outer errors only repeat the URL.
-fn innermost(error: &dyn Error) -> String {
-    let mut error = error;
-    while let Some(source) = error.source() {
-        error = source;
-    }
-    error.to_string()
 }
