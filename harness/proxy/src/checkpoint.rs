@@ -27,7 +27,7 @@ use crate::http::connection::ConnectionEnd;
 use crate::http::message::{RequestMessage, ResponseMessage};
 use crate::http::{HttpReply, HttpRequest};
 use crate::intercept::{
-    Call, CloseMode, ConnectionContext, Gate, Interceptor, Proxy, ProxyContext, Reply, Request,
+    CloseMode, ConnectionContext, Gate, Interceptor, Proxy, ProxyContext, Reply, Request,
     RequestAction,
 };
 use crate::tls::{Stream, Tls};
@@ -203,13 +203,7 @@ async fn handle_announcement(
     announcement: HttpRequest,
 ) -> ControlFlow<ConnectionEnd> {
     let interceptor = &context.proxy.interceptor;
-    let call = Arc::new(Call {
-        id: interceptor.next_call_id(),
-        caller: context.proxy.caller.clone(),
-        dependency: context.proxy.dependency.clone(),
-        connection: context.id,
-        request: Request::new(announcement),
-    });
+    let call = context.new_call(Request::new(announcement));
     let response = match client
         .unless_closed(interceptor.before(Arc::clone(&call)))
         .await

@@ -369,13 +369,7 @@ impl AmqpConnection {
     }
 
     pub(super) fn hold_before(&self, request: AmqpRequest) -> HeldCall {
-        let call = Arc::new(Call {
-            id: self.interceptor().next_call_id(),
-            caller: self.context.proxy.caller.clone(),
-            dependency: self.context.proxy.dependency.clone(),
-            connection: self.context.id,
-            request: Request::new(request),
-        });
+        let call = self.context.new_call(Request::new(request));
         let decision = self.interceptor().before(Arc::clone(&call));
         HeldCall {
             call,

@@ -160,13 +160,7 @@ impl<D: Dialect> Connection<D> {
             if self.context.is_handed_over && request.target.starts_with("http://") {
                 request.headers.push("connection", "close");
             }
-            let call = Arc::new(Call {
-                id: self.interceptor().next_call_id(),
-                caller: self.context.proxy.caller.clone(),
-                dependency: self.context.proxy.dependency.clone(),
-                connection: self.context.id,
-                request: parsed,
-            });
+            let call = self.context.new_call(parsed);
             let exchanged = self.exchange(call, &request, &mut rest, client, upstream);
             if let Break(end) = exchanged.await {
                 return end;

@@ -16,6 +16,7 @@ use tokio_util::task::TaskTracker;
 use super::control::ListenerControl;
 use super::drain::drain;
 use super::{Gate, Interceptor};
+use crate::call::{Call, Request};
 use crate::tls::{Authority, Remote, Stream, Tls, is_tls_error};
 
 /// The configuration shared by all connections of one proxy.
@@ -106,6 +107,17 @@ pub struct ConnectionContext {
 }
 
 impl ConnectionContext {
+    /// Creates a call with the next ID for a request that arrived on this connection.
+    pub fn new_call(&self, request: Request) -> Arc<Call> {
+        Arc::new(Call {
+            id: self.proxy.interceptor.next_call_id(),
+            caller: self.proxy.caller.clone(),
+            dependency: self.proxy.dependency.clone(),
+            connection: self.id,
+            request,
+        })
+    }
+
     /// Starts TLS if the proxy offers it and the client begins with a handshake. On failure,
     /// returns the reason for closing the connection.
     async fn negotiate_tls(&self, client: &mut Stream) -> Result<(), String> {

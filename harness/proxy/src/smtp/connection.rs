@@ -178,13 +178,7 @@ impl Connection {
         }
         let mail = Mail::parse(recipients, &data);
         let json = mail.to_json();
-        let call = Arc::new(Call {
-            id: proxy.interceptor.next_call_id(),
-            caller: proxy.caller.clone(),
-            dependency: proxy.dependency.clone(),
-            connection: self.context.id,
-            request: Request::new(mail),
-        });
+        let call = self.context.new_call(Request::new(mail));
         let reply = match await_decision(&call, &self.context, &mut self.client, READ_AHEAD).await?
         {
             RequestAction::Respond(reply) => reply,

@@ -240,13 +240,7 @@ impl RedisConnection {
         request: RedisRequest,
     ) -> Result<(), CloseReason> {
         let transaction = request.transaction;
-        let call = Arc::new(Call {
-            id: self.interceptor().next_call_id(),
-            caller: self.context.proxy.caller.clone(),
-            dependency: self.context.proxy.dependency.clone(),
-            connection: self.context.id,
-            request: Request::new(request),
-        });
+        let call = self.context.new_call(Request::new(request));
         match socket::await_decision(&call, &self.context, &mut self.client, MAX_BUFFERED_BYTES)
             .await?
         {
