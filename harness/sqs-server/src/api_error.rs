@@ -143,11 +143,14 @@ impl ApiError {
         )
     }
 
+    pub(crate) fn invalid_parameter(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::InvalidParameterValue, message)
+    }
+
     pub(crate) fn invalid_value(value: impl fmt::Display, parameter: &str, reason: &str) -> Self {
-        Self::new(
-            ErrorCode::InvalidParameterValue,
-            format!("Value {value} for parameter {parameter} is invalid. Reason: {reason}"),
-        )
+        Self::invalid_parameter(format!(
+            "Value {value} for parameter {parameter} is invalid. Reason: {reason}"
+        ))
     }
 
     pub(crate) fn queue_not_found() -> Self {

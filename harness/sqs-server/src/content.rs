@@ -73,13 +73,10 @@ impl Content {
             ));
         }
         if attributes.len() > MAX_ATTRIBUTES {
-            return Err(ApiError::new(
-                ErrorCode::InvalidParameterValue,
-                format!(
-                    "Number of message attributes [{}] exceeds the allowed maximum [{MAX_ATTRIBUTES}].",
-                    attributes.len()
-                ),
-            ));
+            return Err(ApiError::invalid_parameter(format!(
+                "Number of message attributes [{}] exceeds the allowed maximum [{MAX_ATTRIBUTES}].",
+                attributes.len()
+            )));
         }
         for (name, attribute) in &attributes {
             check_name(name)?;
@@ -139,22 +136,18 @@ fn check_name(name: &str) -> Result<(), ApiError> {
     if well_formed {
         return Ok(());
     }
-    Err(ApiError::new(
-        ErrorCode::InvalidParameterValue,
-        format!(
-            "Message (user) attribute name '{name}' is invalid. A name must have 1 to 256 \
+    Err(ApiError::invalid_parameter(format!(
+        "Message (user) attribute name '{name}' is invalid. A name must have 1 to 256 \
              letters, digits, underscores, hyphens or periods. It must not start or end with a \
              period, contain two periods in a row, or start with 'AWS.' or 'Amazon.'."
-        ),
-    ))
+    )))
 }
 
 fn check_attribute(name: &str, attribute: &Attribute) -> Result<(), ApiError> {
     let invalid = |reason: &str| {
-        Err(ApiError::new(
-            ErrorCode::InvalidParameterValue,
-            format!("The message attribute '{name}' {reason}."),
-        ))
+        Err(ApiError::invalid_parameter(format!(
+            "The message attribute '{name}' {reason}."
+        )))
     };
     let kind = attribute
         .data_type

@@ -66,10 +66,7 @@ impl From<&Attribute> for Value {
 impl Value {
     fn into_attribute(self, name: &str) -> Result<Attribute, ApiError> {
         let invalid = |reason: &str| {
-            ApiError::new(
-                ErrorCode::InvalidParameterValue,
-                format!("The message attribute '{name}' {reason}."),
-            )
+            ApiError::invalid_parameter(format!("The message attribute '{name}' {reason}."))
         };
         if self.string_list_values.is_some_and(|list| !list.is_empty())
             || self.binary_list_values.is_some_and(|list| !list.is_empty())
@@ -220,20 +217,16 @@ fn trace(
     let digest = crate::content::attributes_md5([(TRACE_HEADER, &attribute)]);
     match (attribute.data_type.as_str(), attribute.payload) {
         ("String", Payload::Text(text)) if !text.is_empty() => Ok((Some(text), digest)),
-        _ => Err(ApiError::new(
-            ErrorCode::InvalidParameterValue,
+        _ => Err(ApiError::invalid_parameter(
             "AWSTraceHeader must be a non-empty String.",
         )),
     }
 }
 
 fn not_a_system_attribute(name: &str) -> ApiError {
-    ApiError::new(
-        ErrorCode::InvalidParameterValue,
-        format!(
-            "Message system attribute name '{name}' is invalid; only AWSTraceHeader can be sent."
-        ),
-    )
+    ApiError::invalid_parameter(format!(
+        "Message system attribute name '{name}' is invalid; only AWSTraceHeader can be sent."
+    ))
 }
 
 fn check_identifier(parameter: &str, value: Option<&String>) -> Result<(), ApiError> {
@@ -258,12 +251,9 @@ pub(super) fn prepare_for_queue(
 ) -> Result<(), ApiError> {
     let limit = MAX_SIZE.min(settings.max_size as usize);
     if outgoing.content.size() > limit {
-        return Err(ApiError::new(
-            ErrorCode::InvalidParameterValue,
-            format!(
-                "One or more parameters are invalid. Reason: Message must be shorter than {limit} bytes."
-            ),
-        ));
+        return Err(ApiError::invalid_parameter(format!(
+            "One or more parameters are invalid. Reason: Message must be shorter than {limit} bytes."
+        )));
     }
     // The grammar mistake is intentional: this is the exact text that AWS returns.
     let wrong_queue_type = "The request include parameter that is not valid for this queue type.";
@@ -290,8 +280,7 @@ pub(super) fn prepare_for_queue(
         return Err(ApiError::missing_parameter("MessageGroupId"));
     }
     if outgoing.deduplication.is_none() && !fifo.content_based {
-        return Err(ApiError::new(
-            ErrorCode::InvalidParameterValue,
+        return Err(ApiError::invalid_parameter(
             "The queue should either have ContentBasedDeduplication enabled or MessageDeduplicationId provided explicitly",
         ));
     }

@@ -484,8 +484,7 @@ impl QueueStore {
         self.advance_all(now);
         let source = self.resolve_arn(source_arn)?.to_owned();
         if self.dead_letter_sources(&source, "").next().is_none() {
-            return Err(ApiError::new(
-                ErrorCode::InvalidParameterValue,
+            return Err(ApiError::invalid_parameter(
                 "Source queue must be configured as a Dead Letter Queue.",
             ));
         }
@@ -494,16 +493,14 @@ impl QueueStore {
             Some(arn) => Some(self.resolve_arn(arn)?.to_owned()),
         };
         if destination.as_deref() == Some(source.as_str()) {
-            return Err(ApiError::new(
-                ErrorCode::InvalidParameterValue,
+            return Err(ApiError::invalid_parameter(
                 "Source queue arn and destination queue arn cannot be the same.",
             ));
         }
         if let Some(destination) = &destination
             && self.queue(destination)?.fifo.is_some() != self.queue(&source)?.fifo.is_some()
         {
-            return Err(ApiError::new(
-                ErrorCode::InvalidParameterValue,
+            return Err(ApiError::invalid_parameter(
                 "Source queue and destination queue must be of the same type.",
             ));
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::api_error::{ApiError, ErrorCode};
+use crate::api_error::ApiError;
 
 /// Returns `true` if the attributes request a FIFO queue.
 pub(super) fn is_fifo(attributes: &BTreeMap<String, String>) -> bool {
@@ -25,16 +25,13 @@ pub(super) fn check_name(name: &str, fifo: bool) -> Result<(), ApiError> {
         return Ok(());
     }
     let ending = if fifo { ", end with .fifo suffix" } else { "" };
-    Err(ApiError::new(
-        ErrorCode::InvalidParameterValue,
-        format!(
-            "The name of this queue can only include alphanumeric characters, hyphens, or underscores{ending} and be 1 to 80 in length."
-        ),
-    ))
+    Err(ApiError::invalid_parameter(format!(
+        "The name of this queue can only include alphanumeric characters, hyphens, or underscores{ending} and be 1 to 80 in length."
+    )))
 }
 
 pub(crate) fn check_tags(tags: &BTreeMap<String, String>) -> Result<(), ApiError> {
-    let invalid = |reason: &str| Err(ApiError::new(ErrorCode::InvalidParameterValue, reason));
+    let invalid = |reason: &str| Err(ApiError::invalid_parameter(reason));
     if tags.len() > 50 {
         return invalid("A queue can have at most 50 tags.");
     }
