@@ -27,15 +27,12 @@ pub(crate) struct CallRecorder {
 }
 
 impl CallRecorder {
-    pub(super) fn new(
-        shared: Arc<Shared>,
-        messages: MessageTracker,
-        queue_events: QueueRecorder,
-    ) -> Self {
+    pub(super) fn new(shared: &Arc<Shared>, messages: MessageTracker) -> Self {
         Self {
-            shared,
+            shared: Arc::clone(shared),
+            queue_events: QueueRecorder::new(shared, messages.clone()),
             messages,
-            queue_events,
+
             observed_services: OnceLock::new(),
         }
     }

@@ -29,17 +29,12 @@ pub(crate) struct ChildKiller {
 }
 
 impl ChildKiller {
-    pub(super) fn new(
-        shared: Arc<Shared>,
-        log: FaultLog,
-        outages: Outages,
-        redelivery: Redelivery,
-    ) -> Self {
+    pub(super) fn new(shared: &Arc<Shared>) -> Self {
         Self {
-            shared,
-            log,
-            outages,
-            redelivery,
+            shared: Arc::clone(shared),
+            log: FaultLog::new(shared),
+            outages: Outages::new(shared),
+            redelivery: Redelivery::new(shared),
         }
     }
 

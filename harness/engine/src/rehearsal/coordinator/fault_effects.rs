@@ -43,19 +43,13 @@ pub(crate) struct FaultEffects {
 }
 
 impl FaultEffects {
-    pub(super) fn new(
-        shared: Arc<Shared>,
-        log: FaultLog,
-        redelivery: Redelivery,
-        signals: Signals,
-        children: ChildKiller,
-    ) -> Self {
+    pub(super) fn new(shared: &Arc<Shared>) -> Self {
         Self {
-            shared,
-            log,
-            redelivery,
-            signals,
-            children,
+            shared: Arc::clone(shared),
+            log: FaultLog::new(shared),
+            redelivery: Redelivery::new(shared),
+            signals: Signals::new(shared),
+            children: ChildKiller::new(shared),
         }
     }
 

@@ -21,8 +21,10 @@ pub(crate) struct FaultLog {
 }
 
 impl FaultLog {
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared }
+    pub(super) fn new(shared: &Arc<Shared>) -> Self {
+        Self {
+            shared: Arc::clone(shared),
+        }
     }
 
     pub(super) fn record_trigger(

@@ -37,17 +37,12 @@ pub(crate) struct FaultSchedule {
 }
 
 impl FaultSchedule {
-    pub(super) fn new(
-        shared: Arc<Shared>,
-        log: FaultLog,
-        call_survey: Survey,
-        outages: Outages,
-    ) -> Arc<Self> {
+    pub(super) fn new(shared: &Arc<Shared>, call_survey: Survey) -> Arc<Self> {
         Arc::new_cyclic(|this| Self {
-            shared,
-            log,
+            shared: Arc::clone(shared),
+            log: FaultLog::new(shared),
             call_survey,
-            outages,
+            outages: Outages::new(shared),
             counts: Mutex::default(),
             this: Weak::clone(this),
         })

@@ -23,8 +23,11 @@ pub(crate) struct ForcedReceives {
 }
 
 impl ForcedReceives {
-    pub(super) fn new(shared: Arc<Shared>, log: FaultLog) -> Self {
-        Self { shared, log }
+    pub(super) fn new(shared: &Arc<Shared>) -> Self {
+        Self {
+            shared: Arc::clone(shared),
+            log: FaultLog::new(shared),
+        }
     }
 
     /// Returns the active [`Effect::KeepPolling`] fault that applies to `call`, if there is one.

@@ -24,8 +24,11 @@ pub(crate) struct MessageTracker {
 }
 
 impl MessageTracker {
-    pub(super) fn new(shared: Arc<Shared>, faults: Arc<FaultSchedule>) -> Self {
-        Self { shared, faults }
+    pub(super) fn new(shared: &Arc<Shared>, faults: Arc<FaultSchedule>) -> Self {
+        Self {
+            shared: Arc::clone(shared),
+            faults,
+        }
     }
 
     /// Registers one of the scenario's messages and the IDs that identify it.

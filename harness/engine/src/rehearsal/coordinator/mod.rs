@@ -47,7 +47,6 @@ use rehearsal_proxy::intercept::{
 };
 
 use self::call_recorder::CallRecorder;
-use self::child_kill::ChildKiller;
 use self::fault_effects::{Disposition, FaultEffects};
 use self::fault_log::FaultLog;
 use self::fault_schedule::FaultSchedule;
@@ -55,7 +54,6 @@ use self::forced_receive::ForcedReceives;
 use self::message_tracker::MessageTracker;
 use self::outage_filter::OutageFilter;
 use self::outages::Outages;
-use self::pending_kill::Signals;
 use self::pending_work::PendingWorkTracker;
 use self::process_tracker::ProcessTracker;
 use self::queue_recorder::QueueRecorder;
@@ -102,65 +100,27 @@ struct CoordinatorInner {
 impl Coordinator {
     pub(crate) fn new(manifest: Arc<Manifest>, history: Arc<History>, queues: QueueNames) -> Self {
         let shared = Arc::new(Shared::new(manifest, history, queues));
-        let log = FaultLog::new(Arc::clone(&shared));
-        let call_survey = Survey::new(Arc::clone(&shared), log.clone());
-        let call_recording = Recording::new();
-        let outages = Outages::new(Arc::clone(&shared), log.clone());
-        let faults = FaultSchedule::new(
-            Arc::clone(&shared),
-            log.clone(),
-            call_survey.clone(),
-            outages.clone(),
-        );
-        let outage_filter =
-            OutageFilter::new(Arc::clone(&shared), log.clone(), Arc::clone(&faults));
-        let redelivery = Redelivery::new(Arc::clone(&shared));
-        let processes = ProcessTracker::new(Arc::clone(&shared));
-        let signals = Signals::new(Arc::clone(&shared), log.clone());
-        let children = ChildKiller::new(
-            Arc::clone(&shared),
-            log.clone(),
-            outages.clone(),
-            redelivery.clone(),
-        );
-        let effects = FaultEffects::new(
-            Arc::clone(&shared),
-            log.clone(),
-            redelivery.clone(),
-            signals.clone(),
-            children.clone(),
-        );
-        let forced_receives = ForcedReceives::new(Arc::clone(&shared), log.clone());
-        let messages = MessageTracker::new(Arc::clone(&shared), Arc::clone(&faults));
-        let stages = StageRecorder::new(Arc::clone(&shared), Arc::clone(&faults), messages.clone());
-        let triggers = Triggers::new(
-            Arc::clone(&shared),
-            log.clone(),
-            signals.clone(),
-            messages.clone(),
-            call_survey.clone(),
-        );
-        let queue_events = QueueRecorder::new(Arc::clone(&shared), messages.clone());
-        let calls = CallRecorder::new(Arc::clone(&shared), messages.clone(), queue_events.clone());
-        let pending_work = PendingWorkTracker::new(Arc::clone(&shared));
+        let call_survey = Survey::new(&shared);
+        let faults = FaultSchedule::new(&shared, call_survey.clone());
+        let messages = MessageTracker::new(&shared, Arc::clone(&faults));
         Self(Arc::new(CoordinatorInner {
-            shared,
-            log,
+            log: FaultLog::new(&shared),
+            call_recording: Recording::new(),
+            outages: Outages::new(&shared),
+            outage_filter: OutageFilter::new(&shared, Arc::clone(&faults)),
+            redelivery: Redelivery::new(&shared),
+            processes: ProcessTracker::new(&shared),
+            effects: FaultEffects::new(&shared),
+            forced_receives: ForcedReceives::new(&shared),
+            stages: StageRecorder::new(&shared, Arc::clone(&faults), messages.clone()),
+            triggers: Triggers::new(&shared, messages.clone(), call_survey.clone()),
+            queue_events: QueueRecorder::new(&shared, messages.clone()),
+            calls: CallRecorder::new(&shared, messages.clone()),
+            pending_work: PendingWorkTracker::new(&shared),
             call_survey,
-            call_recording,
-            outages,
             faults,
-            outage_filter,
-            redelivery,
-            processes,
-            effects,
-            forced_receives,
             messages,
-            stages,
-            triggers,
-            queue_events,
-            calls,
-            pending_work,
+            shared,
         }))
     }
 

@@ -22,10 +22,10 @@ pub(crate) struct OutageFilter {
 }
 
 impl OutageFilter {
-    pub(super) fn new(shared: Arc<Shared>, log: FaultLog, faults: Arc<FaultSchedule>) -> Self {
+    pub(super) fn new(shared: &Arc<Shared>, faults: Arc<FaultSchedule>) -> Self {
         Self {
-            shared,
-            log,
+            shared: Arc::clone(shared),
+            log: FaultLog::new(shared),
             faults,
         }
     }

@@ -22,8 +22,11 @@ pub(crate) struct Outages {
 }
 
 impl Outages {
-    pub(super) fn new(shared: Arc<Shared>, log: FaultLog) -> Self {
-        Self { shared, log }
+    pub(super) fn new(shared: &Arc<Shared>) -> Self {
+        Self {
+            shared: Arc::clone(shared),
+            log: FaultLog::new(shared),
+        }
     }
 
     /// Registers a server that only this rehearsal uses.

@@ -27,8 +27,11 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
-    pub(super) fn new(shared: Arc<Shared>, log: FaultLog) -> Self {
-        Self { shared, log }
+    pub(super) fn new(shared: &Arc<Shared>) -> Self {
+        Self {
+            shared: Arc::clone(shared),
+            log: FaultLog::new(shared),
+        }
     }
 
     /// Sends all requested signals, with SIGKILL last. Returns the first fault that requested

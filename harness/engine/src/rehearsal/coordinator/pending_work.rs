@@ -26,8 +26,10 @@ pub(crate) struct PendingWorkTracker {
 }
 
 impl PendingWorkTracker {
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared }
+    pub(super) fn new(shared: &Arc<Shared>) -> Self {
+        Self {
+            shared: Arc::clone(shared),
+        }
     }
 
     /// Returns the reasons why the system is not idle.

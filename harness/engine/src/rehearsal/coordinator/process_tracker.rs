@@ -22,8 +22,10 @@ pub(crate) struct ProcessTracker {
 }
 
 impl ProcessTracker {
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared }
+    pub(super) fn new(shared: &Arc<Shared>) -> Self {
+        Self {
+            shared: Arc::clone(shared),
+        }
     }
 
     /// Registers a process that is about to start. Calls from unregistered processes are dropped.

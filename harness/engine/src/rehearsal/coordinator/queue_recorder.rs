@@ -22,8 +22,11 @@ pub(crate) struct QueueRecorder {
 }
 
 impl QueueRecorder {
-    pub(super) fn new(shared: Arc<Shared>, messages: MessageTracker) -> Self {
-        Self { shared, messages }
+    pub(super) fn new(shared: &Arc<Shared>, messages: MessageTracker) -> Self {
+        Self {
+            shared: Arc::clone(shared),
+            messages,
+        }
     }
 
     /// Records what `call` did to a queue, and passes the IDs to the correlator. Returns the

@@ -17,8 +17,10 @@ pub(crate) struct Redelivery {
 }
 
 impl Redelivery {
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared }
+    pub(super) fn new(shared: &Arc<Shared>) -> Self {
+        Self {
+            shared: Arc::clone(shared),
+        }
     }
 
     /// Returns the deliveries of `message` that have not been deleted or released.

@@ -28,12 +28,12 @@ pub(crate) struct StageRecorder {
 
 impl StageRecorder {
     pub(super) fn new(
-        shared: Arc<Shared>,
+        shared: &Arc<Shared>,
         faults: Arc<FaultSchedule>,
         messages: MessageTracker,
     ) -> Self {
         Self {
-            shared,
+            shared: Arc::clone(shared),
             faults,
             messages,
         }

@@ -40,10 +40,10 @@ struct Entries {
 }
 
 impl Survey {
-    pub(super) fn new(shared: Arc<Shared>, log: FaultLog) -> Self {
+    pub(super) fn new(shared: &Arc<Shared>) -> Self {
         Self {
-            shared,
-            log,
+            shared: Arc::clone(shared),
+            log: FaultLog::new(shared),
             entries: Arc::default(),
         }
     }

@@ -40,17 +40,11 @@ pub(crate) struct Triggers {
 }
 
 impl Triggers {
-    pub(super) fn new(
-        shared: Arc<Shared>,
-        log: FaultLog,
-        signals: Signals,
-        messages: MessageTracker,
-        survey: Survey,
-    ) -> Self {
+    pub(super) fn new(shared: &Arc<Shared>, messages: MessageTracker, survey: Survey) -> Self {
         Self {
-            shared,
-            log,
-            signals,
+            shared: Arc::clone(shared),
+            log: FaultLog::new(shared),
+            signals: Signals::new(shared),
             messages,
             survey,
         }
