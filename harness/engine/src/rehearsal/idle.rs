@@ -61,9 +61,9 @@ pub(super) struct IdleWaiter {
     processes: Processes,
     observer: Arc<Observer>,
     queues: Arc<QueueAdmin>,
-    backlog: Arc<BacklogProbe>,
+    backlog: BacklogProbe,
     consumption: Arc<ConsumptionMode>,
-    report: Arc<IdleReport>,
+    report: IdleReport,
 }
 
 impl IdleWaiter {
@@ -71,9 +71,7 @@ impl IdleWaiter {
         resources: &Resources,
         observer: Arc<Observer>,
         queues: Arc<QueueAdmin>,
-        backlog: Arc<BacklogProbe>,
         consumption: Arc<ConsumptionMode>,
-        report: Arc<IdleReport>,
     ) -> Self {
         Self {
             manifest: Arc::clone(&resources.manifest),
@@ -82,9 +80,9 @@ impl IdleWaiter {
             processes: resources.processes.clone(),
             observer,
             queues,
-            backlog,
+            backlog: BacklogProbe::new(resources),
             consumption,
-            report,
+            report: IdleReport::new(resources),
         }
     }
 

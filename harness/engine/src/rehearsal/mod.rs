@@ -61,14 +61,12 @@ use rehearsal_core::state::Store;
 use rehearsal_manifest::Manifest;
 use tokio::sync::{Mutex, MutexGuard};
 
-use self::backlog::BacklogProbe;
 use self::bypass::BypassAudit;
 use self::coordinator::{Coordinator, CoordinatorSlot, Injector};
 use self::dependencies::Dependencies;
 use self::external_requests::ExternalRequests;
 use self::forwarders::{Forwarders, RunningForwarders};
 use self::idle::IdleWaiter;
-use self::idle_report::IdleReport;
 use self::messages::Contents;
 use self::not_idle::describe_active_faults;
 use self::processes::Processes;
@@ -273,16 +271,12 @@ impl Rehearsal {
             Arc::clone(&observer),
             Arc::clone(&client),
         ));
-        let backlog = Arc::new(BacklogProbe::new(&resources));
         let consumption = Arc::new(ConsumptionMode::new(&resources));
-        let report = Arc::new(IdleReport::new(&resources));
         let idle = IdleWaiter::new(
             &resources,
             Arc::clone(&observer),
             Arc::clone(&queues),
-            Arc::clone(&backlog),
             Arc::clone(&consumption),
-            Arc::clone(&report),
         );
         let accounting = Snapshotter::new(
             &resources,

@@ -115,14 +115,14 @@ impl QueueAdmin {
             .begin_put_duplicate(message, &delivered.body);
         let (body, attributes) = (&delivered.body, Some(&delivered.attributes));
         let sent = self.dependencies.put(&dependency, queue, body, attributes);
-        let message_id = sent.await?;
-        let queue_messages =
-            self.dependencies
-                .created_queue_messages(&dependency, queue, &message_id);
-        self.coordinator
-            .messages()
-            .record_put(message, &queue_messages);
+        self.record_put(message, &dependency, queue, &sent.await?);
         Ok(())
+    }
+
+    /// Records that the queue messages that a send with this `id` created belong to `message`.
+    fn record_put(&self, message: &MessageName, to: &DependencyName, queue: &str, id: &str) {
+        let created = self.dependencies.created_queue_messages(to, queue, id);
+        self.coordinator.messages().record_put(message, &created);
     }
 
     fn dependency_of(&self, queue: &str) -> DependencyName {
@@ -226,13 +226,7 @@ impl QueueAdmin {
         let dependency = self.dependency_of(queue);
         self.coordinator.messages().begin_put(message, body);
         let sent = self.dependencies.put(&dependency, queue, body, None);
-        let message_id = sent.await?;
-        let queue_messages =
-            self.dependencies
-                .created_queue_messages(&dependency, queue, &message_id);
-        self.coordinator
-            .messages()
-            .record_put(message, &queue_messages);
+        self.record_put(message, &dependency, queue, &sent.await?);
         Ok(())
     }
 
