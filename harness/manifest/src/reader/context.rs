@@ -123,6 +123,12 @@ impl<'n> Context<'n> {
         None
     }
 
+    /// Reports that the value at `key_path` must not be empty, and returns `None`.
+    pub(crate) fn fail_empty<T>(&mut self, span: Span, key_path: &str) -> Option<T> {
+        let key_path = key_path.to_owned();
+        self.fail(span, ManifestErrorKind::Empty { key_path })
+    }
+
     pub(crate) fn report_conflict(&mut self, span: Span, earlier: Span, kind: ManifestErrorKind) {
         let location = self.source.locate(span);
         let conflict = Some(self.source.locate(earlier));

@@ -151,12 +151,7 @@ pub(crate) fn wrong_type<T>(
 /// Reads a non-empty string.
 pub(crate) fn text<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Option<&'n str> {
     match &node.value {
-        Value::Text(text) if text.trim().is_empty() => {
-            let kind = ManifestErrorKind::Empty {
-                key_path: key_path.to_owned(),
-            };
-            cx.fail(node.span, kind)
-        }
+        Value::Text(text) if text.trim().is_empty() => cx.fail_empty(node.span, key_path),
         Value::Text(text) => Some(text),
         _ => wrong_type(cx, node, key_path.to_owned(), Expected::String),
     }

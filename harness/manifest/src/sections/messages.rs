@@ -400,16 +400,11 @@ fn read_headers<'n>(
     title: &str,
     placeholders: &Placeholders,
 ) -> Option<BTreeMap<String, Template>> {
-    let mut is_valid = true;
-    let mut headers = BTreeMap::new();
-    for (name, key, value) in mapping(cx, node, title)? {
-        is_valid &= check_header(cx, key, name).is_some();
-        match template(cx, value, &child_path(title, name), placeholders) {
-            Some(value) => _ = headers.insert(name.to_owned(), value),
-            None => is_valid = false,
-        }
-    }
-    is_valid.then_some(headers)
+    read_each(mapping(cx, node, title)?, |(name, key, value)| {
+        let checked = check_header(cx, key, name);
+        let value = template(cx, value, &child_path(title, name), placeholders);
+        checked.and(Some((name.to_owned(), value?)))
+    })
 }
 
 /// Reads a JSON value, and checks the placeholders in its strings.
@@ -445,13 +440,9 @@ fn read_correlate<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
 ) -> Option<IndexMap<DependencyName, CorrelationRule>> {
-    let mut is_valid = true;
-    let mut correlate = IndexMap::new();
-    for (name, key, node) in mapping(cx, node, "`messages.correlate`")? {
-        let Some(names) = cx.dependency(key, name) else {
-            is_valid = false;
-            continue;
-        };
+    let entries = mapping(cx, node, "`messages.correlate`")?;
+    read_each(entries, |(name, key, node)| {
+        let names = cx.dependency(key, name)?;
         let title = child_path("`messages.correlate`", name);
         // An unknown protocol is reported when the dependency is read.
         let read = names
@@ -465,12 +456,8 @@ fn read_correlate<'n>(
                 }
                 Some(target) => read_values(cx, node, &title, target),
             });
-        match read {
-            Some(read) => _ = correlate.insert(name.into(), read),
-            None => is_valid = false,
-        }
-    }
-    is_valid.then_some(correlate)
+        Some((name.into(), read?))
+    })
 }
 
 fn read_binds<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option<CorrelationRule> {
@@ -545,10 +532,7 @@ fn check_segments(
 fn read_kinds<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<IndexMap<String, MessageKind>> {
     let entries = named_entries(cx, node, "`messages.kinds`", Noun::Kind, &[])?;
     if entries.is_empty() {
-        let kind = ManifestErrorKind::Empty {
-            key_path: "`messages.kinds`".to_owned(),
-        };
-        return cx.fail(node.anchor(), kind);
+        return cx.fail_empty(node.anchor(), "`messages.kinds`");
     }
     read_each(entries, |(name, node)| {
         Some((name.to_owned(), read_kind(cx, name, node)?))

@@ -96,10 +96,7 @@ pub(crate) fn read_processes<'n>(
 ) -> Option<IndexMap<RoleName, Process>> {
     let entries = named_entries(cx, node, "`processes`", Noun::Process, &["client"])?;
     if entries.is_empty() {
-        let kind = ManifestErrorKind::Empty {
-            key_path: "`processes`".to_owned(),
-        };
-        return cx.fail(node.anchor(), kind);
+        return cx.fail_empty(node.anchor(), "`processes`");
     }
     read_each(entries, |(name, node)| {
         Some((name.into(), read_process(cx, name, node)?))
@@ -293,8 +290,7 @@ pub(crate) fn read_consumed<'n>(
         return Some(vec![read_queue(cx, node, key_path)?]);
     };
     if items.is_empty() {
-        let key_path = key_path.to_owned();
-        return cx.fail(node.anchor(), ManifestErrorKind::Empty { key_path });
+        return cx.fail_empty(node.anchor(), key_path);
     }
     read_each(items, |item| read_queue(cx, item, key_path))
 }

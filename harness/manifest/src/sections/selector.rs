@@ -332,10 +332,7 @@ pub(crate) fn read_list<'n, T>(
         return wrong_type(cx, node, title.to_owned(), expected);
     };
     if items.is_empty() {
-        let kind = ManifestErrorKind::Empty {
-            key_path: title.to_owned(),
-        };
-        return cx.fail(node.span, kind);
+        return cx.fail_empty(node.span, title);
     }
     read_each(items.iter().enumerate(), |(index, item)| {
         read(cx, item, &item_path(title, index))

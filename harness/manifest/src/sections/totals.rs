@@ -227,7 +227,7 @@ fn read_labels<'n>(
         .collect();
     let labels = labels?;
     if labels.is_empty() {
-        return cx.fail(node.span, ManifestErrorKind::Empty { key_path });
+        return cx.fail_empty(node.span, &key_path);
     }
     Some(labels)
 }
@@ -252,10 +252,7 @@ fn read_stage_count<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> 
     let add = table.require(cx, ObservedKeys::ADD).and_then(|node| {
         let stages = read_stage_names(cx, node, &key_path)?;
         if stages.is_empty() {
-            let kind = ManifestErrorKind::Empty {
-                key_path: key_path.clone(),
-            };
-            return cx.fail(node.span, kind);
+            return cx.fail_empty(node.span, &key_path);
         }
         Some(stages)
     });
@@ -442,10 +439,7 @@ pub(crate) fn read_terminal<'n>(
 ) -> Option<(IndexMap<String, Terminal>, Vec<Subscriber>)> {
     let entries = named_entries(cx, node, "`terminal`", Noun::Terminal, &[])?;
     if entries.is_empty() {
-        let kind = ManifestErrorKind::Empty {
-            key_path: "`terminal`".to_owned(),
-        };
-        return cx.fail(node.anchor(), kind);
+        return cx.fail_empty(node.anchor(), "`terminal`");
     }
     let (mut terminals, mut subscribers) = (IndexMap::new(), Vec::new());
     let count = entries.len();

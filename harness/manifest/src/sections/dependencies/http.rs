@@ -210,7 +210,7 @@ fn read_replies<'n>(
             let title = table.key_path(RouteKeys::REPLIES);
             let items = list(cx, node, &title)?;
             if items.is_empty() {
-                return cx.fail(node.span, ManifestErrorKind::Empty { key_path: title });
+                return cx.fail_empty(node.span, &title);
             }
             read_each(items.iter().enumerate(), |(index, node)| {
                 read_reply(cx, node, &item_path(&title, index))

@@ -48,10 +48,7 @@ fn read_queues<'n>(
 ) -> Option<IndexMap<String, Queue>> {
     let entries = named_entries(cx, node, title, Noun::Queue, &[])?;
     if entries.is_empty() {
-        let kind = ManifestErrorKind::Empty {
-            key_path: title.to_owned(),
-        };
-        return cx.fail(node.anchor(), kind);
+        return cx.fail_empty(node.anchor(), title);
     }
     let names: Vec<_> = entries.iter().map(|&(name, _)| name).collect();
     let queues: IndexMap<String, Queue> = read_each(&entries, |&(name, node)| {
