@@ -53,9 +53,7 @@ keys! {
 pub(crate) fn read_attempts<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Attempts> {
     let table = Table::read(cx, node, AttemptsKeys::ALL, "`attempts`")?;
     let started = read_started(cx, &table);
-    let exhausted = table.optional(cx, AttemptsKeys::EXHAUSTED, |cx, node| {
-        read_exhausted(cx, node, table.key_path(AttemptsKeys::EXHAUSTED)).map(Some)
-    });
+    let exhausted = table.if_set(cx, AttemptsKeys::EXHAUSTED, read_exhausted);
     Some(Attempts {
         started: started?,
         exhausted: exhausted?,
@@ -113,7 +111,7 @@ keys! {
     }
 }
 
-fn read_exhausted<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> Option<Exhausted> {
+fn read_exhausted<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option<Exhausted> {
     let table = Table::read(cx, node, ExhaustedKeys::ALL, title)?;
     let terminal = table
         .require_text(cx, ExhaustedKeys::TERMINAL)

@@ -161,9 +161,7 @@ fn read_task<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Background> 
             Some(RoleName::new(name))
         });
     let calls = CALL_KEYS.iter().any(|key| table.get(key).is_some());
-    let backlog = table.optional(cx, BackgroundKeys::BACKLOG, |cx, node| {
-        read_backlog(cx, node, table.key_path(BackgroundKeys::BACKLOG)).map(Some)
-    });
+    let backlog = table.if_set(cx, BackgroundKeys::BACKLOG, read_backlog);
     // A task without a `backlog` must specify the call that it makes. Otherwise, the harness could
     // not tell that the task has run.
     let call = if calls || matches!(backlog, Some(None)) {
@@ -228,10 +226,10 @@ keys! {
     }
 }
 
-fn read_backlog<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> Option<Backlog> {
+fn read_backlog<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option<Backlog> {
     if !matches!(node.value, Value::Table(_)) {
         let expected = "a mapping with `query`, `command` or `process`";
-        return wrong_type(cx, node, title, expected);
+        return wrong_type(cx, node, title.to_owned(), expected);
     }
     let table = Table::read(cx, node, BacklogKeys::ALL, title)?;
     let (key, _) = table.exactly_one(

@@ -221,35 +221,19 @@ fn read_environment<'n>(
     title: &str,
     placeholders: &Placeholders,
 ) -> Option<BTreeMap<String, Template>> {
-    let mut is_valid = true;
-    let mut environment = BTreeMap::new();
-    for (name, key, value) in mapping(cx, node, title)? {
-        let has_valid_start = name
-            .chars()
-            .next()
-            .is_some_and(|c| c.is_ascii_alphabetic() || c == '_');
-        if !has_valid_start
-            || !name
+    read_each(mapping(cx, node, title)?, |(name, key, value)| {
+        let is_valid = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
+            && name
                 .chars()
-                .all(|c| c.is_ascii_alphanumeric() || "_.".contains(c))
-        {
-            cx.report(
-                key,
-                ManifestErrorKind::VariableName {
-                    name: name.to_owned(),
-                },
-            );
-            is_valid = false;
+                .all(|c| c.is_ascii_alphanumeric() || "_.".contains(c));
+        if !is_valid {
+            let name = name.to_owned();
+            cx.report(key, ManifestErrorKind::VariableName { name });
         }
-        match template(cx, value, &child_path(title, name), placeholders) {
-            Some(template) => {
-                is_valid &= check_variable(cx, value.span, name, &template).is_some();
-                environment.insert(name.to_owned(), template);
-            }
-            None => is_valid = false,
-        }
-    }
-    is_valid.then_some(environment)
+        let template = template(cx, value, &child_path(title, name), placeholders)?;
+        check_variable(cx, value.span, name, &template)?;
+        is_valid.then(|| (name.to_owned(), template))
+    })
 }
 
 /// The type of value that [`read_commands`] accepts.

@@ -47,7 +47,7 @@ keys! {
 pub(crate) fn read_container<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
-    title: String,
+    title: &str,
 ) -> Option<Container> {
     let table = Table::read(cx, node, ContainerKeys::ALL, title)?;
     let image = table.text(cx, ContainerKeys::IMAGE);

@@ -194,9 +194,7 @@ fn read_process<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<
     let memory = table.optional(cx, ProcessKeys::MEMORY, |cx, node| {
         read_size(cx, node, table.key_path(ProcessKeys::MEMORY)).map(Some)
     });
-    let container = table.optional(cx, ProcessKeys::CONTAINER, |cx, node| {
-        read_container(cx, node, table.key_path(ProcessKeys::CONTAINER))
-    });
+    let container = table.or_default(cx, ProcessKeys::CONTAINER, read_container);
     Some(Process {
         command: command?,
         instances: u32::try_from(instances?).ok()?,

@@ -164,9 +164,7 @@ keys! {
 
 fn read_total<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<Total> {
     let table = Table::read(cx, node, TotalKeys::ALL, child_path("`totals`", name))?;
-    let observed = table.optional(cx, TotalKeys::OBSERVED, |cx, node| {
-        read_stage_count(cx, node, table.key_path(TotalKeys::OBSERVED)).map(Some)
-    });
+    let observed = table.if_set(cx, TotalKeys::OBSERVED, read_stage_count);
     let reported = table.if_set(cx, TotalKeys::REPORTED, |cx, node, path| {
         Table::read(cx, node, QueryKeys::ALL, path).and_then(|table| read_query(cx, &table, (0, 2)))
     });
@@ -246,7 +244,7 @@ keys! {
     BY("by") { shape: Text, default: Described("not split"), example: "label" }
 }
 
-fn read_stage_count<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> Option<StageCount> {
+fn read_stage_count<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option<StageCount> {
     let table = Table::read(cx, node, ObservedKeys::ALL, title)?;
     let key_path = table.key_path(ObservedKeys::ADD);
     let add = table.require(cx, ObservedKeys::ADD).and_then(|node| {
