@@ -62,7 +62,7 @@ impl ObservedRun {
 pub(super) fn is_delivery(manifest: &Manifest, recorded: &RecordedCall) -> bool {
     let replies = recorded.reply.iter();
     let mut effects = replies.flat_map(|it| recorded.call.confirmed_effects(manifest, it));
-    effects.any(|effect| matches!(effect, ConfirmedEffect::Delivered { .. }))
+    effects.any(|effect| matches!(effect, ConfirmedEffect::Delivered(..)))
 }
 
 pub(super) fn all_statements<'s>(

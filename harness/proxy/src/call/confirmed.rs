@@ -8,12 +8,7 @@ use super::{IdCandidate, Item, QueueEffect};
 /// message, whatever the protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfirmedEffect {
-    Sent {
-        queue: String,
-        message_id: String,
-        ids: Vec<IdCandidate>,
-        item: Value,
-    },
+    Sent(QueueMessage),
     /// The server assigned a sequence number to a message that was sent to a FIFO queue.
     Sequenced {
         queue: String,
@@ -21,13 +16,8 @@ pub enum ConfirmedEffect {
         group: String,
         sequence: String,
     },
-    Delivered {
-        queue: String,
-        message_id: String,
-        receipt: String,
-        ids: Vec<IdCandidate>,
-        item: Value,
-    },
+    /// A message was delivered with this receipt.
+    Delivered(QueueMessage, String),
     Deleted {
         receipt: String,
         /// The ID of the queue message, if the reply includes it.
@@ -47,26 +37,32 @@ pub enum ConfirmedEffect {
     },
 }
 
+/// A queue message that was sent or delivered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QueueMessage {
+    pub queue: String,
+    pub message_id: String,
+    pub ids: Vec<IdCandidate>,
+    pub item: Value,
+}
+
 impl ConfirmedEffect {
     /// Converts a [`QueueEffect`]. `ids` extracts the candidate IDs from a queue message.
     pub(super) fn from_effect(
         effect: &QueueEffect,
         ids: impl Fn(&Item) -> Vec<IdCandidate>,
     ) -> Self {
+        let message = |item: &Item| QueueMessage {
+            queue: item.queue.clone(),
+            message_id: item.message_id.clone(),
+            ids: ids(item),
+            item: item.to_sqs_json(),
+        };
         match effect {
-            QueueEffect::Sent(item) => Self::Sent {
-                queue: item.queue.clone(),
-                message_id: item.message_id.clone(),
-                ids: ids(item),
-                item: item.to_sqs_json(),
-            },
-            QueueEffect::Delivered(item, receipt) => Self::Delivered {
-                queue: item.queue.clone(),
-                message_id: item.message_id.clone(),
-                receipt: receipt.clone(),
-                ids: ids(item),
-                item: item.to_sqs_json(),
-            },
+            QueueEffect::Sent(item) => Self::Sent(message(item)),
+            QueueEffect::Delivered(item, receipt) => {
+                Self::Delivered(message(item), receipt.clone())
+            }
             QueueEffect::Deleted(item, receipt) => Self::Deleted {
                 receipt: receipt.clone(),
                 message_id: Some(item.message_id.clone()),

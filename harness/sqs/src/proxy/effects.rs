@@ -1,7 +1,7 @@
 //! Finds the sends, deliveries, deletions and visibility changes that an SQS reply confirms. Failed
 //! batch entries are ignored.
 
-use rehearsal_proxy::call::{ConfirmedEffect, IdCandidate};
+use rehearsal_proxy::call::{ConfirmedEffect, IdCandidate, QueueMessage};
 use serde_json::Value;
 
 use super::{Deletion, SqsReply, SqsRequest};
@@ -20,37 +20,30 @@ pub(super) fn confirmed_effects(
 
     let text =
         |item: &Value, member: &str| item.get(member).and_then(Value::as_str).map(str::to_owned);
+    let queued = |message_id, item: &Value| QueueMessage {
+        queue: queue.clone(),
+        message_id,
+        ids: ids(item),
+        item: item.clone(),
+    };
     match request.action.as_str() {
         "SendMessage" => text(&reply.body, "MessageId")
-            .map(|message_id| ConfirmedEffect::Sent {
-                queue: queue.clone(),
-                message_id,
-                ids: ids(&request.body),
-                item: request.body.clone(),
-            })
+            .map(|id| ConfirmedEffect::Sent(queued(id, &request.body)))
             .into_iter()
             .chain(fifo_position(&queue, &request.body, &reply.body))
             .collect(),
         "SendMessageBatch" => successful_entries(&request.body, &reply.body)
             .flat_map(|(entry, result)| {
-                let sent = text(result, "MessageId").map(|message_id| ConfirmedEffect::Sent {
-                    queue: queue.clone(),
-                    message_id,
-                    ids: ids(entry),
-                    item: entry.clone(),
-                });
+                let sent =
+                    text(result, "MessageId").map(|id| ConfirmedEffect::Sent(queued(id, entry)));
                 sent.into_iter().chain(fifo_position(&queue, entry, result))
             })
             .collect(),
         "ReceiveMessage" => items(&reply.body, "Messages")
             .filter_map(|message| {
-                Some(ConfirmedEffect::Delivered {
-                    queue: queue.clone(),
-                    message_id: text(message, "MessageId")?,
-                    receipt: text(message, "ReceiptHandle")?,
-                    ids: ids(message),
-                    item: message.clone(),
-                })
+                let delivered = queued(text(message, "MessageId")?, message);
+                let receipt = text(message, "ReceiptHandle")?;
+                Some(ConfirmedEffect::Delivered(delivered, receipt))
             })
             .collect(),
         "DeleteMessage" => text(&request.body, "ReceiptHandle")

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rehearsal_checker::history::Event;
 use rehearsal_checker::model::{Delivery, KnownDelivery};
 use rehearsal_manifest::lookup;
-use rehearsal_proxy::call::{ConfirmedEffect, IdCandidate};
+use rehearsal_proxy::call::{ConfirmedEffect, IdCandidate, QueueMessage};
 use rehearsal_proxy::intercept::Call;
 
 use super::message_tracker::MessageTracker;
@@ -39,21 +39,7 @@ impl QueueRecorder {
     ) -> Option<Delivery> {
         let state = &mut *self.shared.state();
         let (event, pending) = match effect {
-            ConfirmedEffect::Sent {
-                queue,
-                message_id,
-                ids,
-                item,
-            } => Self::sent_event(
-                state,
-                call,
-                QueueMessage {
-                    queue,
-                    message_id,
-                    ids,
-                    item,
-                },
-            ),
+            ConfirmedEffect::Sent(queued) => Self::sent_event(state, call, queued),
             ConfirmedEffect::Sequenced {
                 queue,
                 message_id,
@@ -72,19 +58,7 @@ impl QueueRecorder {
                     None,
                 )
             }
-            ConfirmedEffect::Delivered {
-                queue,
-                message_id,
-                receipt,
-                ids,
-                item,
-            } => {
-                let queued = QueueMessage {
-                    queue,
-                    message_id,
-                    ids,
-                    item,
-                };
+            ConfirmedEffect::Delivered(queued, receipt) => {
                 self.delivered_event(state, call, queued, &receipt, deliverable)
             }
             ConfirmedEffect::Unobservable { queue, command } => {
@@ -221,14 +195,6 @@ impl QueueRecorder {
         };
         (event, pending)
     }
-}
-
-/// A queue message that was sent or delivered.
-struct QueueMessage {
-    queue: String,
-    message_id: String,
-    ids: Vec<IdCandidate>,
-    item: serde_json::Value,
 }
 
 /// The IDs that may later show which message a history entry belongs to. `None` if the message is

@@ -98,7 +98,7 @@ impl Redelivery {
         }
         let mut orphans = Vec::new();
         for effect in call.confirmed_effects(self.shared.manifest(), reply) {
-            let ConfirmedEffect::Delivered { receipt, .. } = effect else {
+            let ConfirmedEffect::Delivered(_, receipt) = effect else {
                 continue;
             };
             orphans.extend(state.journal.deliveries(|all| all.get(&receipt).cloned()));

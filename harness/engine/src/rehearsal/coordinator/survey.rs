@@ -123,7 +123,7 @@ impl Survey {
                 answered: Instant::now(),
                 kind,
                 is_durable,
-                received: count(|it| matches!(it, ConfirmedEffect::Delivered { .. })),
+                received: count(|it| matches!(it, ConfirmedEffect::Delivered(..))),
                 settled: count(|it| {
                     matches!(
                         it,
