@@ -328,22 +328,20 @@ keys! {
 }
 
 pub(crate) fn read_order<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Vec<Order>> {
-    read_each(
-        list(cx, node, "`order`")?.iter().enumerate(),
-        |(index, item)| {
-            let table = Table::read(cx, item, OrderKeys::ALL, item_path("`order`", index))?;
-            let stage = table
-                .require(cx, OrderKeys::STAGE)
-                .and_then(|node| read_stage_name(cx, node, &table.key_path(OrderKeys::STAGE)));
-            let after = table
-                .require(cx, OrderKeys::AFTER)
-                .and_then(|node| read_stage_name(cx, node, &table.key_path(OrderKeys::AFTER)));
-            Some(Order {
-                stage: stage?,
-                after: after?,
-            })
-        },
-    )
+    let items = list(cx, node, "`order`")?;
+    read_each(items.iter().enumerate(), |(index, item)| {
+        let table = Table::read(cx, item, OrderKeys::ALL, item_path("`order`", index))?;
+        let stage = table
+            .require(cx, OrderKeys::STAGE)
+            .and_then(|node| read_stage_name(cx, node, &table.key_path(OrderKeys::STAGE)));
+        let after = table
+            .require(cx, OrderKeys::AFTER)
+            .and_then(|node| read_stage_name(cx, node, &table.key_path(OrderKeys::AFTER)));
+        Some(Order {
+            stage: stage?,
+            after: after?,
+        })
+    })
 }
 
 pub(crate) fn read_parked<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Vec<StageName>> {

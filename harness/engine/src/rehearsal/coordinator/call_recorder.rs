@@ -32,7 +32,6 @@ impl CallRecorder {
             shared: Arc::clone(shared),
             queue_events: QueueRecorder::new(shared, messages.clone()),
             messages,
-
             observed_services: OnceLock::new(),
         }
     }

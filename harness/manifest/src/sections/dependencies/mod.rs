@@ -392,8 +392,8 @@ fn read_config<'n>(
     })
 }
 
-/// Reads the optional `queues` key by calling `read_queue` for each entry. The callback receives the
-/// queue's name, key path and node, followed by the names of all queues.
+/// Reads the optional `queues` key by calling `read_queue` for each entry. The callback receives
+/// the queue's name, key path and node, followed by the names of all queues.
 fn read_queues<'n, T>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
