@@ -423,5 +423,18 @@ mod job_ids {
         // reply may have been lost.
         let unseen = with_job_id(HistoryBuilder::new(), "M1", job("M1"));
         assert_eq!(violations(&unseen).len(), 0);
+        // Only a second request can read the job while the reply to the commit is on its way.
+        for (requests, has_commit_begun, expected) in [(1, true, 1), (2, false, 1), (2, true, 0)] {
+            let request = Event::Submitting {
+                message: "M1".into(),
+                probe: false,
+            };
+            let history = HistoryBuilder::from_events(vec![request; requests]);
+            let history = history.with_last_call_id(0).called(&packer(1), "COMMIT");
+            // The stage belongs to the next call ID, which is that of the commit or a new one.
+            let history = history.with_last_call_id(u64::from(!has_commit_begun));
+            let history = with_job_id(history, "M1", job("M1")).reached("tried", "M1");
+            assert_eq!(violations(&history).len(), expected, "{requests} requests");
+        }
     }
 }

@@ -2,7 +2,7 @@
 //! the job was stored durably.
 
 use rehearsal_core::call::JOB;
-use rehearsal_core::ids::MessageName;
+use rehearsal_core::ids::{CallId, MessageName};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::check::{Evidence, Ledger, Rule, Violation};
@@ -65,7 +65,9 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
 /// the job even though the harness saw no reply to the commit. If the job was never stored,
 /// `message-lost` reports it.
 struct Durable<'e> {
-    by_message: FxHashMap<&'e MessageName, u64>,
+    evidence: Evidence<'e>,
+    /// The first entry for each message, and the call that reached the stage.
+    by_message: FxHashMap<&'e MessageName, (u64, CallId)>,
     /// The first entry at which the `durable` stage was reached for an unknown message. The entry
     /// could belong to any message, because the harness may not know a job ID until a client
     /// receives it.
@@ -78,20 +80,24 @@ impl<'e> Durable<'e> {
         let (mut by_message, mut unattributed) = (FxHashMap::default(), None);
         for entry in evidence.entries {
             match &entry.event {
-                Event::Stage { stage, message, .. } if Some(stage) == durable_stage => {
-                    match message {
-                        Some(message) => {
-                            by_message.entry(message).or_insert(entry.seq);
-                        }
-                        None => {
-                            unattributed.get_or_insert(entry.seq);
-                        }
+                Event::Stage {
+                    stage,
+                    message,
+                    call,
+                    ..
+                } if Some(stage) == durable_stage => match message {
+                    Some(message) => {
+                        by_message.entry(message).or_insert((entry.seq, *call));
                     }
-                }
+                    None => {
+                        unattributed.get_or_insert(entry.seq);
+                    }
+                },
                 _ => {}
             }
         }
         Self {
+            evidence,
             by_message,
             unattributed,
         }
@@ -99,9 +105,23 @@ impl<'e> Durable<'e> {
 
     /// Returns the entry at which `message` became durable, if that certainly happened after `seq`.
     fn first_hit_if_after(&self, message: &MessageName, seq: u64) -> Option<u64> {
-        let own = *self.by_message.get(message)?;
+        let (own, call) = *self.by_message.get(message)?;
         let has_earlier_unattributed = self.unattributed.is_some_and(|hit| hit < seq);
-        (own > seq && !has_earlier_unattributed).then_some(own)
+        (own > seq && !has_earlier_unattributed && !self.may_have_read(message, call, seq))
+            .then_some(own)
+    }
+
+    /// Returns whether a repeated request may have read the job of `message` before entry `seq`.
+    ///
+    /// A commit is durable before its reply reaches the proxy. If `commit` has begun, another
+    /// request with the same key can therefore find the job and answer its client first.
+    fn may_have_read(&self, message: &MessageName, commit: CallId, seq: u64) -> bool {
+        let earlier = self.evidence.entries.iter().take_while(|it| it.seq < seq);
+        let earlier = earlier.map(|entry| &entry.event);
+        let is_request =
+            |it: &&Event| matches!(it, Event::Submitting { message: own, .. } if own == message);
+        let is_commit = |it: &Event| matches!(it, Event::Called { call, .. } if *call == commit);
+        earlier.clone().filter(is_request).count() > 1 && earlier.clone().any(is_commit)
     }
 }
 
