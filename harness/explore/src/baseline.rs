@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::normalized::Signature;
+use rehearsal_core::redact::redactor;
 use rehearsal_core::sql::updated_columns;
 use rehearsal_engine::rehearsal::{AnsweredCall, RehearsalError};
 use rehearsal_manifest::protocol::postgres::PgConfig;
@@ -105,6 +106,11 @@ impl Baseline {
                 names.push(store.name.clone());
             }
         }
+        // Further control runs happen only in some explorations, so their effects are left out.
+        let effects = workloads().flat_map(|it| it.expected.effects());
+        coverage.effects = effects
+            .map(|it| redactor().text(&it).into_owned())
+            .collect();
         for expected in workloads().flat_map(Workload::expected) {
             let [generated, times] = expected.masked();
             coverage.generated.extend(generated);

@@ -285,7 +285,7 @@ impl Assessment {
     }
 }
 
-fn mark_of(difference: &Difference) -> Mark {
+pub(crate) fn mark_of(difference: &Difference) -> Mark {
     match difference.direction() {
         Direction::TooLittle => Mark::Lost,
         Direction::TooMuch => Mark::Duplicated,
@@ -565,6 +565,7 @@ mod tests {
                 actual: Some(20.into()),
                 seconds_from_now: None,
                 direction: Direction::TooMuch,
+                amount: 1,
             }],
             ..difference(Changed, StoreKind::Table)
         };

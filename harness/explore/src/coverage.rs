@@ -17,6 +17,8 @@ use crate::fault_kind::FaultKind;
 pub struct Coverage {
     /// The names of the compared stores of each kind.
     pub compared: BTreeMap<StoreKind, Vec<String>>,
+    /// The addresses of the records that a fault-free run changes.
+    pub effects: BTreeSet<String>,
     /// The values that differ between fault-free runs. Only their form and their references to each
     /// other are compared.
     pub generated: BTreeSet<String>,

@@ -13,6 +13,8 @@ use rehearsal_manifest::Manifest;
 
 use crate::compare::{Comparison, Difference, DifferenceKind};
 use crate::fault_kind::FaultKind;
+use crate::mark::Mark;
+use crate::outcome::Outcome;
 use crate::point::{CrashPoint, Phase, Site, TestCase};
 use crate::routine::{ProcessCalls, Routine};
 
@@ -167,6 +169,24 @@ pub(crate) fn difference(kind: DifferenceKind, store_kind: StoreKind) -> Differe
         record: String::new(),
         changes: Vec::new(),
         ignore: Vec::new(),
+    }
+}
+
+/// Returns the outcome of [`test`] with a difference of each kind at its address.
+pub(crate) fn outcome(fault: FaultKind, name: &str, damage: &[(DifferenceKind, &str)]) -> Outcome {
+    let differences = damage.iter().map(|(kind, address)| Difference {
+        address: (*address).to_owned(),
+        ..difference(*kind, StoreKind::Table)
+    });
+    Outcome {
+        mark: if damage.is_empty() {
+            Mark::Survived
+        } else {
+            Mark::WrongState
+        },
+        differences: differences.collect(),
+        reasons: Vec::new(),
+        ..Outcome::error(&test(fault, name), &"")
     }
 }
 

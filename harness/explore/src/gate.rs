@@ -1,171 +1,604 @@
-//! Implements `--check` and `--accept` for `rehearse explore`. `--accept` saves the results, and
-//! `--check` compares new results with the saved ones.
+//! The release gate of `rehearse explore`. `--accept` saves the findings, and `--check` compares
+//! new findings with the saved ones.
+//!
+//! The gate fails if damage is new or has grown. It also fails if the exploration can see less than
+//! before, because a bug could then hide in the part that it no longer sees.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::{self, Write as _};
 
 use rehearsal_core::ids::RoleName;
 use rehearsal_run::Exit;
-use rehearsal_run::accepted::{Accepted, Entry, EntryKind, Regression};
-use serde::{Deserialize, Serialize};
+use rehearsal_run::accepted::{AcceptedFile, scalar};
+use serde::Deserialize;
 
+use crate::compare::covers;
 use crate::fault_kind::FaultKind;
+use crate::finding::{Extent, Finding, FindingKey, Trigger, damage, findings};
 use crate::mark::Mark;
 use crate::outcome::Outcome;
 use crate::plan::TestPlan;
-use crate::point::TestCase;
 
-/// The category of a test in the accepted-results file.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct TestCategory {
-    fault: FaultKind,
-    /// The process, or `None` if a dependency is restarted between its calls.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    process: Option<RoleName>,
-    /// Whether the test injects a pair of faults. Pairs are sampled at random, so a later run may
-    /// not test the same pair.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pair: bool,
+/// The findings that a team has accepted, and what the exploration saw at that time.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AcceptedFindings {
+    findings: Vec<Entry>,
+    /// The faults that were tested, by process.
+    tested: BTreeMap<String, BTreeSet<Trigger>>,
+    /// The addresses of the state that a fault-free run changes.
+    effects: BTreeSet<String>,
+    /// The entries of `explore.ignore`.
+    ignored: BTreeSet<String>,
 }
 
-impl TestCategory {
-    fn from_point(point: &TestCase) -> Self {
-        Self {
-            fault: point.fault,
-            process: point.site.crash_point().map(|it| it.process.clone()),
-            pair: point.then.is_some(),
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Entry {
+    damage: Mark,
+    state: String,
+    process: String,
+    faults: BTreeMap<Trigger, Extent>,
+    /// Why the team accepts the finding. Only people write and read it.
+    #[serde(default)]
+    reason: Option<String>,
+}
+
+impl Entry {
+    fn key(&self) -> FindingKey {
+        FindingKey {
+            process: self.process.clone(),
+            state: self.state.clone(),
+            damage: self.damage,
         }
     }
 
-    /// Returns whether the test matches both `faults` and `processes`. An empty `processes` list
-    /// matches every process.
-    pub fn is_selected(&self, faults: &[FaultKind], processes: &[RoleName]) -> bool {
-        let is_other = |process: &RoleName| !processes.is_empty() && !processes.contains(process);
-        faults.contains(&self.fault) && !self.process.as_ref().is_some_and(is_other)
+    /// Returns whether `finding` may be this entry after its state or its process was renamed.
+    fn resembles(&self, finding: &Finding) -> bool {
+        let key = &finding.key;
+        self.damage == key.damage && (self.process == key.process || self.state == key.state)
     }
 }
 
-impl EntryKind for TestCategory {
-    type Mark = Mark;
+/// An exploration, as far as the gate needs it.
+pub struct GatedRun<'a> {
+    pub plan: &'a TestPlan,
+    /// The outcomes, in plan order.
+    pub outcomes: &'a [Outcome],
+    /// The faults that were requested.
+    pub faults: &'a [FaultKind],
+    /// The processes that were requested. Empty means all.
+    pub processes: &'a [RoleName],
+    /// Whether each fault was injected every time.
+    pub every: bool,
+}
 
-    const DEFAULT_FILE: &'static str = "rehearsal-explored.json";
+impl GatedRun<'_> {
+    /// Returns whether the options of the run ask for the tests of `trigger` in `process`.
+    fn selects(&self, process: &str, trigger: Trigger) -> bool {
+        let mut faults = std::iter::once(trigger.fault).chain(trigger.then);
+        faults.all(|fault| self.faults.contains(&fault))
+            && trigger.every == self.every
+            && (trigger.then.is_none() || self.plan.pairs > 0)
+            && (self.processes.is_empty() || self.processes.iter().any(|it| it.as_str() == process))
+    }
 
-    fn regression(mark: Mark, accepted: Option<Mark>) -> Option<Exit> {
-        match mark {
-            Mark::Survived | Mark::Unreached => None,
-            // A harness error cannot be accepted, and is not a failure of the system.
-            Mark::Error => Some(Exit::HarnessError),
-            _ => (accepted != Some(mark)).then_some(Exit::Failed),
+    /// Returns whether the run would have found damage that `trigger` causes in `process`. A shard
+    /// or a sample of the pairs may just not have had the right test.
+    fn is_exhaustive(&self, process: &str, trigger: Trigger) -> bool {
+        let finished = self.outcomes.iter().filter(|it| it.mark != Mark::Error);
+        let (pairs, singles): (Vec<_>, Vec<_>) = finished.partition(|it| it.test.then.is_some());
+        self.selects(process, trigger)
+            && singles.len() >= self.plan.tests.len()
+            && (trigger.then.is_none() || pairs.len() >= self.plan.pairs)
+    }
+
+    /// Returns the faults of the planned tests by process, without tests that missed their fault.
+    fn tested(&self) -> BTreeMap<String, BTreeSet<Trigger>> {
+        let missed = self.outcomes.iter().filter(|it| it.mark == Mark::Unreached);
+        let missed: BTreeSet<_> = missed.map(|it| it.test.key()).collect();
+        let mut tested: BTreeMap<String, BTreeSet<Trigger>> = BTreeMap::new();
+        for test in self
+            .plan
+            .tests
+            .iter()
+            .filter(|it| !missed.contains(&it.key()))
+        {
+            let faults = tested.entry(test.site.owner().to_owned()).or_default();
+            faults.insert(Trigger::of(test));
+        }
+        tested
+    }
+}
+
+/// How one finding or effect compares with the accepted ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Status {
+    /// The damage is not accepted, or has grown.
+    New,
+    /// An effect is no longer compared, or a fault is no longer tested.
+    Unchecked,
+    Known,
+    /// An accepted finding no longer occurs.
+    Fixed,
+    /// A fact that does not affect the verdict.
+    Note,
+}
+
+impl fmt::Display for Status {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::New => "new",
+            Self::Unchecked => "no longer checked",
+            Self::Known => "known",
+            Self::Fixed => "fixed",
+            Self::Note => "note",
+        })
+    }
+}
+
+/// The result of `--check`.
+#[derive(Debug, Default)]
+pub struct GateResult {
+    /// A description of each result, ordered by status.
+    pub lines: Vec<(Status, String)>,
+    known: BTreeSet<FindingKey>,
+}
+
+impl GateResult {
+    /// Returns whether a test has damage, and all of it is accepted.
+    pub fn is_known(&self, outcome: &Outcome) -> bool {
+        let damage = damage(outcome);
+        !damage.is_empty() && damage.keys().all(|key| self.known.contains(key))
+    }
+
+    /// Returns the verdict of one test after the accepted findings are left out.
+    pub fn verdict_of(&self, outcome: &Outcome) -> Exit {
+        if self.is_known(outcome) {
+            Exit::Passed
+        } else {
+            outcome.mark.exit()
         }
     }
-}
 
-/// Converts outcomes to accepted results. Tests with a pair of faults are included only if they
-/// failed.
-///
-/// The file names each test by its description and not by its key. People review that file, and a
-/// description stays the same if a statement gains a column.
-pub fn to_accepted(outcomes: &[Outcome]) -> Accepted<TestCategory> {
-    let listed = outcomes
-        .iter()
-        .filter(|outcome| outcome.test.then.is_none() || outcome.mark.is_failure());
-    let entry = |it: &Outcome| Entry::new(TestCategory::from_point(&it.test), it.mark);
-    listed.map(|it| (it.test.to_string(), entry(it))).collect()
-}
-
-/// Lists the regressions:
-///
-/// - A result is worse than the accepted one.
-/// - An accepted test is no longer in the plan.
-/// - One of the `required` tests did not run.
-pub fn regressions(
-    accepted: &Accepted<TestCategory>,
-    current: &Accepted<TestCategory>,
-    plan: &TestPlan,
-    required: &[&TestCase],
-) -> Vec<Regression> {
-    let planned: BTreeSet<String> = plan.tests.iter().map(TestCase::to_string).collect();
-    let mut all = accepted.regressions(current, |name, kind| !kind.pair && !planned.contains(name));
-    for point in required {
-        if !current.results.contains_key(&point.to_string()) {
-            all.push(accepted.regression(Exit::Failed, &point.to_string(), "not tested"));
-        }
+    /// Returns the descriptions of the results that have `status`.
+    pub fn with_status(&self, status: Status) -> impl Iterator<Item = &str> {
+        let lines = self.lines.iter().filter(move |(it, _)| *it == status);
+        lines.map(|(_, text)| text.as_str())
     }
-    all
+}
+
+impl AcceptedFindings {
+    /// Compares the findings of `run` with the accepted ones.
+    pub fn check(&self, run: &GatedRun<'_>) -> GateResult {
+        let (found, mut result) = (findings(run.outcomes), GateResult::default());
+        let mut gone = self.gone(run, &found);
+        for finding in &found {
+            let description = format!("{}: {}", finding.key, finding.cause());
+            let (status, detail) = if let Some(entry) = self.find(&finding.key) {
+                let known = || (Status::Known, entry.reason.clone().unwrap_or_default());
+                growth(entry, finding).map_or_else(known, |growth| (Status::New, growth))
+            } else {
+                let renamed = take(&mut gone, |entry| entry.resembles(finding));
+                let detail =
+                    |it: &Entry| format!("if it was only renamed, it replaces {}", it.key());
+                (Status::New, renamed.map(detail).unwrap_or_default())
+            };
+            result
+                .known
+                .extend((status == Status::Known).then(|| finding.key.clone()));
+            let separator = if detail.is_empty() { "" } else { "; " };
+            result
+                .lines
+                .push((status, format!("{description}{separator}{detail}")));
+        }
+        let fixed = gone
+            .iter()
+            .map(|entry| (Status::Fixed, entry.key().to_string()));
+        result.lines.extend(fixed);
+        result.lines.extend(self.check_effects(run.plan));
+        result.lines.extend(self.check_tested(run));
+        result.lines.sort_by_key(|(status, _)| *status);
+        result
+    }
+
+    fn find(&self, key: &FindingKey) -> Option<&Entry> {
+        self.findings.iter().find(|entry| entry.key() == *key)
+    }
+
+    /// Returns the entries that `run` would have found again, but did not.
+    fn gone(&self, run: &GatedRun<'_>, found: &[Finding]) -> Vec<&Entry> {
+        let is_gone = |entry: &&Entry| {
+            found.iter().all(|it| it.key != entry.key())
+                && entry
+                    .faults
+                    .keys()
+                    .all(|it| run.is_exhaustive(&entry.process, *it))
+        };
+        self.findings.iter().filter(is_gone).collect()
+    }
+
+    fn check_effects(&self, plan: &TestPlan) -> Vec<(Status, String)> {
+        let (effects, mut lines) = (&plan.coverage.effects, Vec::new());
+        let ignored = plan.coverage.ignored.iter();
+        let ignored: Vec<&String> = ignored.filter(|it| !self.ignored.contains(*it)).collect();
+        let mut added: Vec<&String> = effects.difference(&self.effects).collect();
+        for effect in &self.effects {
+            // An entry can also name a part of the effect, such as one column of its table.
+            let hides = |entry: &&&String| covers(entry, effect) || covers(effect, entry);
+            if let Some(entry) = ignored.iter().find(hides) {
+                let text = format!("`{effect}`, because `explore.ignore` now has `{entry}`");
+                lines.push((Status::Unchecked, text));
+            } else if !effects.contains(effect) {
+                // A new effect of the same dependency is most likely this one under a new name.
+                let successor = take(&mut added, |it| dependency(it) == dependency(effect));
+                lines.push(match successor {
+                    Some(new) => (Status::Note, format!("`{new}` has replaced `{effect}`")),
+                    None => (
+                        Status::Unchecked,
+                        format!("`{effect}`, which the fault-free runs no longer change"),
+                    ),
+                });
+            }
+        }
+        lines
+    }
+
+    fn check_tested(&self, run: &GatedRun<'_>) -> Vec<(Status, String)> {
+        let (tested, mut lines, mut skipped) = (run.tested(), Vec::new(), Vec::new());
+        for (process, triggers) in &self.tested {
+            for trigger in triggers {
+                let name = format!("`{trigger}` in `{process}`");
+                if !run.selects(process, *trigger) {
+                    skipped.push(name);
+                } else if !tested.get(process).is_some_and(|it| it.contains(trigger)) {
+                    lines.push((
+                        Status::Unchecked,
+                        format!("{name}, which has no test anymore"),
+                    ));
+                }
+            }
+        }
+        if !skipped.is_empty() {
+            let skipped = rehearsal_core::text::short_list(skipped);
+            lines.push((
+                Status::Note,
+                format!("the options of this run leave out {skipped}"),
+            ));
+        }
+        lines
+    }
+
+    /// Accepts the findings of `run`. Keeps the reasons, and whatever `run` did not test.
+    pub fn accept(&mut self, run: &GatedRun<'_>) {
+        let found = findings(run.outcomes);
+        let mut gone = self.gone(run, &found);
+        let mut entries: BTreeMap<FindingKey, Entry> = BTreeMap::new();
+        for entry in &self.findings {
+            let mut entry = entry.clone();
+            entry
+                .faults
+                .retain(|it, _| !run.is_exhaustive(&entry.process, *it));
+            entries.insert(entry.key(), entry);
+        }
+        for finding in found {
+            let entry = entries.entry(finding.key.clone()).or_insert_with(|| Entry {
+                reason: take(&mut gone, |it| it.resembles(&finding))
+                    .and_then(|it| it.reason.clone()),
+                damage: finding.key.damage,
+                state: finding.key.state.clone(),
+                process: finding.key.process.clone(),
+                faults: BTreeMap::new(),
+            });
+            for (trigger, new) in finding.faults {
+                let extent = entry.faults.entry(trigger).or_default();
+                (extent.amount, extent.windows) = (
+                    extent.amount.max(new.amount),
+                    extent.windows.max(new.windows),
+                );
+            }
+        }
+        self.findings = entries
+            .into_values()
+            .filter(|it| !it.faults.is_empty())
+            .collect();
+        for (process, triggers) in &mut self.tested {
+            triggers.retain(|it| !run.selects(process, *it));
+        }
+        for (process, triggers) in run.tested() {
+            self.tested.entry(process).or_default().extend(triggers);
+        }
+        self.tested.retain(|_, triggers| !triggers.is_empty());
+        self.effects.clone_from(&run.plan.coverage.effects);
+        self.ignored = run.plan.coverage.ignored.iter().cloned().collect();
+    }
+}
+
+/// Says how `finding` exceeds its accepted `entry`, if it does.
+fn growth(entry: &Entry, finding: &Finding) -> Option<String> {
+    finding.faults.iter().find_map(|(trigger, now)| {
+        let Some(accepted) = entry.faults.get(trigger) else {
+            return Some(format!("it is accepted, but not for `{trigger}`"));
+        };
+        let (name, accepted, now) = [
+            ("amount", accepted.amount, now.amount),
+            ("number of windows", accepted.windows, now.windows),
+        ]
+        .into_iter()
+        .find(|(_, accepted, now)| now > accepted)?;
+        Some(format!(
+            "its {name} for `{trigger}` has grown from {accepted} to {now}"
+        ))
+    })
+}
+
+/// Removes and returns the first item that fits, so that it cannot explain a second change.
+fn take<'a, T>(items: &mut Vec<&'a T>, fits: impl Fn(&T) -> bool) -> Option<&'a T> {
+    let position = items.iter().position(|it| fits(it))?;
+    Some(items.remove(position))
+}
+
+/// Returns the dependency in an address. The address of a table has none.
+fn dependency(address: &str) -> Option<&str> {
+    address.split_once('/').map(|(dependency, _)| dependency)
+}
+
+impl AcceptedFile for AcceptedFindings {
+    const DEFAULT_FILE: &'static str = "rehearsal-explored.yaml";
+
+    // Each entry has its own lines, and no line depends on its neighbors, so that Git can merge the
+    // changes of two branches.
+    fn to_yaml(&self) -> String {
+        let mut text = "# The findings that `rehearse explore --check` accepts. You can add a `reason` to each one.\n\
+            # `rehearse explore --accept` rewrites this file, and keeps the reasons but not comments.\n"
+            .to_owned();
+        let mut section = |name: &str, empty: &str, items: Vec<String>| {
+            let _ = match items.as_slice() {
+                [] => writeln!(text, "\n{name}: {empty}"),
+                items => writeln!(text, "\n{name}:\n{}", items.join("\n").trim_end()),
+            };
+        };
+        let entries = self.findings.iter().map(|entry| {
+            let damage = serde_json::json!(entry.damage);
+            let mut text = format!(
+                "  - state: {}\n    damage: {}\n    process: {}\n    faults:\n",
+                scalar(&entry.state),
+                damage.as_str().unwrap_or_default(),
+                scalar(&entry.process)
+            );
+            for (trigger, Extent { amount, windows }) in &entry.faults {
+                let _ = writeln!(
+                    text,
+                    "      {trigger}: {{ amount: {amount}, windows: {windows} }}"
+                );
+            }
+            let reason = entry
+                .reason
+                .iter()
+                .map(|it| format!("    reason: {}\n", scalar(it)));
+            text.extend(reason);
+            text
+        });
+        section("findings", "[]", entries.collect());
+        let tested = self.tested.iter().map(|(process, triggers)| {
+            let triggers: Vec<String> = triggers.iter().map(Trigger::to_string).collect();
+            format!("  {}: [{}]", scalar(process), triggers.join(", "))
+        });
+        section("tested", "{}", tested.collect());
+        let list = |items: &BTreeSet<String>| {
+            items
+                .iter()
+                .map(|it| format!("  - {}", scalar(it)))
+                .collect()
+        };
+        section("effects", "[]", list(&self.effects));
+        section("ignored", "[]", list(&self.ignored));
+        text
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use rehearsal_run::Shard;
+    use rehearsal_run::accepted::parse;
 
+    use super::Status::{Fixed, Known, New, Note, Unchecked};
     use super::*;
-    use crate::for_tests::test;
+    use crate::compare::DifferenceKind::{self, Duplicate, Missing};
+    use crate::fault_kind::FaultKind::{Kill, Rejected};
+    use crate::for_tests::outcome;
 
-    fn point(call: &str) -> TestCase {
-        test(FaultKind::Kill, call)
+    const MAIL: (DifferenceKind, &str) = (Duplicate, "partner/mail");
+    const CHARGE: (DifferenceKind, &str) = (Duplicate, "partner/charges");
+
+    struct Explored {
+        plan: TestPlan,
+        outcomes: Vec<Outcome>,
+        faults: Vec<FaultKind>,
     }
 
-    fn list(points: &[(&TestCase, Mark)]) -> Accepted<TestCategory> {
-        let entry = |&(it, mark): &(&TestCase, Mark)| {
-            (
-                it.to_string(),
-                Entry::new(TestCategory::from_point(it), mark),
-            )
-        };
-        points.iter().map(entry).collect()
-    }
-
-    fn exits(accepted: &[(&TestCase, Mark)], current: &[(&TestCase, Mark)]) -> Vec<Exit> {
-        let all = regressions(&list(accepted), &list(current), &TestPlan::default(), &[]);
-        all.iter().map(|regression| regression.exit).collect()
-    }
-
-    #[test]
-    fn only_worse_results_are_regressions() {
-        let a = &point("a");
-        for (accepted, current, expected) in [
-            (Mark::Lost, Mark::Lost, &[][..]),
-            (Mark::Lost, Mark::Survived, &[]),
-            (Mark::Survived, Mark::Duplicated, &[Exit::Failed]),
-            (Mark::Error, Mark::Error, &[Exit::HarnessError]),
-        ] {
-            assert_eq!(exits(&[(a, accepted)], &[(a, current)]), expected);
+    impl Explored {
+        fn new(outcomes: &[Outcome]) -> Self {
+            let tests = outcomes.iter().map(|it| it.test.clone()).collect();
+            let (plan, outcomes) = (
+                TestPlan {
+                    tests,
+                    ..TestPlan::default()
+                },
+                outcomes.to_vec(),
+            );
+            Self {
+                plan,
+                outcomes,
+                faults: vec![Kill, Rejected],
+            }
         }
-        assert_eq!(exits(&[], &[(a, Mark::Inconclusive)]), [Exit::Failed]);
+
+        /// Creates the kill tests of consecutive calls, each with its damage.
+        fn kills(calls: &[(&str, &[(DifferenceKind, &str)])]) -> Self {
+            Self::new(
+                &calls
+                    .iter()
+                    .map(|(call, damage)| outcome(Kill, call, damage))
+                    .collect::<Vec<_>>(),
+            )
+        }
+
+        fn with_effects(mut self, effects: &[&str]) -> Self {
+            self.plan.coverage.effects = effects.iter().map(ToString::to_string).collect();
+            self
+        }
+
+        fn run(&self) -> GatedRun<'_> {
+            GatedRun {
+                plan: &self.plan,
+                outcomes: &self.outcomes,
+                faults: &self.faults,
+                processes: &[],
+                every: false,
+            }
+        }
+
+        fn accepted(&self) -> AcceptedFindings {
+            let mut accepted = AcceptedFindings::default();
+            accepted.accept(&self.run());
+            accepted
+        }
+
+        fn compared_with(&self, before: &Self) -> Vec<Status> {
+            let lines = before.accepted().check(&self.run()).lines;
+            lines.into_iter().map(|(status, _)| status).collect()
+        }
+    }
+
+    fn duplicate_mail() -> Explored {
+        Explored::kills(&[("a", &[]), ("b", &[MAIL]), ("c", &[]), ("d", &[])])
     }
 
     #[test]
-    fn a_missing_point_is_a_regression_unless_it_is_a_pair() {
-        let single = point("SELECT ', and '");
-        assert_eq!(exits(&[(&single, Mark::Survived)], &[]), [Exit::Failed]);
-        let pair = TestCase {
-            then: Some(Box::new(point("b"))),
-            ..point("a")
-        };
-        assert_eq!(exits(&[(&pair, Mark::Lost)], &[]), []);
-    }
-
-    #[test]
-    fn selects_by_fault_and_process() {
-        let kind = TestCategory::from_point(&point("a"));
-        assert!(kind.is_selected(&FaultKind::ALL, &[]));
-        assert!(kind.is_selected(&[FaultKind::Kill], &["worker".into()]));
-        assert!(!kind.is_selected(&[FaultKind::LostReply], &[]));
-        assert!(!kind.is_selected(&[FaultKind::Kill], &["worker-2".into()]));
-    }
-
-    #[test]
-    fn untested_point_regresses_only_in_its_shard() {
-        let plan = TestPlan {
-            tests: vec![point("a")],
-            ..TestPlan::default()
-        };
-        let (accepted, nothing) = (list(&[(&plan.tests[0], Mark::Survived)]), list(&[]));
-        let shard = |number| plan.for_shard(Some(Shard { number, of: 2 }));
-        assert_eq!(regressions(&accepted, &nothing, &plan, &shard(2)), []);
-        assert_eq!(regressions(&accepted, &nothing, &plan, &shard(1)).len(), 1);
-        assert_eq!(
-            regressions(&nothing, &nothing, &plan, &plan.for_shard(None)).len(),
-            1
+    fn known_damage_passes_if_its_calls_change() {
+        let edited = Explored::kills(&[("x", &[MAIL]), ("y", &[MAIL]), ("z", &[])]);
+        assert_eq!(edited.compared_with(&duplicate_mail()), [Known]);
+        let result = duplicate_mail().accepted().check(&edited.run());
+        assert!(
+            edited
+                .outcomes
+                .iter()
+                .all(|it| result.verdict_of(it) == Exit::Passed)
         );
+    }
+
+    #[test]
+    fn new_damage_cannot_hide_behind_known_damage() {
+        let both = Explored::kills(&[("b", &[MAIL, CHARGE])]);
+        assert_eq!(both.compared_with(&duplicate_mail()), [New, Known]);
+        let result = duplicate_mail().accepted().check(&both.run());
+        assert_eq!(result.verdict_of(&both.outcomes[0]), Exit::Failed);
+    }
+
+    #[test]
+    fn known_damage_must_not_grow() {
+        for grown in [
+            Explored::kills(&[("b", &[MAIL, MAIL])]),
+            Explored::kills(&[("b", &[MAIL]), ("c", &[]), ("d", &[MAIL])]),
+            Explored::new(&[outcome(Kill, "b", &[MAIL]), outcome(Rejected, "b", &[MAIL])]),
+        ] {
+            assert_eq!(grown.compared_with(&duplicate_mail()), [New]);
+        }
+        let lost = Explored::kills(&[("b", &[(Missing, "partner/mail")])]);
+        assert_eq!(lost.compared_with(&duplicate_mail()), [New, Fixed]);
+    }
+
+    #[test]
+    fn harness_error_is_never_known() {
+        let mut broken = duplicate_mail();
+        broken.outcomes[1].mark = Mark::Error;
+        assert_eq!(broken.accepted().findings, []);
+        let result = duplicate_mail().accepted().check(&broken.run());
+        assert_eq!(result.verdict_of(&broken.outcomes[1]), Exit::HarnessError);
+        assert_eq!(result.lines, [], "the finding is not fixed either");
+    }
+
+    #[test]
+    fn renamed_damage_is_new_and_keeps_its_reason_when_it_is_accepted() {
+        let mut accepted = duplicate_mail().accepted();
+        accepted.findings[0].reason = Some("harmless".to_owned());
+        let renamed = Explored::kills(&[("b", &[(Duplicate, "partner/v2/mail")])]);
+        let result = accepted.check(&renamed.run());
+        assert!(matches!(&result.lines[..], [(New, text)] if text.contains("`partner/mail`")));
+        accepted.accept(&renamed.run());
+        let [entry] = &accepted.findings[..] else {
+            panic!("{accepted:?}")
+        };
+        assert_eq!(
+            (&*entry.state, entry.reason.as_deref()),
+            ("partner/v2/mail", Some("harmless"))
+        );
+    }
+
+    #[test]
+    fn only_a_run_with_the_right_tests_can_fix_a_finding() {
+        let fixed = || Explored::kills(&[("a", &[]), ("b", &[])]);
+        let (mut shard, mut other_fault) = (fixed(), Explored::new(&[outcome(Rejected, "b", &[])]));
+        shard.outcomes.pop();
+        other_fault.faults = vec![Rejected];
+        for (run, statuses, remaining) in [
+            (fixed(), &[Fixed][..], 0),
+            (shard, &[], 1),
+            (other_fault, &[Note], 1),
+        ] {
+            assert_eq!(run.compared_with(&duplicate_mail()), statuses);
+            let mut accepted = duplicate_mail().accepted();
+            accepted.accept(&run.run());
+            assert_eq!(accepted.findings.len(), remaining);
+        }
+    }
+
+    #[test]
+    fn effect_may_be_renamed_but_not_removed_or_ignored() {
+        let with = |effects: &[&str]| Explored::kills(&[("a", &[])]).with_effects(effects);
+        let before = with(&["orders", "partner/charges"]);
+        assert_eq!(
+            with(&["orders", "partner/charges", "log"]).compared_with(&before),
+            []
+        );
+        assert_eq!(
+            with(&["orders", "partner/payments"]).compared_with(&before),
+            [Note]
+        );
+        assert_eq!(with(&["orders", "log"]).compared_with(&before), [Unchecked]);
+        for (entry, effects, statuses) in [
+            ("orders", &["log", "partner/charges"][..], &[Unchecked][..]),
+            ("orders.total", &["orders", "partner/charges"], &[Unchecked]),
+            ("log", &["orders", "partner/charges"], &[]),
+        ] {
+            let mut ignoring = with(effects);
+            ignoring.plan.coverage.ignored = vec![entry.to_owned()];
+            assert_eq!(ignoring.compared_with(&before), statuses, "{entry}");
+        }
+    }
+
+    #[test]
+    fn fault_must_stay_tested() {
+        let before = Explored::new(&[outcome(Kill, "a", &[]), outcome(Rejected, "a", &[])]);
+        assert_eq!(
+            Explored::kills(&[("a", &[])]).compared_with(&before),
+            [Unchecked]
+        );
+        let mut missed = Explored::new(&before.outcomes);
+        missed.outcomes[1].mark = Mark::Unreached;
+        assert_eq!(missed.compared_with(&before), [Unchecked]);
+    }
+
+    #[test]
+    fn file_survives_writing_and_reading() {
+        let odd = Explored::kills(&[
+            ("a", &[(Missing, "redis/a: #{b}"), MAIL]),
+            ("b", &[(DifferenceKind::Unexpected, "null")]),
+        ]);
+        let mut accepted = odd.with_effects(&["true", "partner/mail"]).accepted();
+        accepted.findings[0].reason = Some("see \"issue\": 7\nlater".to_owned());
+        for file in [accepted, AcceptedFindings::default()] {
+            assert_eq!(parse::<AcceptedFindings>(&file.to_yaml()).unwrap(), file);
+        }
     }
 }

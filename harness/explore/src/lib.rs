@@ -18,7 +18,7 @@
 //! | Layer | Modules | Rule |
 //! |---|---|---|
 //! | data | `request`, `point`, `fault_kind`, `mark`, `outcome`, `coverage`, `error` | Text for people is derived from these types, and never read back. |
-//! | decisions | `routine`, `activity`, `finish`, `trace`, `plan`, `compare`, `classify` | They do no I/O and receive the time as a value, so their tests need no server. |
+//! | decisions | `routine`, `activity`, `finish`, `trace`, `plan`, `compare`, `classify`, `finding` | They do no I/O and receive the time as a value, so their tests need no server. |
 //! | effects | `deployment`, `control`, `baseline`, `inject`, `trial`, `driver` | They start rehearsals and ask the decisions what to do. Only `clock` reads the time. |
 //!
 //! `results`, `gate` and `summary` save, check and format the outcomes.
@@ -39,6 +39,7 @@ mod deployment;
 mod driver;
 mod error;
 mod fault_kind;
+mod finding;
 mod finish;
 #[cfg(test)]
 mod for_tests;
@@ -60,6 +61,7 @@ pub use coverage::{Coverage, Gap, Obstacle};
 pub use driver::{Exploration, Progress, explore};
 pub use error::ExploreError;
 pub use fault_kind::FaultKind;
+pub use finding::{Extent, Finding, FindingKey, Trigger, findings};
 pub use mark::Mark;
 pub use outcome::{FollowUp, MarkReason, Outcome, ReasonId};
 pub use plan::TestPlan;

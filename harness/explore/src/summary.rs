@@ -43,18 +43,15 @@ pub enum Rerun {
 }
 
 impl Summary<'_> {
-    /// Returns the exit status. A run that would otherwise pass is inconclusive if some tests in
-    /// the shard did not finish, or if no test had its fault.
-    pub fn exit(&self, shard: Option<Shard>) -> Exit {
-        let exits = self.outcomes.iter().map(|outcome| outcome.mark.exit());
-        let worst = exits.max().unwrap_or(Exit::Passed);
+    /// Says why the run cannot pass, even if none of its tests has failed.
+    pub fn shortfall(&self, shard: Option<Shard>) -> Option<String> {
         // Only a sample of the fault pairs is ever tested, so an untested pair does not count.
-        let is_unfinished = self.singles().count() < self.plan.for_shard(shard).len();
-        let is_empty = shard.is_none() && self.singles().all(|it| it.mark == Mark::Unreached);
-        if is_unfinished || is_empty {
-            return worst.max(Exit::Inconclusive);
+        let (finished, planned) = (self.singles().count(), self.plan.for_shard(shard).len());
+        if finished < planned {
+            return Some(format!("only {finished} of {planned} tests ran"));
         }
-        worst
+        let is_empty = shard.is_none() && self.singles().all(|it| it.mark == Mark::Unreached);
+        is_empty.then(|| "no test reached its crash point".to_owned())
     }
 
     /// Returns the outcomes of the tests that inject a single fault.
@@ -240,12 +237,15 @@ impl Summary<'_> {
             _ => String::new(),
         };
         let is_partial = |it: &Outcome| it.follow_up == Some(FollowUp::Skipped);
-        let extent = if self.plan.coverage.is_complete() && !self.outcomes.iter().any(is_partial) {
-            format!("{} %", percent(covered, all))
+        if self.plan.coverage.is_complete() && !self.outcomes.iter().any(is_partial) {
+            format!(
+                "{} % ({covered} of {all} crash points{merged})",
+                percent(covered, all)
+            )
         } else {
-            "incomplete".to_owned()
-        };
-        format!("{extent} ({covered} of {all} crash points{merged})")
+            // The total leaves out whatever could not be planned, so it would be misleading.
+            format!("incomplete ({} tested)", plural(covered, "crash point"))
+        }
     }
 }
 

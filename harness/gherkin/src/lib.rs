@@ -19,6 +19,7 @@
 
 mod error;
 mod feature;
+mod known_failures;
 mod library;
 pub mod report;
 mod runner;
@@ -29,6 +30,7 @@ pub use error::{Row, StepError};
 pub use feature::problem::{Problem, ProblemKind, Problems};
 pub use feature::read;
 pub use feature::selection::{Order, PathFilter, Selection, SelectionError, TagExpression};
+pub use known_failures::KnownFailures;
 pub use library::arguments::Arguments;
 pub use library::definition::{Attachment, Step, StepCategory, StepDefinition, StepIssue};
 pub use library::error::{DefinitionError, DefinitionErrors};

@@ -2,26 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use rehearsal_run::Exit;
-use rehearsal_run::accepted::{Accepted, Entry, EntryKind, Regression};
-
+use crate::accepted::{AcceptedMutants, Entry, Regression};
 use crate::detection::Detection;
 use crate::driver::Request;
-use crate::mutant::{Mark, MutantKind};
+use crate::mutant::MutantKind;
 use crate::results::{MutantResult, Results};
-
-/// The accepted mutation results.
-pub type AcceptedMutants = Accepted<MutantKind>;
-
-impl EntryKind for MutantKind {
-    type Mark = Mark;
-
-    const DEFAULT_FILE: &'static str = "features/rehearsal-mutants.json";
-
-    fn regression(mark: Mark, accepted: Option<Mark>) -> Option<Exit> {
-        (mark.exit() != Exit::Passed && accepted != Some(mark)).then_some(Exit::Failed)
-    }
-}
 
 /// The mutants that a run was meant to test. This distinguishes a removed mutant from one that was
 /// not selected.
@@ -102,6 +87,7 @@ fn update(list: &mut AcceptedMutants, current: AcceptedMutants, complete_kinds: 
 mod tests {
     use super::MutantKind::{Code, Protocol};
     use super::*;
+    use crate::mutant::Mark;
 
     fn list(mutants: &[(MutantKind, &str, Mark)]) -> AcceptedMutants {
         let entry = |&(kind, name, mark): &(MutantKind, &str, Mark)| {

@@ -14,6 +14,7 @@
 //!                                                                 └─ no ─▶ other scenarios, in batches
 //! ```
 
+mod accepted;
 mod code;
 mod control;
 mod detection;
@@ -31,10 +32,11 @@ mod schedule;
 mod summary;
 mod targets;
 
+pub use accepted::AcceptedMutants;
 pub use detection::Detection;
 pub use driver::{MutationRun, Request, mutate};
 pub use error::MutateError;
-pub use gate::{AcceptedMutants, Coverage};
+pub use gate::Coverage;
 pub use journal::Journal;
 pub use mutant::{BuildChange, Mark, Mutant, MutantKind};
 pub use progress::Progress;

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rehearsal_explore::gate::{GateResult, Status};
 use rehearsal_explore::{Outcome, ReasonId, Summary, TestKey};
 use rehearsal_gherkin::report::RecordedResults;
 use rehearsal_gherkin::{
@@ -13,12 +14,27 @@ use rehearsal_gherkin::{
 };
 use rehearsal_run::{Exit, Shard};
 
+/// The ID of the evidence that `--check` adds if the exploration sees less than before.
+const UNCHECKED: &str = "no-longer-checked";
+/// The ID of the evidence that some tests did not run, or that none had its fault.
+const INCOMPLETE: &str = "incomplete";
+
+/// Returns whether [`to_results`] derived `evidence` from the tests. A merge derives it again, from
+/// all tests and its own accepted file.
+pub fn is_derived(evidence: &Evidence) -> bool {
+    matches!(evidence.finding.as_deref(), Some(UNCHECKED | INCOMPLETE))
+}
+
 /// Returns the tests of `shard` as the results of `run`. `evidence` has the problems that belong to
-/// no test. Without a `summary`, the exploration ended before its tests were planned.
+/// no test. Without a `summary`, the exploration ended before its tests were planned. `gate` is the
+/// result of `--check`.
+///
+/// The exit code and all reports take their verdict from the returned results.
 pub fn to_results(
     run: &RunInfo,
     manifest: &Path,
     summary: Option<(&Summary<'_>, Option<Shard>)>,
+    gate: &GateResult,
     evidence: Vec<Evidence>,
     duration: Duration,
 ) -> RecordedResults {
@@ -35,13 +51,36 @@ pub fn to_results(
     let Some((summary, shard)) = summary else {
         return RecordedResults::new(run.clone(), result, Vec::new());
     };
-    result.exit = result.exit.max(summary.exit(shard));
+    for text in gate.with_status(Status::Unchecked) {
+        let evidence = Evidence::new(Exit::Failed, format!("{}: {text}", Status::Unchecked));
+        result.evidence.push(evidence.with_finding(UNCHECKED));
+    }
+    let verdicts = summary.outcomes.iter().map(|it| gate.verdict_of(it));
+    let verdicts = verdicts.chain(result.evidence.iter().map(|it| it.verdict));
+    result.exit = verdicts.fold(Exit::Passed, Exit::max);
+    if let Some(shortfall) = summary
+        .shortfall(shard)
+        .filter(|_| result.exit == Exit::Passed)
+    {
+        result
+            .evidence
+            .push(Evidence::new(Exit::Inconclusive, shortfall).with_finding(INCOMPLETE));
+        result.exit = Exit::Inconclusive;
+    }
     let facts = std::iter::once(("crash points tested", summary.coverage()));
     let facts = facts.chain(summary.facts(true)).map(|(label, text)| Fact {
         label: label.to_owned(),
         text,
     });
-    result.coverage = Some(facts.collect());
+    let lines = gate
+        .lines
+        .iter()
+        .filter(|(status, _)| *status != Status::Unchecked);
+    let lines = lines.map(|(status, text)| Fact {
+        label: status.to_string(),
+        text: text.clone(),
+    });
+    result.coverage = Some(lines.chain(facts).collect());
     let outcomes = || summary.outcomes.iter();
     let by_key: HashMap<TestKey, &Outcome> = outcomes().map(|it| (it.test.key(), it)).collect();
     let pairs = outcomes().map(|it| &it.test).filter(|it| it.then.is_some());
@@ -63,14 +102,15 @@ pub fn to_results(
             }),
         };
         let outcome = by_key.get(&test.key()).copied();
-        let outcome = outcome.map_or_else(ScenarioOutcome::skipped, to_scenario_outcome);
+        let outcome =
+            outcome.map_or_else(ScenarioOutcome::skipped, |it| to_scenario_outcome(it, gate));
         result.scenarios.push((Arc::new(info), Arc::new(outcome)));
         rerun.push(summary.rerun_command(test));
     }
     RecordedResults::new(run.clone(), result, rerun)
 }
 
-fn to_scenario_outcome(outcome: &Outcome) -> ScenarioOutcome {
+fn to_scenario_outcome(outcome: &Outcome, gate: &GateResult) -> ScenarioOutcome {
     let verdict = outcome.mark.exit();
     let hint = outcome.hint();
     let hints = hint.map(str::to_owned).into_iter();
@@ -85,7 +125,7 @@ fn to_scenario_outcome(outcome: &Outcome) -> ScenarioOutcome {
         finding: find(|id| matches!(id, ReasonId::Diagnostic(_))),
         ..Evidence::new(verdict, outcome.problems().join("\n"))
     });
-    ScenarioOutcome {
+    let mut converted = ScenarioOutcome {
         verdict,
         label: Some(outcome.mark.label().to_owned()),
         ran: true,
@@ -94,5 +134,10 @@ fn to_scenario_outcome(outcome: &Outcome) -> ScenarioOutcome {
         excerpt: outcome.excerpt.clone(),
         duration: outcome.duration,
         ..ScenarioOutcome::skipped()
+    };
+    if gate.is_known(outcome) {
+        converted.accept();
+        converted.label = Some(format!("{} (known)", outcome.mark));
     }
+    converted
 }

@@ -63,7 +63,7 @@ pub mod explore {
 /// Used by the `rehearse` command. Not part of the public API.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::exploration_report::to_results;
+    pub use crate::exploration_report::{is_derived, to_results};
     #[cfg(feature = "logging")]
     pub use crate::logging::init as init_logging;
 

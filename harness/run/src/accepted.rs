@@ -1,141 +1,75 @@
-//! Reads and writes *accepted results*: saved results that later runs must match. `--accept` saves
-//! them to a file, and `--check` compares new results with that file. In this module, `mark` means
-//! the result of one test, such as `survived` or `caught`.
+//! Reads and writes the files that hold results. One kind is the *accepted file* of a release gate:
+//! `--accept` saves the current failures to it, and `--check` passes a run that has no others.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::{fmt, fs, io};
+use std::{fs, io};
 
 use rehearsal_core::private_dir::create_output_dir;
 use rehearsal_core::redact::redactor;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
-use crate::Exit;
-
-/// The category of an entry in an accepted-results file, such as a kind of fault or mutant.
-pub trait EntryKind: Clone + fmt::Debug + Serialize + DeserializeOwned {
-    /// The result of one test, such as `survived` or `caught`.
-    type Mark: Copy + Eq + fmt::Debug + fmt::Display + Serialize + DeserializeOwned;
-
-    /// The default path of the accepted-results file, relative to the manifest's directory.
+/// The contents of an accepted file.
+pub trait AcceptedFile: Default + DeserializeOwned {
+    /// The default path, relative to the manifest's directory.
     const DEFAULT_FILE: &'static str;
 
-    /// Returns the exit status to use if the new result, `mark`, is worse than `accepted`. Returns
-    /// `None` otherwise.
-    fn regression(mark: Self::Mark, accepted: Option<Self::Mark>) -> Option<Exit>;
+    /// Returns the text of the file.
+    fn to_yaml(&self) -> String;
 }
 
-/// The contents of an accepted-results file.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(bound = "", deny_unknown_fields)]
-pub struct Accepted<S: EntryKind> {
-    /// The results, keyed by the name of the test.
-    pub results: BTreeMap<String, Entry<S>>,
+/// An accepted file that cannot be used.
+#[derive(Debug, thiserror::Error, miette::Diagnostic)]
+pub enum AcceptedFileError {
+    #[error(transparent)]
+    #[diagnostic(help(
+        "to create the file, run the same command with `--accept` instead of `--check`"
+    ))]
+    Unreadable(FileError),
+    #[error("{} is not a valid accepted file for this command: {cause}", .path.display())]
+    #[diagnostic(help(
+        "correct that line; if an older version or another command wrote the file, delete it and \
+         run `--accept` again"
+    ))]
+    Invalid { path: PathBuf, cause: String },
 }
 
-/// One accepted result.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(bound = "")]
-pub struct Entry<S: EntryKind> {
-    pub kind: S,
-    pub mark: S::Mark,
-    /// The rule or scenario that determined the result.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub by: Option<String>,
-}
-
-/// A result that is worse than the accepted one.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Regression {
-    pub exit: Exit,
-    pub name: String,
-    now: String,
-    accepted: Option<String>,
-}
-
-impl<S: EntryKind> Accepted<S> {
-    /// Reads an accepted-results file.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be read or has the wrong format, for example because a different
-    /// command wrote it.
-    pub fn read(path: &Path) -> Result<Self, FileError> {
-        read_json(path)
-    }
-
-    /// Writes the results to `path`.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be written.
-    pub fn write(&self, path: &Path) -> Result<(), FileError> {
-        write_json(path, self)
-    }
-
-    /// Lists the entries in `current_results` that are worse than the accepted ones. A missing
-    /// entry also counts if `is_required` returns true for it.
-    pub fn regressions(
-        &self,
-        current_results: &Self,
-        is_required: impl Fn(&str, &S) -> bool,
-    ) -> Vec<Regression> {
-        let worse = current_results.results.iter().filter_map(|(name, entry)| {
-            let accepted = self.results.get(name).map(|accepted| accepted.mark);
-            let exit = S::regression(entry.mark, accepted)?;
-            Some(self.regression(exit, name, entry.mark))
-        });
-        let removed = self.results.iter().filter(|(name, entry)| {
-            !current_results.results.contains_key(*name) && is_required(name, &entry.kind)
-        });
-        let removed =
-            removed.map(|(name, _)| self.regression(Exit::Failed, name, "no longer exists"));
-        worse.chain(removed).collect()
-    }
-
-    /// Creates a `Regression` for the entry called `name`. `now` is that entry's result in the
-    /// current run.
-    pub fn regression(&self, exit: Exit, name: &str, now: impl fmt::Display) -> Regression {
-        Regression {
-            exit,
-            name: name.to_owned(),
-            now: now.to_string(),
-            accepted: self.results.get(name).map(|entry| entry.mark.to_string()),
+/// Reads an accepted file.
+///
+/// # Errors
+/// Fails if the file cannot be read or has the wrong format. The error then names the line.
+pub fn read_accepted<T: AcceptedFile>(path: &Path) -> Result<T, AcceptedFileError> {
+    let text = fs::read_to_string(path).map_err(|error| FileError::new("read", path, error));
+    parse(&text.map_err(AcceptedFileError::Unreadable)?).map_err(|cause| {
+        AcceptedFileError::Invalid {
+            path: path.to_owned(),
+            cause,
         }
-    }
+    })
 }
 
-impl<S: EntryKind> Default for Accepted<S> {
-    fn default() -> Self {
-        Self::from_iter([])
-    }
+/// Parses the text of an accepted file.
+///
+/// # Errors
+/// Returns the mistake with its line and column.
+pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    let options = serde_yaml::options! { with_snippet: false };
+    serde_yaml::from_str_with_options(text, options).map_err(|error| error.to_string())
 }
 
-impl<S: EntryKind> FromIterator<(String, Entry<S>)> for Accepted<S> {
-    fn from_iter<I: IntoIterator<Item = (String, Entry<S>)>>(results: I) -> Self {
-        Self {
-            results: results.into_iter().collect(),
-        }
-    }
-}
-
-impl<S: EntryKind> Entry<S> {
-    /// Creates an entry in which `by` is `None`.
-    pub fn new(kind: S, mark: S::Mark) -> Self {
-        Self {
-            kind,
-            mark,
-            by: None,
-        }
-    }
-}
-
-impl fmt::Display for Regression {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {} ", self.name, self.now)?;
-        match &self.accepted {
-            Some(accepted) => write!(f, "(accepted: {accepted})"),
-            None => f.write_str("(not in the accepted results)"),
-        }
+/// Returns `text` as a YAML scalar, with quotes unless it clearly needs none.
+pub fn scalar(text: &str) -> String {
+    const KEYWORDS: [&str; 9] = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"];
+    let is_plain = text.starts_with(|c: char| c.is_ascii_alphabetic())
+        && text
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || " _./-".contains(c))
+        && !text.ends_with(' ')
+        && !KEYWORDS.contains(&text.to_ascii_lowercase().as_str());
+    if is_plain {
+        text.to_owned()
+    } else {
+        serde_json::Value::from(text).to_string()
     }
 }
 

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use rehearsal::internal::suite::Suite;
@@ -14,19 +14,19 @@ use rehearsal::internal::to_results;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
 use rehearsal_core::text::plural;
-use rehearsal_explore::gate::{self, TestCategory};
+use rehearsal_explore::gate::{AcceptedFindings, GateResult, GatedRun, Status};
 use rehearsal_explore::{
-    Exploration, ExploreError, Inspection, Outcomes, Progress, Request, Rerun, Summary, TestCase,
+    Exploration, ExploreError, Inspection, Outcomes, Progress, Request, Rerun, Summary,
     explore as run, resume, save_report,
 };
 use rehearsal_gherkin::report::ReportOptions;
 use rehearsal_gherkin::{Evidence, RunInfo};
 use rehearsal_manifest::{Manifest, Provide};
 use rehearsal_run::shards::{Command, ShardFile, Shards};
-use rehearsal_run::{Exit, command_line};
+use rehearsal_run::{Exit, Shard, command_line};
 
 use self::scope::{ScopeArguments, build_request};
-use super::options::{AcceptArguments, AcceptedFiles, SystemArguments, report_regressions};
+use super::options::{AcceptArguments, AcceptedFiles, SystemArguments};
 use super::output::{
     KeepArgument, ReportArgument, check_for_exploration, check_writable, route, write_reports,
 };
@@ -98,7 +98,14 @@ pub(super) fn explore(
                 help: error.report.help().map(|help| help.to_string()),
                 ..Evidence::new(error.exit, error.report.to_string())
             }];
-            let results = to_results(&info, &manifest, None, evidence, started.elapsed());
+            let results = to_results(
+                &info,
+                &manifest,
+                None,
+                &GateResult::default(),
+                evidence,
+                started.elapsed(),
+            );
             write_reports(&results, options, console);
             return Err(error);
         }
@@ -115,19 +122,19 @@ pub(super) fn explore(
         console.print(&format!("{message}\n"));
         Evidence::new(Exit::Interrupted, message)
     });
-    let (tests, evidence) = (
-        Some((&summary, request.shard)),
-        Vec::from_iter(interruption),
-    );
-    let results = to_results(&info, &manifest, tests, evidence, started.elapsed());
-    let written = write_reports(&results, options, console);
-    if exploration.interrupted {
-        return Ok(Exit::Interrupted);
+    let conclusion = Conclusion {
+        summary,
+        shard: request.shard,
+        scope: &scope,
+        accept_command: accept_command(&scope, system, &arguments.gate),
+        evidence: Vec::from_iter(interruption),
+        duration: started.elapsed(),
+    };
+    let exit = conclusion.write(gate, &info, &manifest, options, console)?;
+    if !exploration.interrupted {
+        ShardFile::finish(&request.directory).map_err(CommandError::harness_error)?;
     }
-    ShardFile::finish(&request.directory).map_err(CommandError::harness_error)?;
-    let required = summary.plan.for_shard(request.shard);
-    let exit = summary.exit(request.shard);
-    Ok(conclude(&gate, &scope, &summary, (exit, &required), console)?.max(written))
+    Ok(exit)
 }
 
 /// Creates the run's directory, and copies the results of the `earlier` run into it. Returns those
@@ -299,47 +306,108 @@ fn resume_command(arguments: &ExploreArguments, request: &Request) -> String {
     command_line("explore", &args)
 }
 
-/// Applies `--check` and `--accept`, and returns the exit status. `exit` is the status without
-/// `--check`. With `--check`, each of the `required` tests must have a result.
-fn conclude(
-    gate: &AcceptedFiles<TestCategory>,
-    scope: &ScopeArguments,
-    report: &Summary<'_>,
-    (mut exit, required): (Exit, &[&TestCase]),
-    console: &mut Console,
-) -> Result<Exit, CommandError> {
-    let found = gate::to_accepted(report.outcomes);
-    if let Some(accepted) = &gate.accepted {
-        let selected = scope.select(accepted)?;
-        if selected.results.len() < accepted.results.len() {
-            console.print(&format!(
-                "compared with {} of {} accepted results; the rest are for other faults or \
-                 processes\n",
-                selected.results.len(),
-                accepted.results.len()
-            ));
+/// A finished exploration, or the merged shards of one.
+struct Conclusion<'a> {
+    summary: Summary<'a>,
+    shard: Option<Shard>,
+    scope: &'a ScopeArguments,
+    /// The command that accepts the current findings.
+    accept_command: String,
+    /// The problems that belong to no test.
+    evidence: Vec<Evidence>,
+    duration: Duration,
+}
+
+impl Conclusion<'_> {
+    /// Applies `--check`, writes the reports with its verdict, and applies `--accept`. Returns the
+    /// verdict.
+    fn write(
+        self,
+        files: AcceptedFiles<AcceptedFindings>,
+        info: &RunInfo,
+        manifest: &Path,
+        options: ReportOptions,
+        console: &mut Console,
+    ) -> Result<Exit, CommandError> {
+        let (faults, processes) = (self.scope.fault_kinds()?, self.scope.processes());
+        let run = GatedRun {
+            plan: self.summary.plan,
+            outcomes: self.summary.outcomes,
+            faults: &faults,
+            processes: &processes,
+            every: self.scope.is_every_time(),
+        };
+        // If every shard ended during its control runs, there is no plan to compare.
+        let accepted = files
+            .accepted
+            .as_ref()
+            .filter(|_| !run.plan.tests.is_empty());
+        let gate = accepted.map(|it| it.check(&run)).unwrap_or_default();
+        let is_complete = self.evidence.is_empty() && self.summary.shortfall(self.shard).is_none();
+        let tests = Some((&self.summary, self.shard));
+        let results = to_results(info, manifest, tests, &gate, self.evidence, self.duration);
+        let exit = results.result.exit;
+        if accepted.is_some() {
+            let text = describe_gate(&gate, exit, &self.accept_command);
+            console.print(&SqlDetail::Short.format_text(&text));
         }
-        let regressions = gate::regressions(&selected, &found, report.plan, required);
-        exit = report_regressions(&regressions, console);
+        let written = write_reports(&results, options, console);
+        files.save(exit, is_complete, |it| it.accept(&run), console)?;
+        Ok(exit.max(written))
     }
-    if let Some(file) = &gate.output {
-        found.write(file).map_err(CommandError::harness_error)?;
-        console.print(&format!("wrote accepted results to {}\n", file.display()));
+}
+
+fn describe_gate(gate: &GateResult, exit: Exit, accept_command: &str) -> String {
+    let mut text = "\n".to_owned();
+    for (status, line) in &gate.lines {
+        let _ = writeln!(text, "{status}: {line}");
     }
-    Ok(exit)
+    let count = |status| gate.with_status(status).count();
+    let counts = [Status::New, Status::Unchecked, Status::Known, Status::Fixed];
+    let counts = counts
+        .into_iter()
+        .filter(|it| *it != Status::Unchecked || count(*it) > 0);
+    let counts: Vec<String> = counts.map(|it| format!("{} {it}", count(it))).collect();
+    let _ = writeln!(text, "check: {exit} ({})", counts.join(", "));
+    if count(Status::New) + count(Status::Unchecked) > 0 {
+        let _ = writeln!(
+            text,
+            "if these changes are intended, accept them: {accept_command}"
+        );
+    } else if count(Status::Fixed) > 0 {
+        let _ = writeln!(
+            text,
+            "remove the fixed findings, so that they cannot return: {accept_command}"
+        );
+    }
+    text
+}
+
+fn accept_command(
+    scope: &ScopeArguments,
+    system: &SystemArguments,
+    gate: &AcceptArguments,
+) -> String {
+    let arguments = [
+        scope.to_fault_args(),
+        scope.to_args(),
+        system.to_args(),
+        gate.to_accept_args(),
+    ];
+    command_line("explore", &arguments.concat())
 }
 
 /// Combines the results of all shards, prints them, and writes the reports of a new run.
 pub(super) fn merge(
     (shards, problems): (&Shards, Vec<Evidence>),
     system: &SystemArguments,
-    gate: &AcceptedFiles<TestCategory>,
+    gate: &AcceptArguments,
     options: ReportOptions,
     sql: SqlDetail,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     check_for_exploration(&options.requests)?;
-    let runs = shards.directories();
+    let (files, runs) = (gate.open(&system.manifest)?, shards.directories());
     let scope = ScopeArguments::read(runs[0])?;
     let info = system.new_run(shards.system(), scope.seed);
     let merged = rehearsal_explore::merge(&runs, &info.directory).map_err(CommandError::invalid)?;
@@ -355,23 +423,15 @@ pub(super) fn merge(
         summary.failures(sql),
         summary.overview(merged.outcomes.len(), duration, sql),
     ));
-    let (manifest, tests) = (system.manifest.path(), Some((&summary, None)));
-    let results = to_results(&info, &manifest, tests, problems, duration);
-    let written = write_reports(&results, options, console);
-    // The tests of an incomplete shard are not regressions, and without a plan nothing is known.
-    let required = match shards.gaps().is_empty() {
-        true => merged.plan.for_shard(None),
-        false if merged.plan.tests.is_empty() => return Ok(results.result.exit.max(written)),
-        false => Vec::new(),
+    let conclusion = Conclusion {
+        summary,
+        shard: None,
+        scope: &scope,
+        accept_command: accept_command(&scope, system, gate),
+        evidence: problems,
+        duration,
     };
-    let exit = conclude(
-        gate,
-        &scope,
-        &summary,
-        (summary.exit(None), &required),
-        console,
-    )?;
-    Ok(exit.max(written))
+    conclusion.write(files, &info, &system.manifest.path(), options, console)
 }
 
 /// Returns the text that is printed at the start of a run, which lists the options in effect.

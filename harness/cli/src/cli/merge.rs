@@ -5,12 +5,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
+use rehearsal::internal::is_derived;
 use rehearsal_gherkin::report::{RecordedResults, ReportOptions};
-use rehearsal_gherkin::{Evidence, RunResult, ScenarioId, ScenarioOutcome};
+use rehearsal_gherkin::{Evidence, KnownFailures, RunResult, ScenarioId, ScenarioOutcome};
 use rehearsal_run::Exit;
 use rehearsal_run::shards::{Command, SUMMARY, Shards, copy_files};
 
-use super::known_failures::KnownFailures;
+use super::known_failures::conclude;
 use super::options::{AcceptArguments, SystemArguments};
 use super::output::{ReportArgument, route, write_reports};
 use super::{CommandError, Console, VerboseArgument, explore, mutate};
@@ -72,17 +73,24 @@ pub(super) fn merge(
         .flat_map(|it| &it.result.evidence)
         .chain(&gaps)
     {
-        if evidence.verdict != Exit::Interrupted && !problems.contains(evidence) {
+        if evidence.verdict != Exit::Interrupted
+            && !is_derived(evidence)
+            && !problems.contains(evidence)
+        {
             problems.push(evidence.clone());
         }
     }
     let all = (&shards, problems.clone());
     let mut exit = match shards.command() {
         Command::Run => merge_runs(all, &recorded, system, &gate, options, console)?,
-        Command::Explore => {
-            let (gate, sql) = (gate.open(&system.manifest)?, arguments.verbose.sql());
-            explore::merge(all, system, &gate, options, sql, console)?
-        }
+        Command::Explore => explore::merge(
+            all,
+            system,
+            &gate,
+            options,
+            arguments.verbose.sql(),
+            console,
+        )?,
         Command::Mutate => mutate::merge(&shards, system, &gate, console)?,
     };
     for problem in problems {
@@ -104,7 +112,7 @@ fn merge_runs(
     options: ReportOptions,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
-    let known_failures = KnownFailures::open(gate, &system.manifest)?;
+    let gate = gate.open::<KnownFailures>(&system.manifest)?;
     let seed = recorded.first().map_or(0, |shard| shard.run.seed);
     let run = system.new_run(shards.system(), seed);
     let results = || recorded.iter().map(|shard| &shard.result);
@@ -126,33 +134,39 @@ fn merge_runs(
         entries.extend(scenarios.map(|((info, outcome), rerun)| (info, outcome, rerun, shard)));
     }
     entries.sort_by_key(|(info, ..)| (info.repetition, info.path.clone(), info.line));
-    let (mut text, mut rerun) = (String::new(), Vec::new());
+    let mut rerun = Vec::new();
     for (info, outcome, command, shard) in entries {
         let mut info = Arc::clone(info);
         Arc::make_mut(&mut info).id = ScenarioId(result.scenarios.len());
         let mut outcome = ScenarioOutcome::clone(outcome);
+        outcome.restore();
         let history = outcome.history.as_deref();
         outcome.history = copy_files(history, &shard.run.directory, &run.directory)
             .map_err(CommandError::harness_error)?;
         if outcome.verdict == Exit::Interrupted {
             // The scenario has no result, which the problems of its shard already say.
             outcome.ran = false;
-        } else if outcome.verdict != Exit::Passed {
-            let _ = writeln!(
-                text,
-                "{}  {}  {}",
-                outcome.verdict,
-                info.location(),
-                info.name
-            );
+        } else {
             result.exit = result.exit.max(outcome.verdict);
         }
         result.scenarios.push((info, Arc::new(outcome)));
         rerun.push(command.clone());
     }
-    let (passed, all) = (result.count(Exit::Passed), result.scenarios.len());
+    let checked = gate
+        .accepted
+        .as_ref()
+        .map_or_else(|| result.clone(), |it| it.check(&result));
+    let mut text = String::new();
+    for (info, outcome) in checked.scenarios.iter().filter(|(_, it)| it.ran) {
+        let status = match outcome.verdict {
+            Exit::Passed if outcome.known.is_empty() => continue,
+            Exit::Passed => "known".to_owned(),
+            verdict => verdict.to_string(),
+        };
+        let _ = writeln!(text, "{status}  {}  {}", info.location(), info.name);
+    }
+    let (passed, all) = (checked.count(Exit::Passed), checked.scenarios.len());
     console.print(&format!("{text}{passed} of {all} scenarios passed\n"));
-    let merged = RecordedResults::new(run, result, rerun);
-    let written = write_reports(&merged, options, console);
-    Ok(known_failures.apply(&merged.result, console)?.max(written))
+    let written = write_reports(&RecordedResults::new(run, checked, rerun), options, console);
+    Ok(conclude(gate, &result, console)?.max(written))
 }

@@ -19,7 +19,7 @@ use rehearsal_run::accepted::FileError;
 use rehearsal_run::shards::{Command, ShardFile, Shards};
 use rehearsal_run::{Exit, Shard};
 
-use super::options::{AcceptArguments, AcceptedFiles, SystemArguments, report_regressions};
+use super::options::{AcceptArguments, AcceptedFiles, SystemArguments};
 use super::selection::parse_all;
 use super::{Application, CommandError, Console, FEATURES};
 
@@ -105,31 +105,28 @@ impl MutateArguments {
     }
 }
 
-/// Loads the results that `--accept` will update. They are empty if the file does not exist yet.
-fn load_output(files: &AcceptedFiles<MutantKind>) -> Result<AcceptedMutants, CommandError> {
-    match &files.output {
-        Some(file) if file.exists() => AcceptedMutants::read(file).map_err(CommandError::invalid),
-        _ => Ok(AcceptedMutants::default()),
-    }
-}
-
 /// Applies `--check` and `--accept` to the results, and returns the exit status.
 fn apply_gate(
-    files: &AcceptedFiles<MutantKind>,
+    files: AcceptedFiles<AcceptedMutants>,
     results: &Results,
     coverage: &Coverage,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     let exit = match &files.accepted {
-        Some(accepted) => report_regressions(&coverage.regressions(accepted, results), console),
+        Some(accepted) => {
+            let regressions = coverage.regressions(accepted, results);
+            for regression in &regressions {
+                console.print(&format!("regression: {regression}\n"));
+            }
+            if regressions.is_empty() {
+                Exit::Passed
+            } else {
+                Exit::Failed
+            }
+        }
         None => Summary { results }.exit(),
     };
-    if let Some(file) = &files.output {
-        let mut list = load_output(files)?;
-        coverage.accept(&mut list, results);
-        list.write(file).map_err(CommandError::harness_error)?;
-        console.print(&format!("wrote accepted results to {}\n", file.display()));
-    }
+    files.save(exit, true, |it| coverage.accept(it, results), console)?;
     Ok(exit)
 }
 
@@ -200,8 +197,6 @@ pub(super) fn mutate(
         .system
         .new_run(&suite.manifest().name, arguments.seed);
     let files = arguments.gate.open(manifest)?;
-    // Report a wrong `--accept` file now, and not after a long run.
-    load_output(&files)?;
     let mut scenarios = selection(arguments)?
         .select()
         .map_err(CommandError::invalid)?;
@@ -243,7 +238,7 @@ pub(super) fn mutate(
     }
     ShardFile::finish(&info.directory).map_err(CommandError::harness_error)?;
     let coverage = Coverage::of_run(request, mutation_run.all_keys, arguments.is_full_suite());
-    apply_gate(&files, &results, &coverage, console)
+    apply_gate(files, &results, &coverage, console)
 }
 
 fn parallel_jobs(suite: &Suite, requested: NonZeroUsize) -> NonZeroUsize {
@@ -267,7 +262,7 @@ pub(super) fn merge(
     let (reports, id) = (system.reports(), rehearsal_gherkin::new_run_id());
     report(&results, &reports.join(id.as_str()), console)?;
     mark_latest(&reports, id.as_str())?;
-    apply_gate(&files, &results, &Coverage::of_shards(&results), console)
+    apply_gate(files, &results, &Coverage::of_shards(&results), console)
 }
 
 fn selection(arguments: &MutateArguments) -> Result<Selection, CommandError> {

@@ -6,12 +6,12 @@ use clap::Args;
 use rehearsal_gherkin::{RunInfo, new_run_id};
 use rehearsal_process::DriverKind;
 use rehearsal_run::Exit;
-use rehearsal_run::accepted::{Accepted, EntryKind, Regression};
+use rehearsal_run::accepted::{AcceptedFile, read_accepted, write_file};
 
 use super::{CommandError, Console, ManifestArgument, REPORTS};
 
 /// The value that `--check` and `--accept` get when they are used without a file name.
-/// `accepted_file` replaces it with the command's default path.
+/// `AcceptArguments::open` replaces it with the command's default path.
 const DEFAULT_FILE: &str = "<default>";
 
 /// Options that select the system, its driver and the reports directory.
@@ -75,59 +75,88 @@ impl SystemArguments {
     }
 }
 
-/// Options that compare results with an accepted-results file, or update that file.
+/// Options that compare results with an accepted file, or update that file.
 #[derive(Clone, Debug, Args)]
 pub(super) struct AcceptArguments {
-    /// Fail only if a result is worse than the one saved in FILE
+    /// Fail only for a failure that is not accepted in FILE, or that has grown
     ///
-    /// FILE defaults to rehearsal-accepted.json for `run`, rehearsal-explored.json for `explore`,
+    /// FILE defaults to rehearsal-accepted.yaml for `run`, rehearsal-explored.yaml for `explore`,
     /// and features/rehearsal-mutants.json for `mutate`. These paths are relative to the manifest's
     /// directory.
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = DEFAULT_FILE)]
     pub(super) check: Option<PathBuf>,
-    /// Save the results to FILE, for later comparison with --check
+    /// Save the current failures to FILE, so that --check accepts them
     ///
-    /// FILE has the same default as for --check.
-    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = DEFAULT_FILE)]
+    /// FILE has the same default as for --check. Together with --check, the file is saved only if
+    /// the check passes.
+    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = DEFAULT_FILE, group = "accepted-results")]
     pub(super) accept: Option<PathBuf>,
 }
 
 impl AcceptArguments {
-    /// Resolves the paths given to `--check` and `--accept`, and reads the `--check` file.
-    pub(super) fn open<S: EntryKind>(
+    /// Reads the files before the run starts. Reading fails if another command wrote a file, so
+    /// `--accept` never overwrites that command's results.
+    pub(super) fn open<T: AcceptedFile>(
         &self,
         manifest: &ManifestArgument,
-    ) -> Result<AcceptedFiles<S>, CommandError> {
-        let file = |file: &PathBuf| accepted_file::<S>(file, manifest);
-        let accepted = self.check.as_ref().map(|it| Accepted::read(&file(it)));
+    ) -> Result<AcceptedFiles<T>, CommandError> {
+        let resolve = |file: &PathBuf| match file.to_str() {
+            Some(DEFAULT_FILE) => manifest.sibling(T::DEFAULT_FILE),
+            _ => file.clone(),
+        };
+        let read = |file: &Path| read_accepted(file).map_err(CommandError::invalid);
+        let output = match self.accept.as_ref().map(resolve) {
+            Some(file) if file.exists() => Some((read(&file)?, file)),
+            file => file.map(|file| (T::default(), file)),
+        };
+        let accepted = self.check.as_ref().map(|file| read(&resolve(file)));
         Ok(AcceptedFiles {
-            accepted: accepted.transpose().map_err(CommandError::invalid)?,
-            output: self.accept.as_ref().map(file),
+            accepted: accepted.transpose()?,
+            output,
         })
     }
+
+    /// Returns the arguments that save to the file of `--check`.
+    pub(super) fn to_accept_args(&self) -> Vec<String> {
+        let file = self
+            .check
+            .iter()
+            .filter(|file| *file != Path::new(DEFAULT_FILE));
+        let file = file.map(|file| file.display().to_string());
+        std::iter::once("--accept".to_owned()).chain(file).collect()
+    }
 }
 
-/// The resolved `--check` and `--accept` options.
-pub(super) struct AcceptedFiles<S: EntryKind> {
+/// The files of `--check` and `--accept`.
+pub(super) struct AcceptedFiles<T> {
     /// The contents of the `--check` file.
-    pub(super) accepted: Option<Accepted<S>>,
-    /// Where to write the new accepted results.
-    pub(super) output: Option<PathBuf>,
+    pub(super) accepted: Option<T>,
+    /// The current contents of the `--accept` file, and its path.
+    output: Option<(T, PathBuf)>,
 }
 
-fn accepted_file<S: EntryKind>(file: &Path, manifest: &ManifestArgument) -> PathBuf {
-    if file == Path::new(DEFAULT_FILE) {
-        manifest.sibling(S::DEFAULT_FILE)
-    } else {
-        file.to_owned()
+impl<T: AcceptedFile> AcceptedFiles<T> {
+    /// Updates the `--accept` file, unless the results are incomplete or `exit` shows that `--check`
+    /// has rejected them.
+    pub(super) fn save(
+        self,
+        exit: Exit,
+        is_complete: bool,
+        update: impl FnOnce(&mut T),
+        console: &mut Console,
+    ) -> Result<(), CommandError> {
+        let Some((mut contents, file)) = self.output else {
+            return Ok(());
+        };
+        if !is_complete {
+            console.print("`--accept` saved nothing, because the results are incomplete\n");
+        } else if self.accepted.is_some() && exit != Exit::Passed {
+            console.print("`--accept` saved nothing, because `--check` did not pass\n");
+        } else {
+            update(&mut contents);
+            write_file(&file, &contents.to_yaml()).map_err(CommandError::harness_error)?;
+            console.print(&format!("wrote accepted results to {}\n", file.display()));
+        }
+        Ok(())
     }
-}
-
-/// Prints the regressions and returns the resulting exit status.
-pub(super) fn report_regressions(regressions: &[Regression], console: &mut Console) -> Exit {
-    for regression in regressions {
-        console.print(&format!("regression: {regression}\n"));
-    }
-    let exits = regressions.iter().map(|regression| regression.exit);
-    exits.max().unwrap_or(Exit::Passed)
 }

@@ -16,7 +16,7 @@ use rehearsal_gherkin::{
 use rehearsal_run::Exit;
 use rehearsal_run::shards::{ShardFile, copy_files};
 
-use super::known_failures::KnownFailures;
+use super::known_failures::{Gated, conclude};
 use super::options::{AcceptArguments, SystemArguments};
 use super::output::{KeepArgument, ReportArgument, check_writable, report_errors, route};
 use super::selection::{Picked, SelectionArguments, report_empty_rerun_list};
@@ -93,7 +93,7 @@ pub(super) fn run(
 ) -> Result<Exit, CommandError> {
     let reports_directory = arguments.system.reports();
     let report_requests = arguments.report.requests(&reports_directory)?;
-    let known_failures = KnownFailures::open(&arguments.gate, &arguments.system.manifest)?;
+    let gate = arguments.gate.open(&arguments.system.manifest)?;
     let (scenarios, is_full_suite) = match arguments.selection.pick(&arguments.system.manifest)? {
         Picked::Scenarios(scenarios, is_full_suite) => (scenarios, is_full_suite),
         Picked::EmptyRerunList(path) => return Ok(report_empty_rerun_list(&path, console)),
@@ -143,12 +143,16 @@ pub(super) fn run(
         &run,
         options,
         &interrupt,
-        &mut reports,
+        &mut Gated {
+            known: gate.accepted.as_ref(),
+            reports: &mut reports,
+            start: None,
+        },
     );
     if result.exit != Exit::Interrupted && result.skipped() == 0 && reports.errors().is_empty() {
         ShardFile::finish(&run.directory).map_err(CommandError::harness_error)?;
     }
-    let exit = known_failures.apply(&result, console)?;
+    let exit = conclude(gate, &result, console)?;
     Ok(exit.max(report_errors(&reports, console)))
 }
 
@@ -166,6 +170,7 @@ fn reuse_results<W>(earlier: &Path, run: &RunInfo, plan: &mut Plan<W>) -> Result
             )
         {
             let mut outcome = ScenarioOutcome::clone(outcome);
+            outcome.restore();
             outcome.history = copy_files(outcome.history.as_deref(), earlier, &run.directory)
                 .map_err(CommandError::harness_error)?;
             plan.reuse(*id, outcome);

@@ -10,6 +10,7 @@ use std::process::{Command, Output, Stdio};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rehearsal_core::excerpt::{LEGEND, TIMELINE_FILE};
+use rehearsal_run::Exit;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -17,6 +18,7 @@ use crate::browser::run_script;
 use crate::mentions::{assert_mentions, mentions};
 use crate::needs;
 use crate::python::{PythonFixture, copy_dir, output_text};
+use crate::sandbox::assert_reports_have;
 use crate::summary::{
     failures, has_full_coverage, latest_json, latest_report, outcomes, rerun_arguments,
 };
@@ -456,14 +458,30 @@ fn check_fails_only_on_regression() {
     let Some(broken) = System::new("acknowledges-first", "broken") else {
         return;
     };
-    let results_path = broken.root.path().join("accepted.json");
+    let results_path = broken.root.path().join("accepted.yaml");
     let results_path = results_path.to_str().unwrap();
     let output = broken.rehearse(&["explore", "--accept", results_path]);
     assert_eq!(output.status.code(), Some(1), "{}", output_text(&output));
     let same = broken.rehearse(&["explore", "--check", results_path]);
     assert_eq!(same.status.code(), Some(0), "{}", output_text(&same));
+    let read = |name: &str| latest_report(&broken.project(), name);
+    assert_reports_have(Exit::Passed, read);
+    // Every test has a known result, but the accepted file lists an effect that is gone.
     let text = fs::read_to_string(results_path).unwrap();
-    fs::write(results_path, text.replace("\"lost\"", "\"survived\"")).unwrap();
+    fs::write(
+        results_path,
+        text.replace("effects:\n", "effects:\n  - gone/effect\n"),
+    )
+    .unwrap();
+    let unchecked = broken.rehearse(&["explore", "--check", results_path]);
+    assert_eq!(
+        unchecked.status.code(),
+        Some(1),
+        "{}",
+        output_text(&unchecked)
+    );
+    assert_reports_have(Exit::Failed, read);
+    fs::write(results_path, text.replace("damage: lost", "damage: stuck")).unwrap();
     let regressed = broken.rehearse(&["explore", "--check", results_path]);
     assert_eq!(
         regressed.status.code(),

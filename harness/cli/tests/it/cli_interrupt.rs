@@ -31,7 +31,10 @@ fn signal_writes_reports_and_exits_130() {
         let output = child.wait_with_output().unwrap();
         let printed = String::from_utf8_lossy(&output.stdout);
         assert_eq!(output.status.code(), Some(130), "{printed}");
-        assert!(printed.ends_with("0 passed, 1 failed\n"), "{printed}");
+        assert!(
+            printed.ends_with("0 passed, 0 failed, 1 interrupted\n"),
+            "{printed}"
+        );
         let summary: serde_json::Value =
             serde_json::from_str(&sandbox.report("summary.json")).unwrap();
         assert_eq!(summary["code"], 130, "{summary}");

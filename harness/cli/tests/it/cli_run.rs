@@ -5,7 +5,7 @@ use rehearsal_run::Exit;
 use serde_json::{Value, json};
 
 use crate::mentions::assert_mentions;
-use crate::sandbox::Sandbox;
+use crate::sandbox::{Sandbox, assert_reports_have};
 use crate::wording::assert_wording;
 
 const FEATURE: &str = "\
@@ -75,7 +75,7 @@ fn options_reach_the_runner_and_the_reports() {
     let output = sandbox.run(&["--fail-fast", "--quiet"]);
     assert_eq!(output.exit, Exit::Failed);
     assert!(
-        output.out.ends_with("1 passed, 1 failed, 1 skipped\n"),
+        output.out.ends_with("1 passed, 1 failed, 1 not run\n"),
         "{}",
         output.out
     );
@@ -150,7 +150,7 @@ fn merged_shards_have_all_scenarios_and_the_worst_verdict() {
 fn check_passes_only_accepted_failures() {
     let sandbox = Sandbox::new(&[("features/delivery.feature", FEATURE)]);
     let run = |options: &[&str]| sandbox.run(options).exit;
-    let file = "DIR/accepted.json";
+    let file = "DIR/accepted.yaml";
     assert_eq!(run(&["--tags", "@fast", "--accept", file]), Exit::Passed);
     assert_eq!(
         run(&["--tags", "not @broken", "--check", file]),
@@ -176,10 +176,10 @@ fn check_passes_only_accepted_failures() {
     );
 
     // Edit the accepted results, so that they expect the scenario to fail for a different reason.
-    let path = sandbox.path("accepted.json");
+    let path = sandbox.path("accepted.yaml");
     let other_cause = std::fs::read_to_string(&path)
         .unwrap()
-        .replace(" -> ", " -> other ");
+        .replace("failures:\n      - ", "failures:\n      - other # ");
     std::fs::write(&path, &other_cause).unwrap();
     let both = ["--tags", "not @broken", "--check", file, "--accept", file];
     assert_eq!(run(&both), Exit::Failed);
@@ -187,4 +187,40 @@ fn check_passes_only_accepted_failures() {
 
     let feature = "DIR/features/delivery.feature";
     assert_eq!(run(&["--accept", feature]), Exit::Invalid);
+}
+
+#[test]
+fn every_report_has_the_verdict_of_the_gate() {
+    let sandbox = Sandbox::new(&[("features/delivery.feature", FEATURE)]);
+    let file = "DIR/accepted.yaml";
+    for (accepted, exit) in [("@fast", Exit::Failed), ("not @broken", Exit::Passed)] {
+        sandbox.run(&["--tags", accepted, "--accept", file]);
+        let output = sandbox.run(&["--tags", "not @broken", "--check", file]);
+        assert_eq!(output.exit, exit);
+        assert_eq!(
+            output.out.ends_with(" 0 failed\n"),
+            exit == Exit::Passed,
+            "{}",
+            output.out
+        );
+        assert_reports_have(exit, |name| sandbox.report(name));
+    }
+    // The results of a shard must not depend on the file with which it was checked.
+    let merge = ["merge", "--reports", "DIR/reports", "DIR/reports/latest"];
+    assert_eq!(sandbox.rehearse(&merge).exit, Exit::Failed);
+}
+
+#[test]
+fn invalid_accepted_file_is_reported_with_its_line() {
+    for text in [
+        "{\n  \"results\": {}\n}\n",
+        "scenarios:\n  - fiel: a.feature\n",
+    ] {
+        let sandbox = Sandbox::new(&[("features/delivery.feature", FEATURE), ("old.json", text)]);
+        for flag in ["--check", "--accept"] {
+            let output = sandbox.run(&[flag, "DIR/old.json"]);
+            assert_eq!(output.exit, Exit::Invalid);
+            assert_mentions(&output.err, &["line 2", "`--accept`"]);
+        }
+    }
 }

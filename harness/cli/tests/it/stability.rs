@@ -19,7 +19,7 @@ const VERSIONS: [(&str, &str); 3] = [
 ];
 
 /// The types that appear in the stable JSON formats.
-const JSON_TYPES: [(&str, &str); 25] = [
+const JSON_TYPES: [(&str, &str); 28] = [
     ("gherkin/src/report/summary.rs", "struct SummaryFile"),
     ("gherkin/src/report/summary.rs", "struct SummaryEntry"),
     ("gherkin/src/runner/world.rs", "struct ScenarioInfo"),
@@ -42,8 +42,11 @@ const JSON_TYPES: [(&str, &str); 25] = [
     ("mutate/src/results.rs", "struct MutantRun"),
     ("mutate/src/mutant.rs", "enum MutantKind"),
     ("mutate/src/mutant.rs", "enum Mark"),
-    ("run/src/accepted.rs", "struct Accepted<S: EntryKind>"),
-    ("run/src/accepted.rs", "struct Entry<S: EntryKind>"),
+    ("mutate/src/accepted.rs", "struct AcceptedMutants"),
+    ("mutate/src/accepted.rs", "struct Entry"),
+    ("explore/src/gate.rs", "struct AcceptedFindings"),
+    ("explore/src/gate.rs", "struct Entry"),
+    ("gherkin/src/known_failures.rs", "struct Entry"),
     ("checker/src/history/event.rs", "struct Entry"),
 ];
 

@@ -190,7 +190,7 @@ fn explorer_reads_the_time_in_one_place() {
 fn explorer_decisions_have_no_effects() {
     let imports = imports(&crates()["explore"]);
     for module in [
-        "routine", "activity", "finish", "trace", "plan", "compare", "classify",
+        "routine", "activity", "finish", "trace", "plan", "compare", "classify", "finding",
     ] {
         for effect in ["clock", "deployment", "results"] {
             assert!(

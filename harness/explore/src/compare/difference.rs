@@ -63,6 +63,9 @@ pub struct Change {
     pub seconds_from_now: Option<i64>,
     /// Whether the value shows too little or too much work.
     pub direction: Direction,
+    /// How many times a number has gained or lost the change that the workload makes to it. It is 1
+    /// for any other value.
+    pub amount: u32,
 }
 
 /// What the fault-free runs have at the path of a [`Change`].
@@ -284,6 +287,7 @@ mod tests {
                 actual,
                 seconds_from_now: None,
                 direction: Direction::Unknown,
+                amount: 1,
             };
             let saved = serde_json::to_string(&change).unwrap();
             assert_eq!(serde_json::from_str::<Change>(&saved).unwrap(), change);

@@ -260,6 +260,7 @@ impl Expected {
             } else {
                 direction(initial, expected, actual, *period.end())
             },
+            amount: amount(initial, expected, actual),
             path,
         }
     }
@@ -267,6 +268,16 @@ impl Expected {
     /// Returns whether the workload changed any state that is compared.
     pub(crate) fn has_effect(&self) -> bool {
         !self.templates.is_empty() || !self.consumed.is_empty()
+    }
+
+    /// Returns the addresses of the records that the workload changes.
+    pub(crate) fn effects(&self) -> impl Iterator<Item = String> {
+        let items = self
+            .templates
+            .iter()
+            .map(|it| &it.example)
+            .chain(&self.consumed);
+        items.map(|item| skeleton_address(&item.address(), &item.store))
     }
 
     /// Returns the addresses of the masked leaves: first those with generated values, then those
@@ -345,6 +356,7 @@ impl Template {
             actual: Some(value.clone()),
             seconds_from_now: None,
             direction: Direction::TooLittle,
+            amount: 1,
         };
         Difference::changed(item, stale.map(change).collect())
     }
@@ -583,6 +595,25 @@ fn direction(
             }
         }
         _ => Direction::Unknown,
+    }
+}
+
+/// See [`Change::amount`].
+#[expect(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "the value is rounded and positive"
+)]
+fn amount(initial: Option<&Value>, expected: Option<&Value>, actual: Option<&Value>) -> u32 {
+    let number = |value: Option<&Value>| text(value?).parse::<f64>().ok();
+    let (Some(expected), Some(actual)) = (number(expected), number(actual)) else {
+        return 1;
+    };
+    let times = ((actual - expected) / (expected - number(initial).unwrap_or(0.0))).abs();
+    if times.is_finite() {
+        times.round().max(1.0) as u32
+    } else {
+        1
     }
 }
 

@@ -222,6 +222,11 @@ fn without_indexes(path: &str) -> String {
     path.split('[').next().unwrap_or(path).to_owned()
 }
 
+/// Returns whether an entry of `explore.ignore` covers `address`.
+pub(crate) fn covers(entry: &str, address: &str) -> bool {
+    compile(entry).is_match(address)
+}
+
 /// Compiles an entry of `explore.ignore`. The entry covers the address that it names and everything
 /// inside. `*` matches any text.
 fn compile(entry: &str) -> Regex {

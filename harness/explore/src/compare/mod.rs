@@ -17,7 +17,7 @@ mod pattern;
 pub(crate) use self::difference::ignore_hint;
 pub use self::difference::{Change, Difference, DifferenceKind, Direction, Expectation};
 pub(crate) use self::expected::{Comparison, Expected};
-pub(crate) use self::filter::Filter;
+pub(crate) use self::filter::{Filter, covers};
 pub(crate) use self::item::State;
 
 #[cfg(test)]

@@ -185,6 +185,8 @@ fn tells_too_little_from_too_much() {
     assert!(expected.compare(&state(&balance(100))).is_untouched);
     let difference = &expected.compare(&state(&balance(80))).differences[0];
     assert_eq!(difference.ignore, ["t.value"]);
+    let amount = |value| expected.compare(&state(&balance(value))).differences[0].changes[0].amount;
+    assert_eq!([100, 85, 80, 70].map(amount), [1, 1, 1, 2]);
     insta::assert_snapshot!(difference, @r"
     table t: changed row (id = 1)
       value: expected 90, actual 80

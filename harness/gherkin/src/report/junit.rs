@@ -110,7 +110,10 @@ impl Junit {
             // them as failures.
             let mut suite = TestSuite::new("run");
             for evidence in &result.evidence {
-                let mut status = TestCaseStatus::non_success(NonSuccessKind::Error);
+                let mut status = TestCaseStatus::non_success(match evidence.verdict {
+                    Exit::Failed => NonSuccessKind::Failure,
+                    _ => NonSuccessKind::Error,
+                });
                 status.set_type(evidence.verdict.to_string());
                 status.set_message(evidence.message.as_str());
                 status.set_description(evidence.message.as_str());

@@ -196,6 +196,7 @@ impl Report for Pruner {
             RunEvent::ScenarioEnded { outcome, .. } => {
                 if self.keep != Keep::All
                     && outcome.verdict == Exit::Passed
+                    && outcome.known.is_empty()
                     && let Some(scenario_dir) = scenario_directory(&self.run, outcome)
                 {
                     self.prune_in_background(scenario_dir);

@@ -104,7 +104,9 @@ impl RunResult {
 
     /// Describes the verdict in a sentence.
     pub(crate) fn description(&self) -> &'static str {
+        let has_known = self.scenarios.iter().any(|(_, it)| !it.known.is_empty());
         match self.exit {
+            Exit::Passed if has_known => "the only failures are accepted ones",
             Exit::Passed if self.is_exploration() => "the system survived every injected fault",
             exit => exit.description(),
         }

@@ -181,6 +181,9 @@ pub struct ScenarioOutcome {
     pub ran: bool,
     /// The reasons why the scenario did not pass, in the order they were found.
     pub evidence: Vec<Evidence>,
+    /// The evidence of a failure that `--check` has accepted. The scenario then passes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub known: Vec<Evidence>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Warning>,
     pub steps: Vec<StepRecord>,
@@ -195,12 +198,16 @@ pub struct ScenarioOutcome {
 }
 
 impl ScenarioOutcome {
+    /// The start of the ID of each warning that `--check` adds.
+    pub(crate) const GATE_WARNING: &str = "check-";
+
     pub(crate) fn started(steps: Vec<StepRecord>) -> Self {
         Self {
             verdict: Exit::Passed,
             label: None,
             ran: true,
             evidence: Vec::new(),
+            known: Vec::new(),
             warnings: Vec::new(),
             steps,
             totals: Vec::new(),
@@ -224,6 +231,22 @@ impl ScenarioOutcome {
     pub(crate) fn add(&mut self, evidence: Evidence) {
         self.verdict = self.verdict.max(evidence.verdict);
         self.evidence.push(evidence);
+    }
+
+    /// Makes the scenario pass, because its failure is known.
+    pub fn accept(&mut self) {
+        self.known = std::mem::take(&mut self.evidence);
+        self.verdict = Exit::Passed;
+    }
+
+    /// Undoes the effects of `--check` on a saved outcome. A later run may have another accepted
+    /// file, or none.
+    pub fn restore(&mut self) {
+        for evidence in std::mem::take(&mut self.known) {
+            self.add(evidence);
+        }
+        self.warnings
+            .retain(|it| !it.rule.starts_with(Self::GATE_WARNING));
     }
 
     /// Reclassifies all failures recorded so far as harness errors.
@@ -260,7 +283,8 @@ impl ScenarioOutcome {
 
     /// Masks secrets and escapes control characters.
     pub(crate) fn sanitize(&mut self) {
-        self.evidence.iter_mut().for_each(Evidence::sanitize);
+        let evidence = self.evidence.iter_mut().chain(&mut self.known);
+        evidence.for_each(Evidence::sanitize);
         let warnings = self.warnings.iter_mut().map(|it| &mut it.message);
         let steps = self.steps.iter_mut().map(|it| &mut it.text);
         let totals = self.totals.iter_mut();

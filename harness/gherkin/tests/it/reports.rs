@@ -135,8 +135,8 @@ fn fail_fast_skips_remaining_scenarios() {
     let sandbox = Sandbox::new(PATH, &format!("Feature: F\n{failing}"));
     // CI scripts parse the last line of the output, so its format must not change.
     for (limit, last) in [
-        (1, "0 passed, 1 failed, 2 skipped\n"),
-        (2, "0 passed, 2 failed, 1 skipped\n"),
+        (1, "0 passed, 1 failed, 2 not run\n"),
+        (2, "0 passed, 2 failed, 1 not run\n"),
     ] {
         let (exit, out) = sandbox.run(Options {
             fail_fast: NonZeroUsize::new(limit),

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
+use rehearsal_explore::gate::GateResult;
 use rehearsal_explore::{
     Coverage, ExploreError, FaultKind, Outcome, Outcomes, Request, Rerun, Summary,
 };
@@ -204,7 +205,14 @@ impl Exploration {
             &suite.manifest().path,
             summary.as_ref().map(|it| (it, None)),
         );
-        let results = to_results(&run, manifest, tests, evidence, started.elapsed());
+        let results = to_results(
+            &run,
+            manifest,
+            tests,
+            &GateResult::default(),
+            evidence,
+            started.elapsed(),
+        );
         let rerun = RerunCommand::Recorded(Arc::new(results.rerun.clone()));
         let mut reports = test_target::report_options(target, rerun).into_reports(&run);
         results.replay(&mut reports);

@@ -5,12 +5,11 @@ use std::path::Path;
 
 use clap::{Args, Command, FromArgMatches as _};
 use rehearsal_core::ids::RoleName;
-use rehearsal_explore::gate::TestCategory;
 use rehearsal_explore::{ExploreError, FaultKind, Request};
 use rehearsal_gherkin::{RunInfo, RunOptions};
 use rehearsal_manifest::Manifest;
 use rehearsal_run::Shard;
-use rehearsal_run::accepted::{Accepted, read_json, write_json};
+use rehearsal_run::accepted::{read_json, write_json};
 use serde::{Deserialize, Serialize};
 
 use super::{CommandError, ExploreArguments};
@@ -83,7 +82,7 @@ impl ScopeArguments {
         read_json(&run.join(FILE)).map_err(CommandError::invalid)
     }
 
-    fn processes(&self) -> Vec<RoleName> {
+    pub(super) fn processes(&self) -> Vec<RoleName> {
         self.process.iter().map(|it| it.as_str().into()).collect()
     }
 
@@ -101,18 +100,40 @@ impl ScopeArguments {
         processes.chain(messages).chain(flags).collect()
     }
 
-    /// Returns the accepted results for the faults and processes that these options select.
-    pub(super) fn select(
-        &self,
-        accepted: &Accepted<TestCategory>,
-    ) -> Result<Accepted<TestCategory>, CommandError> {
-        let kinds = fault_kinds(self)?;
-        let processes = self.processes();
-        let mut selected = accepted.clone();
-        selected
-            .results
-            .retain(|_, entry| entry.kind.is_selected(&kinds, &processes));
-        Ok(selected)
+    /// Returns the arguments that select the faults, unless they are the default.
+    pub(super) fn to_fault_args(&self) -> Vec<String> {
+        let faults = (self.fault != [FaultKind::Kill.name()])
+            .then(|| format!("--fault={}", self.fault.join(",")));
+        let pairs = [
+            format!("--depth={}", self.depth),
+            format!("--pairs={}", self.pairs),
+            format!("--seed={}", self.seed),
+        ];
+        faults
+            .into_iter()
+            .chain(pairs.into_iter().filter(|_| self.depth > 1))
+            .collect()
+    }
+
+    pub(super) fn is_every_time(&self) -> bool {
+        self.times == Frequency::Every
+    }
+
+    pub(super) fn fault_kinds(&self) -> Result<Vec<FaultKind>, CommandError> {
+        let mut fault_kinds = Vec::new();
+        for name in &self.fault {
+            if name == "all" {
+                fault_kinds.extend(FaultKind::ALL);
+                continue;
+            }
+            let fault: FaultKind = name.parse().map_err(|error| {
+                CommandError::invalid(miette::miette!("invalid value for `--fault`: {error}"))
+            })?;
+            fault_kinds.push(fault);
+        }
+        fault_kinds.sort_unstable();
+        fault_kinds.dedup();
+        Ok(fault_kinds)
     }
 
     /// Returns the options that were saved in the directory `run`, for use with `--resume`. Fails
@@ -150,7 +171,7 @@ pub(super) fn build_request(
     manifest: &Manifest,
     run: &RunInfo,
 ) -> Result<Request, CommandError> {
-    let (fault_kinds, processes) = (fault_kinds(scope)?, scope.processes());
+    let (fault_kinds, processes) = (scope.fault_kinds()?, scope.processes());
     ExploreError::check_processes(&processes, manifest).map_err(|error| {
         let help = error.help().unwrap_or_default();
         CommandError::invalid(miette::miette!(help = help, "{error} for `--process`"))
@@ -175,7 +196,7 @@ pub(super) fn build_request(
         point: arguments.point.clone(),
         inspect: arguments.inspect,
         keep: arguments.keep.keep,
-        every: scope.times == Frequency::Every,
+        every: scope.is_every_time(),
         pairs: is_pair.unwrap_or(scope.depth > 1).then_some(match until {
             Some(_) => usize::MAX,
             None => scope.pairs,
@@ -186,21 +207,4 @@ pub(super) fn build_request(
         seed: scope.seed,
         directory: run.directory.clone(),
     })
-}
-
-fn fault_kinds(scope: &ScopeArguments) -> Result<Vec<FaultKind>, CommandError> {
-    let mut fault_kinds = Vec::new();
-    for name in &scope.fault {
-        if name == "all" {
-            fault_kinds.extend(FaultKind::ALL);
-            continue;
-        }
-        let fault: FaultKind = name.parse().map_err(|error| {
-            CommandError::invalid(miette::miette!("invalid value for `--fault`: {error}"))
-        })?;
-        fault_kinds.push(fault);
-    }
-    fault_kinds.sort_unstable();
-    fault_kinds.dedup();
-    Ok(fault_kinds)
 }

@@ -19,7 +19,12 @@ pub fn format_scenario(
     painter: Painter,
     rerun: &RerunCommand,
 ) -> String {
-    let verdict = format!("{} {:<12}", symbol(outcome.verdict), outcome.verdict);
+    let status = if outcome.known.is_empty() {
+        outcome.verdict.to_string()
+    } else {
+        "known".to_owned()
+    };
+    let verdict = format!("{} {status:<12}", symbol(outcome.verdict));
     let mut lines = vec![format!(
         "{} {}  {}",
         painter.verdict(outcome.verdict, &verdict),
@@ -157,9 +162,8 @@ pub(super) fn format_run(result: &RunResult, painter: Painter) -> String {
         .filter(|(_, count)| *count > 0)
         .map(|(exit, count)| painter.verdict(exit, &format!("{count} {exit}")))
         .collect();
-    if result.skipped() > 0 {
-        counts.push(format!("{} not run", result.skipped()));
-    }
+    let skipped = (result.skipped() > 0).then(|| format!("{} not run", result.skipped()));
+    counts.extend(skipped.clone());
     lines.push(format!(
         "{}: {}",
         format_scenario_count(result.scenarios.len()),
@@ -176,13 +180,14 @@ pub(super) fn format_run(result: &RunResult, painter: Painter) -> String {
     ));
     // CI parses the next line to count tests, so that line must contain only the counts and no
     // color codes.
-    let passed = result.count(Exit::Passed);
-    let failed = result.scenarios.len() - result.skipped() - passed;
-    let skipped = match result.skipped() {
-        0 => String::new(),
-        more => format!(", {more} skipped"),
-    };
-    lines.push(format!("{passed} passed, {failed} failed{skipped}"));
+    let shown = verdicts
+        .into_iter()
+        .filter(|exit| matches!(exit, Exit::Passed | Exit::Failed) || result.count(*exit) > 0);
+    let counts: Vec<String> = shown
+        .map(|exit| format!("{} {exit}", result.count(exit)))
+        .chain(skipped)
+        .collect();
+    lines.push(counts.join(", "));
     lines.join("\n")
 }
 
