@@ -140,9 +140,12 @@ impl<'t> Source<'t> {
         let mut secret_spans = self.secret_variables(secrets_keys);
         for (at, needle) in self.text.match_indices("://") {
             let start = at + needle.len();
-            let authority = until(&self.text[start..], "/?#\"'");
-            if let Some((user_info, _)) = authority.rsplit_once('@')
+            // A password with an unescaped `/`, `?` or `#` makes its URL invalid, and the error then
+            // shows this line. The password therefore does not end at those characters.
+            let url = until(&self.text[start..], "\"'");
+            if let Some((user_info, _)) = url.rsplit_once('@')
                 && let Some((user, password)) = user_info.split_once(':')
+                && !user.contains('/')
             {
                 let offset = start + user.len() + 1;
                 secret_spans.push(Span {
@@ -235,6 +238,12 @@ mod tests {
             Source::new(&text("abc")).masked(&["environment"]),
             text("***")
         );
+    }
+
+    #[test]
+    fn masking_hides_a_password_that_makes_its_url_invalid() {
+        let masked = Source::new("url: \"postgres://app:a/b#1?c@host/app\"").masked(&[]);
+        assert_eq!(masked, "url: \"postgres://app:*******@host/app\"");
     }
 
     #[test]
