@@ -16,6 +16,8 @@ use crate::accepted::{FileError, read_json, replace_json};
 
 const FILE: &str = "shard.json";
 pub const SUMMARY: &str = "summary.json";
+/// An empty file that marks a shard whose results `rehearse merge` has copied.
+const MERGED: &str = "merged";
 /// The files from which `rehearse merge` reads the results of a shard.
 const RESULT_FILES: [&str; 4] = [SUMMARY, "plan.json", "points.jsonl", "mutants.json"];
 
@@ -194,6 +196,12 @@ impl ShardFile {
         read_json(&directory.join(FILE)).is_ok_and(|file: Self| file.results.is_some())
     }
 
+    /// Returns whether `directory` has one of several shards, and no merge has copied its results.
+    pub fn awaits_merge(directory: &Path) -> bool {
+        read_json(&directory.join(FILE)).is_ok_and(|file: Self| file.shard.of > 1)
+            && !directory.join(MERGED).exists()
+    }
+
     fn difference(&self, other: &Self) -> Option<&'static str> {
         let works = self.work.as_ref().zip(other.work.as_ref());
         let commits = self.commit.as_ref().zip(other.commit.as_ref());
@@ -329,6 +337,16 @@ impl Shards {
         self.directories.values().map(PathBuf::as_path).collect()
     }
 
+    /// Allows later runs to delete these shards, unless some results are still missing.
+    pub fn mark_merged(&self) {
+        if self.gaps().is_empty() {
+            for directory in self.directories.values() {
+                // A shard in a read-only directory stays unmarked, and cannot be deleted anyway.
+                let _ = fs::write(directory.join(MERGED), "");
+            }
+        }
+    }
+
     /// Describes each shard that is missing, did not finish or has lost results.
     pub fn gaps(&self) -> Vec<String> {
         let of = self.first.shard.of;
@@ -407,6 +425,22 @@ mod tests {
         assert_eq!(with_first_of_two(&second).unwrap(), 1);
         second.results = Some(BTreeMap::new());
         assert_eq!(with_first_of_two(&second).unwrap(), 0);
+    }
+
+    #[test]
+    fn shard_awaits_a_complete_merge() {
+        let root = tempfile::tempdir().unwrap();
+        let runs = ["1/2", "2/2", "1/1"].map(|part| {
+            let run = root.path().join(part.replace('/', "-"));
+            shard(Command::Run, "shop", part, "w").write(&run).unwrap();
+            ShardFile::finish(&run).unwrap();
+            run
+        });
+        let waiting = || runs.each_ref().map(|run| ShardFile::awaits_merge(run));
+        Shards::read(&runs[..1]).unwrap().mark_merged();
+        assert_eq!(waiting(), [true, true, false]);
+        Shards::read(&runs[..2]).unwrap().mark_merged();
+        assert_eq!(waiting(), [false; 3]);
     }
 
     #[test]

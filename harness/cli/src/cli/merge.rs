@@ -93,6 +93,7 @@ pub(super) fn merge(
         )?,
         Command::Mutate => mutate::merge(&shards, system, &gate, console)?,
     };
+    shards.mark_merged();
     for problem in problems {
         console.print(&format!("{}: {}\n", problem.verdict, problem.message));
         exit = exit.max(problem.verdict);

@@ -1,5 +1,6 @@
 //! Options that several commands share.
 
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -23,6 +24,11 @@ pub(super) struct SystemArguments {
     /// manifest]
     #[arg(long, value_name = "DIR")]
     pub(super) reports: Option<PathBuf>,
+    /// Number of runs of each verdict to keep in the reports directory [default: 10]
+    ///
+    /// Older runs are deleted, except for shards that are not merged yet.
+    #[arg(long, value_name = "N", value_parser = super::number::parse_positive)]
+    pub(super) keep_runs: Option<NonZeroUsize>,
     /// How to run the system: `processes` (on the host) or `containers` [default: the manifest's
     /// `driver`]
     #[arg(long, value_name = "DRIVER")]

@@ -144,6 +144,9 @@ pub(super) fn route(
         reports: system.reports(),
         rerun: RerunCommand::Recorded(Arc::default()),
         keep: Keep::All,
+        kept_runs: system
+            .keep_runs
+            .unwrap_or(rehearsal_gherkin::report::DEFAULT_KEPT_RUNS),
         ci: console.ci.clone(),
         requests,
         out,

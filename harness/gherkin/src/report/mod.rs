@@ -49,7 +49,7 @@ pub use request::{ReportKind, ReportRequest, ReportRequestError};
 pub use rerun::Rerun;
 pub use rerun_command::RerunCommand;
 pub use rerun_command::test_name;
-pub use retention::{Pruner, update_latest};
+pub use retention::{DEFAULT_KEPT_RUNS, Pruner, update_latest};
 pub use set::{ReportOptions, add, standard_reports};
 pub use summary::Summary;
 #[cfg(feature = "terminal")]

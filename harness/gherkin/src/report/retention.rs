@@ -1,7 +1,9 @@
 //! Deletes old runs and prunes the files of passed scenarios.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
+use std::num::NonZeroUsize;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Sender, channel};
@@ -10,15 +12,15 @@ use std::time::{Duration, SystemTime};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use rehearsal_run::shards::ShardFile;
 use rehearsal_run::{Exit, Keep};
 use serde::Deserialize;
 
 use super::{Report, ReportError};
 use crate::{RunEvent, ScenarioOutcome};
 
-/// The number of runs to keep. The limit applies separately to runs that passed and to runs that
-/// did not.
-const MAX_KEPT_RUNS: usize = 10;
+/// The default of `--keep-runs`. It is enough to compare a few attempts at a fix.
+pub const DEFAULT_KEPT_RUNS: NonZeroUsize = NonZeroUsize::new(10).unwrap();
 
 /// A run whose summary has not been updated for this long is assumed to have crashed.
 const STALE_AFTER: Duration = Duration::from_hours(24);
@@ -28,16 +30,18 @@ const STALE_AFTER: Duration = Duration::from_hours(24);
 pub struct Pruner {
     reports: PathBuf,
     keep: Keep,
+    kept_runs: NonZeroUsize,
     run: PathBuf,
     worker: Option<(Sender<PathBuf>, JoinHandle<io::Result<()>>)>,
 }
 
 impl Pruner {
     /// Creates a pruner for the directory that contains all runs.
-    pub fn new(reports: impl Into<PathBuf>, keep: Keep) -> Self {
+    pub fn new(reports: impl Into<PathBuf>, keep: Keep, kept_runs: NonZeroUsize) -> Self {
         Self {
             reports: reports.into(),
             keep,
+            kept_runs,
             run: PathBuf::new(),
             worker: None,
         }
@@ -114,15 +118,18 @@ struct RunStatus {
     exit: Option<Exit>,
 }
 
-/// Removes the oldest runs. Never removes a run that may still be in progress, or a directory that
-/// is not a run.
-fn remove_old(reports: &Path) -> io::Result<()> {
+/// Removes the oldest runs, so that `limit` of each verdict remain. Runs with another verdict, such
+/// as a series of interrupted ones, therefore cannot push out a failure.
+///
+/// Never removes a run that may still be in progress, a shard that is not merged, or a directory
+/// that is not a run.
+fn remove_old(reports: &Path, limit: NonZeroUsize) -> io::Result<()> {
     let mut runs: Vec<PathBuf> = fs::read_dir(reports)?
         .filter_map(|entry| Some(entry.ok()?.path()))
         .filter(|path| !path.is_symlink() && is_run(path))
         .collect();
     runs.sort();
-    let (mut passed, mut others) = (0, 0);
+    let mut counts: BTreeMap<Option<Exit>, usize> = BTreeMap::new();
     for run in runs.iter().rev() {
         let summary = run.join("summary.json");
         let Ok(status) = fs::read(&summary)
@@ -131,15 +138,12 @@ fn remove_old(reports: &Path) -> io::Result<()> {
         else {
             continue;
         };
-        if status.state == "running" && !is_stale(&summary) {
+        if status.state == "running" && !is_stale(&summary) || ShardFile::awaits_merge(run) {
             continue;
         }
-        let count = match status.exit {
-            Some(Exit::Passed) => &mut passed,
-            _ => &mut others,
-        };
+        let count = counts.entry(status.exit).or_default();
         *count += 1;
-        if *count > MAX_KEPT_RUNS {
+        if *count > limit.get() {
             ignore_missing(fs::remove_dir_all(run))?;
         }
     }
@@ -209,7 +213,7 @@ impl Report for Pruner {
                     let pruned = worker.join().unwrap_or(Ok(()));
                     pruned.map_err(|error| self.file_error(error))?;
                 }
-                remove_old(&self.reports).map_err(|error| self.file_error(error))
+                remove_old(&self.reports, self.kept_runs).map_err(|error| self.file_error(error))
             }
             _ => Ok(()),
         }
@@ -240,12 +244,34 @@ mod tests {
         fs::create_dir_all(&explored).unwrap();
         let notes = reports.path().join("notes");
         fs::create_dir_all(&notes).unwrap();
-        remove_old(reports.path()).unwrap();
+        remove_old(reports.path(), DEFAULT_KEPT_RUNS).unwrap();
         let kept: Vec<bool> = passed.iter().map(|path| path.exists()).collect();
         assert_eq!(kept, [vec![false; 5], vec![true; 10]].concat());
         for path in [failed, running, explored, notes] {
             assert!(path.exists(), "{}", path.display());
         }
+    }
+
+    #[test]
+    fn keeps_unmerged_shards_and_the_newest_failure() {
+        let reports = tempfile::tempdir().unwrap();
+        let ended = |number, exit| run(reports.path(), number, "ended", &format!("\"{exit}\""));
+        let (shard, old_failure, failure) =
+            (ended(1, "passed"), ended(2, "failed"), ended(3, "failed"));
+        let file = ShardFile::new(
+            rehearsal_run::shards::Command::Run,
+            "shop",
+            "1/2".parse().ok(),
+        );
+        file.write(&shard).unwrap();
+        for (number, exit) in (4..).zip(["passed", "error", "interrupted"]) {
+            ended(number, exit);
+        }
+        remove_old(reports.path(), NonZeroUsize::MIN).unwrap();
+        assert_eq!(
+            [shard, old_failure, failure].map(|it| it.exists()),
+            [true, false, true]
+        );
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Assembles the reports of a run, for both `rehearse` and `cargo test`.
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -17,6 +18,8 @@ pub struct ReportOptions {
     pub reports: PathBuf,
     pub rerun: RerunCommand,
     pub keep: Keep,
+    /// The number of runs of each verdict that remain in `reports`.
+    pub kept_runs: NonZeroUsize,
     pub ci: Ci,
     /// Additional reports from `--report`.
     pub requests: Vec<ReportRequest>,
@@ -37,7 +40,7 @@ impl ReportOptions {
             jobs: 1,
         };
         Summary::new(run.directory.join("summary.json"), self.rerun.clone()).event(&event)?;
-        Pruner::new(&self.reports, self.keep).event(&event)
+        Pruner::new(&self.reports, self.keep, self.kept_runs).event(&event)
     }
 
     /// Creates all reports except the terminal output. CI annotations are written last.
@@ -55,7 +58,7 @@ impl ReportOptions {
         }
         // Add the pruner after every report that reads a scenario's files, because the pruner
         // deletes some of those files.
-        reports.add(Pruner::new(self.reports, self.keep));
+        reports.add(Pruner::new(self.reports, self.keep, self.kept_runs));
         if self.ci.annotations {
             reports.add(Annotations::new(self.out));
         }

@@ -108,6 +108,7 @@ impl Sandbox {
             reports: self.path("reports"),
             rerun,
             keep: Keep::Failed,
+            kept_runs: rehearsal_gherkin::report::DEFAULT_KEPT_RUNS,
             ci: options.ci,
             requests: Vec::new(),
             out: out.clone(),

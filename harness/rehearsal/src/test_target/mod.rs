@@ -277,6 +277,7 @@ pub(crate) fn report_options(target: &Target, rerun: RerunCommand) -> ReportOpti
         reports: target.reports.clone(),
         rerun,
         keep: Keep::default(),
+        kept_runs: gherkin::report::DEFAULT_KEPT_RUNS,
         // `try_run` writes the annotations itself, after the test results.
         ci: Ci {
             annotations: false,
