@@ -16,7 +16,6 @@ use crate::python::{PythonFixture, copy_dir, output_text};
 use crate::summary::{
     assert_evidence, counts, failures, has_full_coverage, latest_json, rerun_arguments,
 };
-use crate::wording::assert_wording;
 
 const DESK: PythonFixture = PythonFixture {
     directory: "python_system",

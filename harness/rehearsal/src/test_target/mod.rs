@@ -147,17 +147,7 @@ fn try_run<P: Project>(
     out: &mut (dyn Write + Send),
 ) -> Result<Exit, (Exit, miette::Report)> {
     let invalid = |report: miette::Report| (Exit::Invalid, report);
-    let write_error = |error: io::Error| {
-        (
-            Exit::HarnessError,
-            miette::miette!("cannot write test output: {error}"),
-        )
-    };
-    let selection = Selection {
-        paths: vec![PathFilter::Path(target.features.clone())],
-        ..Selection::default()
-    };
-    let scenarios = selection.select().map_err(|error| invalid(error.into()))?;
+    let scenarios = read_scenarios(target).map_err(|error| invalid(error.into()))?;
     let name =
         |scenario: &Scenario| test_name(&scenario.text.path, &scenario.name, &target.features);
     let (selected, others): (Vec<_>, Vec<_>) = scenarios
@@ -196,16 +186,13 @@ fn try_run<P: Project>(
     let (mut result, mut report_error) = (None, None);
     if !running.is_empty() {
         let project = Arc::new(project().map_err(invalid)?);
-        let library = project.step_library().compile();
-        let library =
-            library.map_err(|errors| (Exit::HarnessError, miette::miette!("{errors}")))?;
-        let plan = Plan::new(&running, &library, target.seed).map_err(|it| invalid(it.into()))?;
+        let plan = plan(&*project, &running, target.seed)?;
+        let options = RunOptions::new(arguments.threads, project.limits());
         let run = new_run(
             target,
             project.system(),
             others.is_empty() && ignored.is_empty(),
         );
-        let options = RunOptions::new(arguments.threads, project.limits());
         let mut reports = report_options(target, rerun_command).into_reports(&run);
         let mut listener = |event: &_| {
             gherkin::Listener::event(&mut reports, event);
@@ -239,6 +226,32 @@ fn try_run<P: Project>(
         Some(error) => Err((Exit::HarnessError, miette::miette!("{error}"))),
         None => Ok(exit),
     }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
+fn write_error(error: io::Error) -> (Exit, miette::Report) {
+    (
+        Exit::HarnessError,
+        miette::miette!("cannot write test output: {error}"),
+    )
+}
+
+fn read_scenarios(target: &Target) -> Result<Vec<Arc<Scenario>>, gherkin::SelectionError> {
+    let selection = Selection {
+        paths: vec![PathFilter::Path(target.features.clone())],
+        ..Selection::default()
+    };
+    selection.select()
+}
+
+fn plan<P: Project>(
+    project: &P,
+    scenarios: &[Arc<Scenario>],
+    seed: u64,
+) -> Result<Plan<P::World>, (Exit, miette::Report)> {
+    let library = project.step_library().compile();
+    let library = library.map_err(|errors| (Exit::HarnessError, miette::miette!("{errors}")))?;
+    Plan::new(scenarios, &library, seed).map_err(|problems| (Exit::Invalid, problems.into()))
 }
 
 fn annotate(result: &RunResult, out: &mut (dyn Write + Send)) -> Result<(), miette::Report> {
