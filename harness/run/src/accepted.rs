@@ -28,8 +28,8 @@ pub enum AcceptedFileError {
     Unreadable(FileError),
     #[error("{} is not a valid accepted file for this command: {cause}", .path.display())]
     #[diagnostic(help(
-        "correct that line; if an older version or another command wrote the file, delete it and \
-         run `--accept` again"
+        "correct that line; if an older version or another command wrote the file, move it away \
+         and run `--accept` again"
     ))]
     Invalid { path: PathBuf, cause: String },
 }

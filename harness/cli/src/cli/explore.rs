@@ -16,7 +16,7 @@ use rehearsal_core::redact::printable;
 use rehearsal_core::text::plural;
 use rehearsal_explore::gate::{AcceptedFindings, GateResult, GatedRun, Status};
 use rehearsal_explore::{
-    Exploration, ExploreError, Inspection, Outcomes, Progress, Request, Rerun, Summary,
+    Exploration, ExploreError, Inspection, Mark, Outcomes, Progress, Request, Rerun, Summary,
     explore as run, resume, save_report,
 };
 use rehearsal_gherkin::report::ReportOptions;
@@ -343,7 +343,10 @@ impl Conclusion<'_> {
             .as_ref()
             .filter(|_| !run.plan.tests.is_empty());
         let gate = accepted.map(|it| it.check(&run)).unwrap_or_default();
-        let is_complete = self.evidence.is_empty() && self.summary.shortfall(self.shard).is_none();
+        // A test with a harness error may have been the only one to show a finding.
+        let is_complete = self.evidence.is_empty()
+            && self.summary.shortfall(self.shard).is_none()
+            && run.outcomes.iter().all(|it| it.mark != Mark::Error);
         let tests = Some((&self.summary, self.shard));
         let results = to_results(info, manifest, tests, &gate, self.evidence, self.duration);
         let exit = results.result.exit;

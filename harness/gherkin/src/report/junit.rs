@@ -45,6 +45,9 @@ impl Junit {
         for total in &outcome.totals {
             test_case.add_property((total.name.as_str(), total.value.as_str()));
         }
+        for evidence in &outcome.known {
+            test_case.add_property(("known", evidence.message.as_str()));
+        }
         for warning in &outcome.warnings {
             test_case.add_property(("warning", warning.message.as_str()));
         }
