@@ -37,6 +37,9 @@ pub struct Tls {
     pub remote: Option<Arc<Remote>>,
 }
 
+// Later releases of rustls deprecate this provider, and a user's lockfile may select one. The
+// alternative needs a C library that takes minutes to build.
+#[allow(deprecated)]
 fn provider() -> Arc<rustls::crypto::CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

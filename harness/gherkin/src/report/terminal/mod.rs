@@ -1,5 +1,10 @@
 //! The terminal report. It shows live progress, the result of each scenario and a final summary.
 
+#![cfg_attr(
+    not(feature = "terminal"),
+    allow(dead_code, reason = "only the printer formats the summary of a run")
+)]
+
 pub mod color;
 #[cfg(feature = "terminal")]
 mod live;
