@@ -186,7 +186,11 @@ fn missing_instance_after_custom_step_is_invalid() {
 #[test]
 fn guide_matches_this_crate() {
     let guide = include_str!("../../../docs/guides/rust.md");
+    // The example without custom steps is a documentation test of the library.
+    let library = include_str!("../../../harness/rehearsal/src/api/harness.rs");
+    let library = library.replace("    /// ", "").replace("    ///\n", "\n");
     let sources = [
+        &library,
         include_str!("../Cargo.toml"),
         include_str!("../features/parcels.feature"),
         include_str!("features.rs"),

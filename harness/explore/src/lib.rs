@@ -67,6 +67,6 @@ pub use outcome::{FollowUp, MarkReason, Outcome, ReasonId};
 pub use plan::TestPlan;
 pub use point::{CrashPoint, Phase, Site, TestCase, TestKey};
 pub use request::Request;
-pub use results::{Outcomes, merge, resume, save_report};
+pub use results::{Outcomes, merge, resume};
 pub use summary::{Rerun, Summary};
 pub use trial::Inspection;

@@ -6,10 +6,10 @@ use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use rehearsal_core::redact::{printable, redactor};
+use rehearsal_core::redact::redactor;
 use rehearsal_manifest::Manifest;
 use rehearsal_run::Shard;
-use rehearsal_run::accepted::{FileError, read_json, replace_json, write_file};
+use rehearsal_run::accepted::{FileError, read_json, replace_json};
 use rehearsal_run::shards::{Command, ShardFile, copy_files};
 
 use crate::mark::Mark;
@@ -18,7 +18,6 @@ use crate::plan::TestPlan;
 use crate::point::{TestCase, TestKey};
 
 const PLAN: &str = "plan.json";
-const REPORT: &str = "report.txt";
 const POINTS: &str = "points.jsonl";
 
 /// The outcomes of a run, by test.
@@ -66,16 +65,6 @@ impl OutcomeLog {
         let written = self.file.write_all(redactor().json(&line).as_bytes());
         written.map_err(|error| FileError::new("write", &self.path, error))
     }
-}
-
-/// Saves the text report and returns its path.
-///
-/// # Errors
-/// If a file cannot be written.
-pub fn save_report(directory: &Path, report: &str) -> Result<PathBuf, FileError> {
-    let path = directory.join(REPORT);
-    write_file(&path, &printable(report))?;
-    Ok(path)
 }
 
 /// Copies the results of the run `from` into the new run `to`, and returns them. Harness errors are

@@ -3,15 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use comfy_table::Table;
 use comfy_table::presets::UTF8_FULL_CONDENSED;
 use rehearsal_core::excerpt::LEGEND;
 use rehearsal_core::normalized::SqlDetail;
+use rehearsal_core::redact::printable;
 use rehearsal_core::text::plural;
+use rehearsal_run::accepted::{FileError, write_file};
 use rehearsal_run::{Exit, Shard, command_line, explain_hints};
 
+use crate::driver::Exploration;
 use crate::fault_kind::FaultKind;
 use crate::mark::Mark;
 use crate::outcome::{FollowUp, Outcome, ReasonId};
@@ -77,6 +81,33 @@ impl Summary<'_> {
         command_line("explore", &arguments)
     }
 
+    /// Renders the tables, the failures and the overview of `exploration`.
+    pub fn text(&self, exploration: &Exploration, sql: SqlDetail) -> String {
+        format!(
+            "{}{}\n{}time: control runs {:.2} s, tests {:.2} s\n",
+            self.tables(sql),
+            self.failures(sql),
+            self.overview(exploration.tested, exploration.duration, sql),
+            exploration.control_time.as_secs_f64(),
+            exploration.duration.as_secs_f64(),
+        )
+    }
+
+    /// Saves the unabridged text as `report.txt` in `directory`, and returns its path.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn save(&self, exploration: &Exploration, directory: &Path) -> Result<PathBuf, FileError> {
+        let text = format!(
+            "{}\n{}",
+            self.text(exploration, SqlDetail::Full),
+            self.describe_merges()
+        );
+        let path = directory.join("report.txt");
+        write_file(&path, &printable(&text))?;
+        Ok(path)
+    }
+
     /// Renders one table per process, with its crash points in call order.
     pub fn tables(&self, sql: SqlDetail) -> String {
         let marks = self.singles().map(|it| (it.test.key(), it.mark));
@@ -112,7 +143,7 @@ impl Summary<'_> {
     }
 
     /// For each test, lists the equivalent crash points that were merged into it.
-    pub fn describe_merges(&self) -> String {
+    fn describe_merges(&self) -> String {
         let mut text = String::new();
         for test in self.plan.tests.iter().filter(|it| !it.merged.is_empty()) {
             let _ = writeln!(

@@ -17,7 +17,7 @@ use rehearsal_core::text::plural;
 use rehearsal_explore::gate::{AcceptedFindings, GateResult, GatedRun, Status};
 use rehearsal_explore::{
     Exploration, ExploreError, Inspection, Mark, Outcomes, Progress, Request, Rerun, Summary,
-    explore as run, resume, save_report,
+    explore as run, resume,
 };
 use rehearsal_gherkin::report::ReportOptions;
 use rehearsal_gherkin::{Evidence, RunInfo};
@@ -207,24 +207,9 @@ fn write_report(
     request: &Request,
     sql: SqlDetail,
 ) -> Result<String, CommandError> {
-    let results = |sql| {
-        format!(
-            "\n{}{}\n{}time: control runs {:.2} s, tests {:.2} s\n",
-            summary.tables(sql),
-            summary.failures(sql),
-            summary.overview(exploration.tested, exploration.duration, sql),
-            exploration.control_time.as_secs_f64(),
-            exploration.duration.as_secs_f64(),
-        )
-    };
-    let full_report = format!(
-        "{}\n{}",
-        results(SqlDetail::Full),
-        summary.describe_merges()
-    );
-    let full_report = save_report(&request.directory, full_report.trim_start())
-        .map_err(CommandError::harness_error)?;
-    let mut text = results(sql);
+    let full_report = summary.save(exploration, &request.directory);
+    let full_report = full_report.map_err(CommandError::harness_error)?;
+    let mut text = format!("\n{}", summary.text(exploration, sql));
     let _ = writeln!(text, "full text: {}", full_report.display());
     let _ = writeln!(text, "results: {}", request.directory.display());
     Ok(text)

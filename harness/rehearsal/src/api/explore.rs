@@ -178,7 +178,10 @@ impl Exploration {
     ) -> Self {
         let (suite, started) = (Arc::new(suite), Instant::now());
         let run = test_target::new_run(target, suite.system(), false);
-        let (explored, evidence) = explore(&suite, &run, options, interrupt);
+        let point = std::env::var(POINT_VARIABLE)
+            .ok()
+            .filter(|id| !id.is_empty());
+        let (explored, mut evidence) = explore(&suite, &run, options, point.clone(), interrupt);
         let summary = explored.as_ref().map(|it| Summary {
             plan: &it.plan,
             outcomes: &it.outcomes,
@@ -189,14 +192,12 @@ impl Exploration {
         });
         let (sql, mut text) = (SqlDetail::Short, String::new());
         if let Some((summary, explored)) = summary.as_ref().zip(explored.as_ref()) {
-            let overview = summary.overview(explored.tested, explored.duration, sql);
-            text = format!(
-                "{}{}\n{overview}",
-                summary.tables(sql),
-                summary.failures(sql)
-            );
+            text = summary.text(explored, sql);
+            let saved = summary.save(explored, &run.directory).err();
+            evidence.extend(saved.map(|it| Evidence::new(Exit::HarnessError, it.to_string())));
         }
-        let mut lines = Vec::new();
+        let only = |id| format!("note: only one test ran, because {POINT_VARIABLE} is `{id}`");
+        let mut lines = Vec::from_iter(point.map(only));
         for problem in &evidence {
             lines.push(sql.format_text(&problem.message));
             lines.extend(problem.help.iter().map(|help| format!("help: {help}")));
@@ -243,6 +244,7 @@ fn explore(
     suite: &Arc<Suite>,
     run: &Arc<RunInfo>,
     options: &ExploreOptions,
+    point: Option<String>,
     interrupt: &Interrupt,
 ) -> (Option<rehearsal_explore::Exploration>, Vec<Evidence>) {
     let to_evidence = |error: ExploreError| Evidence {
@@ -253,9 +255,6 @@ fn explore(
         seed: run.seed,
         ..Request::new(run.id.to_string(), run.directory.clone())
     };
-    let point = std::env::var(POINT_VARIABLE)
-        .ok()
-        .filter(|id| !id.is_empty());
     let request = match options.apply(request, point) {
         Ok(request) => request,
         Err(problem) => {

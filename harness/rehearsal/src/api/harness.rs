@@ -348,7 +348,8 @@ fn test_name() -> String {
 }
 
 fn rerun_command(test: &str) -> String {
-    format!("cargo test -- --exact {test}")
+    // Without the last flag, the command would pass without running a test that has `#[ignore]`.
+    format!("cargo test -- --exact {test} --include-ignored")
 }
 
 /// Runs `work` on another thread. The runner creates and drops runtimes, which Tokio forbids inside
