@@ -490,7 +490,7 @@ fn check_fails_only_on_regression() {
         output_text(&regressed)
     );
     let printed = output_text(&regressed);
-    let regression = ["DeleteMessage", "lost", "survived"];
+    let regression = ["new", "lost", "parcels", "DeleteMessage"];
     let is_regression = |line: &str| regression.iter().all(|data| mentions(line, data));
     assert!(printed.lines().any(is_regression), "{printed}");
 }
