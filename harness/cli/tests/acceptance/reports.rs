@@ -103,7 +103,7 @@ fn report_to_stdout_has_no_other_output() {
         let output = sandbox.run(&["DIR/features", "--report", &format!("{kind}=-")]);
         assert_eq!(output.exit, Exit::Failed);
         assert!(output.out.starts_with(prefix), "{kind}: {}", output.out);
-        assert_mentions(&output.err, &["1 passed", "2 failed"]);
+        assert_mentions(&output.err, &["1 passed", "1 failed", "1 error"]);
         assert!(!sandbox.path("-").exists());
     }
     let output = sandbox().run(&["DIR/features", "--report", "json=-", "--report", "html=-"]);
