@@ -9,6 +9,7 @@ use rehearsal_core::normalized::Signature;
 use rehearsal_core::redact::redactor;
 use rehearsal_core::sql::updated_columns;
 use rehearsal_engine::rehearsal::{AnsweredCall, RehearsalError};
+use rehearsal_manifest::presets::Library;
 use rehearsal_manifest::protocol::postgres::PgConfig;
 use rehearsal_manifest::{Dependency, Manifest, nearest, presets};
 use rehearsal_run::Slot;
@@ -33,6 +34,7 @@ pub(crate) struct Baseline {
     /// The parts of queue tables and queue libraries that are not compared.
     queue_bookkeeping: BTreeSet<String>,
     pub(crate) generated_names: GeneratedNames,
+    pub(crate) libraries: Vec<(DependencyName, Library)>,
     /// The workloads, keyed by their number of messages.
     pub(crate) workloads: BTreeMap<u32, Workload>,
 }
@@ -69,7 +71,8 @@ impl Baseline {
                 nearest: nearest(name, known.iter().map(String::as_str)),
             });
         }
-        let queue_bookkeeping = queue_bookkeeping(manifest, &first.calls);
+        let libraries = libraries(manifest, &first.calls);
+        let queue_bookkeeping = queue_bookkeeping(manifest, &libraries, &first.calls);
         let ignore = manifest.explore.ignore.iter().chain(&queue_bookkeeping);
         // The state names a Redis key outside database 0 with a prefix such as `db2:`.
         let keys = queue_bookkeeping.iter().filter(|it| it.contains('/'));
@@ -91,6 +94,7 @@ impl Baseline {
             filter,
             queue_bookkeeping,
             generated_names,
+            libraries,
             workloads,
         })
     }
@@ -301,10 +305,33 @@ fn orders(count: u32) -> Vec<Vec<u32>> {
     orders
 }
 
+/// Returns the worker library of each dependency. It is recognized from `calls` if the manifest
+/// names none.
+fn libraries(manifest: &Manifest, calls: &[AnsweredCall]) -> Vec<(DependencyName, Library)> {
+    let libraries = manifest
+        .dependencies
+        .iter()
+        .filter_map(|(name, dependency)| {
+            let named = dependency.preset.as_ref().map(|it| it.library.clone());
+            let library = named.or_else(|| {
+                let calls = calls.iter().map(|it| &it.call.normalized);
+                let signatures = calls
+                    .filter(|it| it.dependency == *name)
+                    .map(|it| &it.signature);
+                presets::recognize(dependency.protocol, &signatures.collect::<Vec<_>>())
+            });
+            Some((name.clone(), library?))
+        });
+    libraries.collect()
+}
+
 /// Returns the state in which worker libraries keep their own records. That is what their presets
-/// list, and the columns of a queue's table that only the claim of a job writes. A library is
-/// recognized from its calls if the manifest names none.
-fn queue_bookkeeping(manifest: &Manifest, calls: &[AnsweredCall]) -> BTreeSet<String> {
+/// list, and the columns of a queue's table that only the claim of a job writes.
+fn queue_bookkeeping(
+    manifest: &Manifest,
+    libraries: &[(DependencyName, Library)],
+    calls: &[AnsweredCall],
+) -> BTreeSet<String> {
     let is_database = |it: &&Dependency| it.protocol.is_database();
     let databases = manifest.dependencies.values().filter(is_database).count();
     let mut addresses = BTreeSet::new();
@@ -314,12 +341,8 @@ fn queue_bookkeeping(manifest: &Manifest, calls: &[AnsweredCall]) -> BTreeSet<St
                 .iter()
                 .filter(|it| it.call.normalized.dependency == *name)
         };
-        let library = dependency.preset.as_ref().map(|it| it.library.clone());
-        let library = library.or_else(|| {
-            let signatures = calls().map(|it| &it.call.normalized.signature);
-            presets::recognize(dependency.protocol, &signatures.collect::<Vec<_>>())
-        });
-        let mut own = library.map(|it| it.bookkeeping()).unwrap_or_default();
+        let library = libraries.iter().find(|(of, _)| of == name);
+        let mut own = library.map(|(_, it)| it.bookkeeping()).unwrap_or_default();
         let tables = dependency.config.get::<PgConfig>().into_iter();
         for queue in tables.flat_map(|config| config.queues.values()) {
             let columns = |is_claim: bool| -> BTreeSet<String> {

@@ -8,6 +8,7 @@ use rehearsal_manifest::Manifest;
 use crate::compare::{Comparison, Difference, DifferenceKind, Direction, Expectation};
 use crate::fault_kind::FaultKind;
 use crate::finish::Unfinished;
+use crate::flow::FlowCall;
 use crate::mark::Mark;
 use crate::outcome::{FollowUp, MarkReason, ReasonId};
 use crate::point::TestCase;
@@ -315,6 +316,21 @@ pub(crate) fn keep_only_duplicates(comparison: &mut Comparison) {
     });
 }
 
+/// Drops one duplicate for each of `requests`, which `delivery: at-least-once` allows the system to
+/// repeat. Returns whether there was any.
+pub(crate) fn drop_repeats(comparison: &mut Comparison, requests: &[&FlowCall]) -> bool {
+    let differences = &mut comparison.differences;
+    let count = differences.len();
+    for request in requests {
+        let is_repeat =
+            |it: &Difference| it.kind == DifferenceKind::Duplicate && request.writes(it);
+        if let Some(index) = differences.iter().position(is_repeat) {
+            differences.remove(index);
+        }
+    }
+    differences.len() < count
+}
+
 /// Returns whether a client should submit again after a reply with this HTTP `status`, or after no
 /// reply. A retry does not help after a client error, except for a timeout or a rate limit.
 pub(crate) fn is_retryable(status: Option<u16>) -> bool {
@@ -331,7 +347,7 @@ mod tests {
     use super::*;
     use crate::compare::Change;
     use crate::compare::DifferenceKind::{Changed, Duplicate, Missing, Unexpected};
-    use crate::for_tests::{comparison, difference, manifest, queue, test};
+    use crate::for_tests::{comparison, damaged, difference, flow, manifest, queue, test};
 
     fn seen(comparison: &Comparison) -> Observation<'_> {
         Observation {
@@ -577,6 +593,20 @@ mod tests {
         let repeated = [all.differences[2].clone(), all.differences[4].clone()];
         keep_only_duplicates(&mut all);
         assert_eq!(all.differences, repeated);
+    }
+
+    #[test]
+    fn allowed_repeat_excuses_one_duplicate_of_its_own_request() {
+        let (own, other) = (
+            damaged(Duplicate, "partner/a"),
+            damaged(Duplicate, "partner/b"),
+        );
+        let mut comparison = Comparison {
+            differences: vec![other.clone(), own.clone(), own.clone()],
+            ..Comparison::default()
+        };
+        assert!(drop_repeats(&mut comparison, &[&flow("POST /a").calls[0]]));
+        assert_eq!(comparison.differences, [other, own]);
     }
 
     #[test]

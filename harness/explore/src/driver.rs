@@ -16,6 +16,7 @@ use crate::clock::now;
 use crate::control::run_controls;
 use crate::deployment::Context;
 use crate::error::ExploreError;
+use crate::flow::Flow;
 use crate::mark::Mark;
 use crate::outcome::Outcome;
 use crate::plan::{
@@ -34,6 +35,8 @@ const MAX_ATTEMPTS: u32 = 3;
 /// A progress event.
 #[derive(Debug)]
 pub enum Progress<'a> {
+    /// The control runs are about to start.
+    Controls,
     /// The control runs have finished, and the list of tests has been built.
     Planned {
         plan: &'a TestPlan,
@@ -86,6 +89,7 @@ pub fn explore(
     on_progress: &mut dyn FnMut(Progress<'_>),
 ) -> Result<Exploration, ExploreError> {
     let started = now();
+    on_progress(Progress::Controls);
     let (explorer, mut plan) = Explorer::new(environment, request, interrupt)?;
     if let Some(id) = &request.point {
         let first = id.split('-').next().unwrap_or_default();
@@ -202,6 +206,7 @@ struct Explorer {
     context: Context,
     baseline: Arc<Baseline>,
     traces: Arc<BTreeMap<u32, Traces>>,
+    flow: Arc<Flow>,
     interrupt: Interrupt,
 }
 
@@ -226,9 +231,11 @@ impl Explorer {
             baseline: Arc::new(Baseline::new(&context, controls)?),
             context,
             traces: Arc::default(),
+            flow: Arc::default(),
             interrupt: interrupt.clone(),
         };
         explorer.traces = Arc::new(explorer.find_points()?);
+        explorer.flow = Arc::new(explorer.find_flow());
         let (routine, baseline) = (explorer.context.routine(), &explorer.baseline);
         let scope = Scope {
             manifest: environment.manifest(),
@@ -246,7 +253,10 @@ impl Explorer {
             |dependency| environment.has_stable_address(dependency),
         );
         baseline.record_comparison(scope.manifest, &mut coverage);
-        let plan = TestPlan::new(scope, &explorer.traces, coverage);
+        let plan = TestPlan {
+            flow: Flow::clone(&explorer.flow),
+            ..TestPlan::new(scope, &explorer.traces, coverage)
+        };
         if plan.tests.is_empty() {
             return Err(ExploreError::NoPoints(plan.coverage.gaps));
         }
@@ -277,6 +287,19 @@ impl Explorer {
             all.insert(*messages, traces);
         }
         Ok(all)
+    }
+
+    /// Returns the flow of the first message, which is the same in every workload.
+    fn find_flow(&self) -> Flow {
+        let mut workloads = self.traces.values().zip(self.baseline.workloads.values());
+        let (traces, workload) = workloads.next().expect("there is a workload");
+        let (trace, calls) = (&traces.first_message, &workload.runs[0].calls);
+        Flow::new(
+            self.context.manifest(),
+            trace,
+            calls,
+            &self.baseline.libraries,
+        )
     }
 
     fn trace_concurrent(&self, messages: u32) -> Result<Trace, ExploreError> {
@@ -313,6 +336,7 @@ impl Explorer {
         Trial {
             context: &self.context,
             baseline: &self.baseline,
+            flow: &self.flow,
             messages,
             test,
             name,
@@ -433,6 +457,7 @@ impl Explorer {
             duration: Duration::ZERO,
             history: Some(result.history),
             excerpt: result.excerpt,
+            sequence: result.sequence,
             second_faults: if has_pairs {
                 let scope = Scope {
                     manifest: self.context.manifest(),

@@ -77,6 +77,11 @@ impl FaultKind {
         matches!(self, Self::Kill | Self::Terminate)
     }
 
+    /// Returns whether the caller sees its call fail, and keeps running.
+    pub fn fails_call(self) -> bool {
+        self.hits_retries() || matches!(self, Self::LostRequest | Self::LostReply | Self::Rejected)
+    }
+
     /// Returns whether the fault holds one instance while another one gets its message.
     pub fn overlaps(self) -> bool {
         matches!(self, Self::Redelivered | Self::Delayed | Self::Paused)

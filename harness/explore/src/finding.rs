@@ -1,349 +1,310 @@
-//! Groups the results of tests into *findings*: the things that a person fixes or accepts.
+//! Joins the windows that have one cause into *findings*: the things that a person fixes.
 //!
-//! A finding is one kind of damage to one part of the state. The calls at which a fault causes it
-//! are not part of its identity, because their names change with ordinary edits.
+//! The gate does not use these groups. It compares each kind of damage by itself, so that a known
+//! one cannot hide a new one.
 
-use std::collections::BTreeMap;
-use std::fmt;
-use std::str::FromStr;
+use std::collections::BTreeSet;
 
-use rehearsal_core::redact::redactor;
-use serde::{Deserialize, Serialize};
+use rehearsal_core::state::StoreKind;
+use rehearsal_manifest::presets::Shape;
 
-use crate::classify::mark_of;
-use crate::compare::Direction;
-use crate::fault_kind::FaultKind;
+use crate::compare::{Difference, looks_like_bookkeeping};
+use crate::damage::{DamageKey, Window, damage, windows};
+use crate::flow::Flow;
 use crate::mark::Mark;
-use crate::outcome::{Outcome, ReasonId};
+use crate::outcome::Outcome;
+use crate::plan::TestPlan;
 use crate::point::TestCase;
+use crate::shape::{Diagnosis, Owner};
+use crate::wording;
 
-/// The identity of a finding.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct FindingKey {
-    /// The process at whose calls the fault is injected, or the dependency that is restarted.
-    pub process: String,
-    /// The address of the damaged state, in the syntax of `explore.ignore`. If a rule or unfinished
-    /// work shows the damage, this is the ID of that reason in parentheses.
-    pub state: String,
-    /// The kind of damage, or [`Mark::Inconclusive`] if the tests could not tell.
-    pub damage: Mark,
-}
-
-/// One kind of damage to one part of the state.
+/// One bug: the damage that has one cause, with the tests that show it.
 #[derive(Clone, Debug)]
 pub struct Finding {
-    pub key: FindingKey,
-    /// How much damage each kind of fault causes.
-    pub faults: BTreeMap<Trigger, Extent>,
-    /// The tests that show the damage, in plan order. There is at least one.
+    /// What happens, and under which fault. The wording is not stable.
+    pub title: String,
+    /// The kinds of damage, starting with the most important. There is at least one.
+    pub damage: Vec<DamageKey>,
+    /// The kind of bug, or `None` if no known shape fits.
+    pub shape: Option<Shape>,
+    /// Who can remove the finding.
+    pub owner: Owner,
+    /// The tests that show the damage. There is at least one, and the first is the example.
     pub tests: Vec<TestCase>,
+    /// The differences from the fault-free runs, each from the first test that has its damage.
+    pub differences: Vec<Difference>,
+    /// The sentence that explains the shape with the names of the calls.
+    pub(crate) cause: Option<String>,
 }
 
-/// The faults of a test, without the calls at which they are injected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-#[serde(try_from = "String")]
-pub struct Trigger {
-    pub fault: FaultKind,
-    /// The second fault of a pair.
-    pub then: Option<FaultKind>,
-    pub every: bool,
+/// How much a kind of damage matters to a reader. A finding leads with the lowest rank.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    External,
+    Rows,
+    Other,
+    Bookkeeping,
+    /// A library's own keys, such as the results that it stores.
+    Library,
+    /// A rule or unfinished work, which names no state.
+    Reason,
 }
 
-/// The size of a finding under one [`Trigger`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Extent {
-    /// The largest number of records, or of repeats of a change to a number, in one test.
-    pub amount: u32,
-    /// The number of separate runs of consecutive crash points at which the fault causes the damage.
-    pub windows: u32,
+struct Member<'a> {
+    window: Window<'a>,
+    diagnosis: Diagnosis<'a>,
+    rank: Rank,
 }
 
-/// Returns the findings in `outcomes`, which are in plan order.
-pub fn findings(outcomes: &[Outcome]) -> Vec<Finding> {
-    let mut findings: BTreeMap<FindingKey, Finding> = BTreeMap::new();
-    // The damage of the previous test of each fault and process.
-    let mut previous: BTreeMap<(Trigger, &str), BTreeMap<FindingKey, u32>> = BTreeMap::new();
-    // A test without a verdict says nothing about its crash point, so it does not end a window.
-    for outcome in outcomes
+/// Returns the findings in `outcomes`, which are in plan order. Those of the application come first.
+pub fn findings(plan: &TestPlan, outcomes: &[Outcome]) -> Vec<Finding> {
+    let flow = &plan.flow;
+    let members = windows(flow, outcomes).into_iter().map(|window| Member {
+        diagnosis: Diagnosis::new(flow, &window),
+        rank: Rank::of(flow, &window),
+        window,
+    });
+    let mut members: Vec<Member<'_>> = members.collect();
+    // The first member of a group describes it, and a crash is the fault that is easiest to picture.
+    members.sort_by_key(|it| (it.rank == Rank::Reason, it.window.trigger, it.rank));
+    let mut groups: Vec<Vec<Member<'_>>> = Vec::new();
+    for mut member in members {
+        if member.rank == Rank::Reason {
+            // A rule only restates the differences of its test, so it needs no finding of its own.
+            let is_explained = |test: &&Outcome| !test.differences.is_empty();
+            member.window.tests.retain(|test| !is_explained(test));
+            if member.window.tests.is_empty() {
+                continue;
+            }
+        }
+        let has_cause = |group: &&mut Vec<Member<'_>>| {
+            group.iter().any(|other| other.shares_cause(&member, flow))
+        };
+        match groups.iter_mut().find(has_cause) {
+            Some(group) => group.push(member),
+            None => groups.push(vec![member]),
+        }
+    }
+    let mut findings: Vec<_> = groups
         .iter()
-        .filter(|it| !matches!(it.mark, Mark::Unreached | Mark::Error))
-    {
-        let (trigger, damage) = (Trigger::of(&outcome.test), damage(outcome));
-        let previous = previous
-            .entry((trigger, outcome.test.site.owner()))
-            .or_default();
-        for (key, amount) in &damage {
-            let finding = findings.entry(key.clone()).or_insert_with(|| Finding {
-                key: key.clone(),
-                faults: BTreeMap::new(),
-                tests: Vec::new(),
-            });
-            finding.tests.push(outcome.test.clone());
-            let extent = finding.faults.entry(trigger).or_default();
-            // Pairs are tested in random order, so they have no neighbors.
-            let is_new_window = !previous.contains_key(key) && trigger.then.is_none();
-            extent.windows = (extent.windows + u32::from(is_new_window)).max(1);
-            // If the fault hits every attempt, the amount depends on how fast the system retries.
-            extent.amount = extent.amount.max(if outcome.test.is_persistent() {
-                1
-            } else {
-                *amount
-            });
-        }
-        if outcome.mark == Mark::Inconclusive {
-            previous.extend(damage);
-        } else {
-            *previous = damage;
-        }
-    }
-    findings.into_values().collect()
+        .map(|it| (it[0].rank, join(flow, it)))
+        .collect();
+    findings.sort_by_key(|(rank, it)| (it.is_inconclusive(), it.owner.clone(), *rank));
+    findings.into_iter().map(|(_, finding)| finding).collect()
 }
 
-/// Returns the damage in one test, each kind with its amount. It is not empty unless the test
-/// passed or had a harness error.
-pub(crate) fn damage(outcome: &Outcome) -> BTreeMap<FindingKey, u32> {
-    let mut all = BTreeMap::new();
-    if !outcome.mark.is_failure() && outcome.mark != Mark::Inconclusive {
-        return all;
-    }
-    let mut add = |state: &str, damage: Mark, amount: u32| {
-        let key = FindingKey {
-            process: outcome.test.site.owner().to_owned(),
-            // An address can contain a secret, and the accepted findings are committed.
-            state: redactor().text(state).into_owned(),
-            damage: if outcome.mark.is_failure() {
-                damage
-            } else {
-                Mark::Inconclusive
-            },
+impl Rank {
+    fn of(flow: &Flow, window: &Window<'_>) -> Self {
+        let Some(difference) = window.difference() else {
+            return Self::Reason;
         };
-        *all.entry(key).or_default() += amount;
+        let state = window.key.state.to_lowercase();
+        let words = state.split(|c: char| !c.is_alphanumeric());
+        let mut libraries = flow.libraries.iter();
+        match difference.store_kind {
+            StoreKind::Requests => Self::External,
+            _ if libraries.any(|it| words.clone().any(|w| it.name.eq_ignore_ascii_case(w))) => {
+                Self::Library
+            }
+            _ if looks_like_bookkeeping(&state) => Self::Bookkeeping,
+            StoreKind::Table => Self::Rows,
+            _ => Self::Other,
+        }
+    }
+}
+
+impl Member<'_> {
+    fn shares_cause(&self, other: &Self, flow: &Flow) -> bool {
+        let (one, two) = (&self.window, &other.window);
+        let is_inconclusive = |it: &Window<'_>| it.key.kind == Mark::Inconclusive;
+        if one.key.process != two.key.process || is_inconclusive(one) != is_inconclusive(two) {
+            return false;
+        }
+        // The windows open together, so the same call has made all of this damage possible.
+        if std::ptr::eq(one.example(), two.example()) {
+            return true;
+        }
+        let (shape, other_shape) = (self.diagnosis.shape(), other.diagnosis.shape());
+        let is_library = |it: &Self| matches!(it.diagnosis.owner, Owner::Library { .. });
+        if one.key != two.key
+            || other_shape.is_some()
+                && (shape != other_shape || is_library(self) != is_library(other))
+        {
+            return false;
+        }
+        match (&one.positions, &two.positions) {
+            (Some(first), Some(second)) => {
+                // A loop has the same window once in each iteration.
+                let calls = |it: &Window<'_>| it.bounds(flow).map(|it| it.map(|it| &it.call));
+                first.start() <= second.end() && second.start() <= first.end()
+                    || calls(one) == calls(two)
+            }
+            (first, second) => first.is_none() && second.is_none() && one.trigger == two.trigger,
+        }
+    }
+}
+
+fn join(flow: &Flow, group: &[Member<'_>]) -> Finding {
+    let lead = &group[0];
+    let mut ranked: Vec<&Member<'_>> = group.iter().collect();
+    ranked[1..].sort_by_key(|it| it.rank);
+    let (mut keys, mut differences) = (Vec::new(), Vec::new());
+    for Member { window, .. } in ranked {
+        if !keys.contains(&window.key) {
+            keys.push(window.key.clone());
+            // The columns of one row are separate damage, but only one difference.
+            let new = window.differences().filter(|it| !differences.contains(*it));
+            differences.extend(new.cloned().collect::<Vec<_>>());
+        }
+    }
+    let mut seen = BTreeSet::new();
+    let tests = group.iter().flat_map(|it| &it.window.tests);
+    let tests: Vec<&Outcome> = tests
+        .copied()
+        .filter(|it| seen.insert(it.test.key()))
+        .collect();
+    for key in tests.iter().flat_map(|it| damage(it).into_keys()) {
+        if key.is_reason() && !keys.contains(&key) {
+            keys.push(key);
+        }
+    }
+    // A repeat that could have been avoided makes the whole finding the application's.
+    let is_avoidable =
+        |it: &Member<'_>| it.diagnosis.owner == Owner::Application && it.rank < Rank::Bookkeeping;
+    let owner = match &lead.diagnosis.owner {
+        Owner::TradeOff { .. } if group.iter().any(is_avoidable) => Owner::Application,
+        owner => owner.clone(),
     };
-    for difference in &outcome.differences {
-        if difference.changes.is_empty() {
-            add(&difference.address, mark_of(difference), 1);
-        }
-        // Each column counts by itself, so that a known wrong status cannot hide a wrong balance.
-        for change in &difference.changes {
-            let path = change.path.split('[').next().unwrap_or_default();
-            let damage = match change.direction {
-                Direction::TooLittle => Mark::Lost,
-                Direction::TooMuch => Mark::Duplicated,
-                Direction::Unknown => Mark::WrongState,
-            };
-            add(
-                &format!("{}.{path}", difference.address),
-                damage,
-                change.amount,
-            );
-        }
+    Finding {
+        title: wording::title(flow, &lead.window),
+        damage: keys,
+        shape: lead.diagnosis.shape(),
+        owner,
+        tests: tests.iter().map(|it| it.test.clone()).collect(),
+        differences,
+        cause: lead
+            .diagnosis
+            .cause
+            .map(|it| wording::cause(flow, &lead.window, it)),
     }
-    for reason in &outcome.reasons {
-        let damage = match reason.id {
-            // These only explain the other reasons and the differences.
-            ReasonId::TimeLimit | ReasonId::FollowUpFailed | ReasonId::FaultIncomplete => continue,
-            ReasonId::NotReached if outcome.mark.is_failure() => continue,
-            ReasonId::Rule(_) => Mark::WrongState,
-            _ => Mark::Stuck,
-        };
-        add(&format!("({})", reason.id.as_str()), damage, 1);
-    }
-    all
 }
 
 impl Finding {
-    /// Says which faults cause the damage, such as `kill after "POST /mail" (and 1 more test)`.
-    pub fn cause(&self) -> String {
-        let first = &self.tests[0];
-        let parts = first
-            .parts()
-            .map(|it| format!("{} {}", it.fault, it.location));
-        let more = match self.tests.len() - 1 {
-            0 => String::new(),
-            more => format!(" (and {})", rehearsal_core::text::plural(more, "more test")),
-        };
-        parts.collect::<Vec<_>>().join(", then ") + &more
-    }
-}
-
-impl fmt::Display for FindingKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} `{}` in `{}`", self.damage, self.state, self.process)
-    }
-}
-
-impl Trigger {
-    const EVERY: &str = " every time";
-    const THEN: &str = " then ";
-
-    pub(crate) fn of(test: &TestCase) -> Self {
-        Self {
-            fault: test.fault,
-            then: test.then.as_ref().map(|it| it.fault),
-            every: test.every,
-        }
-    }
-}
-
-impl fmt::Display for Trigger {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.fault)?;
-        if let Some(then) = self.then {
-            write!(f, "{}{then}", Self::THEN)?;
-        }
-        f.write_str(if self.every { Self::EVERY } else { "" })
-    }
-}
-
-impl TryFrom<String> for Trigger {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, Self::Error> {
-        let once = text.strip_suffix(Self::EVERY);
-        let faults = once.unwrap_or(&text);
-        let (fault, then) = match faults.split_once(Self::THEN) {
-            Some((first, second)) => (first, Some(FaultKind::from_str(second)?)),
-            None => (faults, None),
-        };
-        Ok(Self {
-            fault: fault.parse()?,
-            then,
-            every: once.is_some(),
-        })
+    /// Returns whether the tests could not tell if the system does any damage.
+    pub fn is_inconclusive(&self) -> bool {
+        self.damage[0].kind == Mark::Inconclusive
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::compare::DifferenceKind::{Changed, Duplicate, Missing};
-    use crate::compare::{Change, Expectation};
-    use crate::fault_kind::FaultKind::{Kill, Rejected, Unavailable};
-    use crate::for_tests::outcome;
-    use crate::outcome::MarkReason;
+    use rehearsal_checker::check::Rule;
 
-    /// Lists each finding with its amount and number of windows under each fault.
-    fn describe(outcomes: &[Outcome]) -> Vec<String> {
+    use super::*;
+    use crate::compare::DifferenceKind::{Duplicate, Missing};
+    use crate::fault_kind::FaultKind::{Kill, LostReply, Rejected};
+    use crate::for_tests::{after, failed, flow, nth, test};
+    use crate::outcome::{MarkReason, ReasonId};
+
+    /// Lists each finding with its owner, its damaged state and its number of tests.
+    fn describe(calls: &str, outcomes: &[Outcome]) -> Vec<String> {
+        let plan = TestPlan {
+            flow: flow(calls),
+            ..TestPlan::default()
+        };
         let describe = |it: Finding| {
-            let faults = it.faults.iter();
-            let faults = faults.map(|(fault, it)| format!("{fault} {}/{}", it.amount, it.windows));
+            let state: Vec<&str> = it.damage.iter().map(|it| &*it.state).collect();
             format!(
-                "{} {}: {}",
-                it.key.damage,
-                it.key.state,
-                faults.collect::<Vec<_>>().join(", ")
+                "{}: {} in {}",
+                it.owner.id(),
+                state.join(" "),
+                it.tests.len()
             )
         };
-        findings(outcomes).into_iter().map(describe).collect()
+        findings(&plan, outcomes)
+            .into_iter()
+            .map(describe)
+            .collect()
     }
 
     #[test]
-    fn each_damaged_address_is_one_finding() {
+    fn losses_with_one_cause_are_one_finding_that_leads_with_the_external_effect() {
+        let (log, row, mail) = (
+            (Missing, "audit_log"),
+            (Missing, "b"),
+            (Missing, "partner/c"),
+        );
         let outcomes = [
-            outcome(Kill, "a", &[]),
-            outcome(Kill, "b", &[(Duplicate, "mail")]),
-            outcome(Rejected, "b", &[(Missing, "mail")]),
-            outcome(
-                Kill,
-                "c",
-                &[
-                    (Duplicate, "mail"),
-                    (Duplicate, "mail"),
-                    (Duplicate, "charges"),
-                ],
+            failed(after(Kill, "ack"), &[log, row, mail]),
+            failed(after(Kill, "insert audit_log"), &[row, mail]),
+            failed(after(Kill, "insert b"), &[mail]),
+            failed(test(Rejected, "insert b"), &[row, mail]),
+        ];
+        assert_eq!(
+            describe(
+                "receive, ack, insert audit_log, insert b, POST /c",
+                &outcomes
             ),
-        ];
-        let expected = [
-            "duplicated charges: kill 1/1",
-            "lost mail: rejected 1/1",
-            "duplicated mail: kill 2/1",
-        ];
-        assert_eq!(describe(&outcomes), expected);
-    }
-
-    #[test]
-    fn only_a_test_with_a_verdict_separates_two_windows() {
-        let failed = || outcome(Kill, "a", &[(Duplicate, "mail")]);
-        let windows = |mark| {
-            let between = Outcome {
-                mark,
-                ..outcome(Kill, "b", &[])
-            };
-            findings(&[failed(), between, failed()])[0]
-                .faults
-                .values()
-                .next()
-                .unwrap()
-                .windows
-        };
-        let marks = [
-            Mark::Survived,
-            Mark::Unreached,
-            Mark::Inconclusive,
-            Mark::Error,
-        ];
-        assert_eq!(marks.map(windows), [2, 1, 1, 1]);
-    }
-
-    #[test]
-    fn each_changed_column_is_its_own_finding() {
-        let change = |path: &str, direction, amount| Change {
-            path: path.to_owned(),
-            expected: Expectation::Absent,
-            actual: None,
-            seconds_from_now: None,
-            direction,
-            amount,
-        };
-        let mut changed = outcome(Kill, "a", &[(Changed, "accounts")]);
-        changed.differences[0].changes = vec![
-            change("balance", Direction::TooMuch, 2),
-            change("tags[0]", Direction::Unknown, 1),
-        ];
-        let expected = [
-            "duplicated accounts.balance: kill 2/1",
-            "wrong state accounts.tags: kill 1/1",
-        ];
-        assert_eq!(describe(&[changed]), expected);
-    }
-
-    #[test]
-    fn failure_without_a_difference_is_a_finding() {
-        let mut stuck = outcome(Kill, "a", &[]);
-        (stuck.mark, stuck.reasons) = (
-            Mark::Stuck,
-            vec![MarkReason::new(ReasonId::CannotStart, "")],
+            ["application: partner/c b audit_log in 4"]
         );
-        assert_eq!(describe(&[stuck]), ["stuck (cannot-start): kill 1/1"]);
     }
 
     #[test]
-    fn inconclusive_difference_is_not_damage_and_retries_have_no_amount() {
-        let twice = outcome(
-            Unavailable,
-            "a",
-            &[(Duplicate, "mail"), (Duplicate, "mail")],
-        );
-        let waiting = Outcome {
-            mark: Mark::Inconclusive,
-            ..outcome(Kill, "a", &[(Missing, "mail")])
-        };
-        let expected = [
-            "inconclusive mail: kill 1/1",
-            "duplicated mail: unavailable 1/1",
+    fn each_write_that_is_not_idempotent_is_its_own_finding() {
+        let (row, mail) = ((Duplicate, "a"), (Duplicate, "partner/b"));
+        let outcomes = [
+            failed(after(Kill, "insert a"), &[row]),
+            failed(after(Kill, "POST /b"), &[row, mail]),
+            failed(after(LostReply, "POST /b"), &[mail]),
         ];
-        assert_eq!(describe(&[twice, waiting]), expected);
+        assert_eq!(
+            describe("receive, insert a, POST /b, ack", &outcomes),
+            ["application: a in 2", "trade-off: partner/b in 2"]
+        );
     }
 
     #[test]
-    fn trigger_survives_its_text() {
-        for text in ["kill", "lost-reply every time", "kill then rejected"] {
-            assert_eq!(
-                Trigger::try_from(text.to_owned()).unwrap().to_string(),
-                text
-            );
-        }
-        assert!(Trigger::try_from("kill then nothing".to_owned()).is_err());
+    fn retry_of_a_whole_batch_differs_from_a_repeat_of_one_request() {
+        let (calls, mail) = (
+            "receive, POST /m, insert a, POST /m, insert a",
+            (Duplicate, "partner/m"),
+        );
+        let rejected =
+            |name, number, damage: &[_]| failed(nth(test(Rejected, name), number), damage);
+        let run = |second: &[_], last: &[_]| {
+            let outcomes = [
+                rejected("insert a", 1, &[mail]),
+                rejected("POST /m", 2, second),
+                rejected("insert a", 2, last),
+            ];
+            describe(calls, &outcomes)
+        };
+        assert_eq!(run(&[mail], &[mail, mail]), ["application: partner/m in 3"]);
+        assert_eq!(run(&[], &[mail]), ["trade-off: partner/m in 2"]);
+    }
+
+    #[test]
+    fn separate_windows_are_separate_findings() {
+        let outcomes = [
+            failed(after(Kill, "receive"), &[(Missing, "a")]),
+            failed(after(Kill, "HSET"), &[]),
+            failed(after(Kill, "ack"), &[(Missing, "a")]),
+        ];
+        assert_eq!(describe("receive, HSET, ack, insert a", &outcomes).len(), 2);
+    }
+
+    #[test]
+    fn rule_is_a_finding_only_if_no_difference_explains_it() {
+        let violating = |damage: &[_]| Outcome {
+            mark: Mark::Lost,
+            reasons: vec![MarkReason::new(ReasonId::Rule(Rule::MessageLost), "")],
+            ..failed(after(Kill, "ack"), damage)
+        };
+        let found = |damage| describe("receive, ack, insert a", &[violating(damage)]);
+        assert_eq!(
+            found(&[(Missing, "a")]),
+            ["application: a (message-lost) in 1"]
+        );
+        assert_eq!(found(&[]), ["application: (message-lost) in 1"]);
     }
 }

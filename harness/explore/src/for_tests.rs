@@ -11,8 +11,9 @@ use rehearsal_core::state::StoreKind;
 use rehearsal_engine::rehearsal::{AnsweredCall, Reason, SurveyedCall};
 use rehearsal_manifest::Manifest;
 
-use crate::compare::{Comparison, Difference, DifferenceKind};
+use crate::compare::{Change, Comparison, Difference, DifferenceKind, Direction, Expectation};
 use crate::fault_kind::FaultKind;
+use crate::flow::{CallKind, Event, Flow, FlowCall};
 use crate::mark::Mark;
 use crate::outcome::Outcome;
 use crate::point::{CrashPoint, Phase, Site, TestCase};
@@ -58,11 +59,70 @@ pub(crate) fn worker(instance: u32, start: u32) -> Incarnation {
     }
 }
 
+/// Returns the call with this name. See [`kind_of`] for the names that are not SQL.
 pub(crate) fn normalized(name: &str) -> NormalizedCall {
+    let (dependency, signature) = if let Some((method, path)) = name.split_once(" /") {
+        let (method, path) = (method.to_owned(), format!("/{path}"));
+        ("partner", Signature::Request { method, path })
+    } else {
+        let dependency = match name {
+            "receive" | "take" | "ack" | "send" => "queue",
+            "lock" | "INCR" | "EXPIRE" | "HSET" => "redis",
+            _ => "database",
+        };
+        (dependency, Signature::Statements(name.to_owned()))
+    };
     NormalizedCall {
-        dependency: "database".into(),
-        signature: Signature::Statements(name.to_owned()),
+        dependency: dependency.into(),
+        signature,
     }
+}
+
+fn kind_of(name: &str) -> CallKind {
+    match name.split(' ').next().unwrap() {
+        "receive" => CallKind::Receive,
+        "take" => CallKind::Take,
+        "ack" => CallKind::Acknowledge,
+        "send" => CallKind::Enqueue,
+        "POST" => CallKind::Request,
+        "PUT" => CallKind::IdempotentRequest,
+        "lock" => CallKind::Lock,
+        "select" => CallKind::Read,
+        _ => CallKind::Write,
+    }
+}
+
+/// Returns the flow of a worker that makes these calls, which are separated by commas.
+pub(crate) fn flow(names: &str) -> Flow {
+    let calls = names.split(", ").map(|name| FlowCall {
+        process: "worker".into(),
+        call: normalized(name),
+        reply: ReplyKind::Data,
+        kind: kind_of(name),
+    });
+    Flow {
+        calls: calls.collect(),
+        databases: ["database".into()].into(),
+        ..Flow::default()
+    }
+}
+
+/// Returns these calls as the events of the worker's start with the number `start`.
+pub(crate) fn events(names: &str, start: u32) -> Vec<Event> {
+    let names = names.split(", ").filter(|it| !it.is_empty());
+    let events = names.map(|name| Event::Call {
+        by: worker(1, start),
+        call: normalized(name),
+        kind: kind_of(name),
+    });
+    events.collect()
+}
+
+/// Lets these calls follow the fault of `outcome`.
+pub(crate) fn then_calls(mut outcome: Outcome, names: &str) -> Outcome {
+    let by = worker(1, 1);
+    outcome.sequence = [vec![Event::Fault { by, part: 0 }], events(names, 2)].concat();
+    outcome
 }
 
 /// Returns a call of the first worker that begins at `millis` and finds data 1 ms later. A call
@@ -81,6 +141,8 @@ pub(crate) fn call(name: &str, millis: u64) -> AnsweredCall {
         kind: ReplyKind::Data,
         is_durable: name.chars().all(char::is_uppercase),
         is_awaited: true,
+        wrote: false,
+        sent: 0,
         received: 0,
         settled: 0,
     }
@@ -172,12 +234,65 @@ pub(crate) fn difference(kind: DifferenceKind, store_kind: StoreKind) -> Differe
     }
 }
 
+/// Like [`test`], but injects the fault after the call.
+pub(crate) fn after(fault: FaultKind, name: &str) -> TestCase {
+    with_point(test(fault, name), |point| {
+        point.reply = Some(ReplyKind::Data);
+    })
+}
+
+/// Moves `test` to a later occurrence of its call.
+pub(crate) fn nth(test: TestCase, nth: u32) -> TestCase {
+    with_point(test, |point| point.nth = nth)
+}
+
+fn with_point(mut test: TestCase, change: impl FnOnce(&mut CrashPoint)) -> TestCase {
+    if let Site::Call(point) = &mut test.site {
+        change(point);
+        test.location = point.location(&[]);
+    }
+    test
+}
+
+/// Returns a difference at `address`, which is a table, `partner/PATH` or `redis/KEY`.
+pub(crate) fn damaged(kind: DifferenceKind, address: &str) -> Difference {
+    let store = address.split('/').next().unwrap();
+    let store_kind = match store {
+        "partner" => StoreKind::Requests,
+        "redis" => StoreKind::Keys,
+        _ => StoreKind::Table,
+    };
+    Difference {
+        store: store.to_owned(),
+        address: address.to_owned(),
+        ..difference(kind, store_kind)
+    }
+}
+
+/// Returns a row of `table` whose column `status` has the wrong `value`.
+pub(crate) fn status(table: &str, value: &str) -> Difference {
+    Difference {
+        changes: vec![Change {
+            path: "status".to_owned(),
+            expected: Expectation::Value("done".into()),
+            actual: Some(value.into()),
+            seconds_from_now: None,
+            direction: Direction::Unknown,
+            amount: 1,
+        }],
+        ..damaged(DifferenceKind::Changed, table)
+    }
+}
+
 /// Returns the outcome of [`test`] with a difference of each kind at its address.
 pub(crate) fn outcome(fault: FaultKind, name: &str, damage: &[(DifferenceKind, &str)]) -> Outcome {
-    let differences = damage.iter().map(|(kind, address)| Difference {
-        address: (*address).to_owned(),
-        ..difference(*kind, StoreKind::Table)
-    });
+    failed(test(fault, name), damage)
+}
+
+/// Returns an outcome with a difference of each kind at its address. Without any, it has survived.
+pub(crate) fn failed(test: TestCase, damage: &[(DifferenceKind, &str)]) -> Outcome {
+    let differences = damage.iter().map(|(kind, address)| damaged(*kind, address));
+    let blank = Outcome::error(&test, &"");
     Outcome {
         mark: if damage.is_empty() {
             Mark::Survived
@@ -186,7 +301,8 @@ pub(crate) fn outcome(fault: FaultKind, name: &str, damage: &[(DifferenceKind, &
         },
         differences: differences.collect(),
         reasons: Vec::new(),
-        ..Outcome::error(&test(fault, name), &"")
+        test,
+        ..blank
     }
 }
 

@@ -8,16 +8,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 
 use rehearsal_core::ids::RoleName;
-use rehearsal_run::Exit;
 use rehearsal_run::accepted::{AcceptedFile, scalar};
 use serde::Deserialize;
 
 use crate::compare::covers;
+use crate::damage::{DamageKey, Extent, Trigger, damage, extents};
 use crate::fault_kind::FaultKind;
-use crate::finding::{Extent, Finding, FindingKey, Trigger, damage, findings};
 use crate::mark::Mark;
 use crate::outcome::Outcome;
 use crate::plan::TestPlan;
+
+type Faults = BTreeMap<Trigger, Extent>;
 
 /// The findings that a team has accepted, and what the exploration saw at that time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -38,25 +39,24 @@ struct Entry {
     damage: Mark,
     state: String,
     process: String,
-    faults: BTreeMap<Trigger, Extent>,
+    faults: Faults,
     /// Why the team accepts the finding. Only people write and read it.
     #[serde(default)]
     reason: Option<String>,
 }
 
 impl Entry {
-    fn key(&self) -> FindingKey {
-        FindingKey {
+    fn key(&self) -> DamageKey {
+        DamageKey {
             process: self.process.clone(),
             state: self.state.clone(),
-            damage: self.damage,
+            kind: self.damage,
         }
     }
 
-    /// Returns whether `finding` may be this entry after its state or its process was renamed.
-    fn resembles(&self, finding: &Finding) -> bool {
-        let key = &finding.key;
-        self.damage == key.damage && (self.process == key.process || self.state == key.state)
+    /// Returns whether `key` may be this entry after its state or its process was renamed.
+    fn resembles(&self, key: &DamageKey) -> bool {
+        self.damage == key.kind && (self.process == key.process || self.state == key.state)
     }
 }
 
@@ -138,27 +138,24 @@ impl fmt::Display for Status {
 }
 
 /// The result of `--check`.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct GateResult {
-    /// A description of each result, ordered by status.
+    /// The results that belong to no finding, ordered by status.
     pub lines: Vec<(Status, String)>,
-    known: BTreeSet<FindingKey>,
+    /// For each kind of damage, whether it is new or known. The text is the team's reason for known
+    /// damage, and says what has changed for new damage. It can be empty.
+    pub(crate) damage: BTreeMap<DamageKey, (Status, String)>,
 }
 
 impl GateResult {
     /// Returns whether a test has damage, and all of it is accepted.
     pub fn is_known(&self, outcome: &Outcome) -> bool {
         let damage = damage(outcome);
-        !damage.is_empty() && damage.keys().all(|key| self.known.contains(key))
+        !damage.is_empty() && damage.keys().all(|key| self.accepts(key))
     }
 
-    /// Returns the verdict of one test after the accepted findings are left out.
-    pub fn verdict_of(&self, outcome: &Outcome) -> Exit {
-        if self.is_known(outcome) {
-            Exit::Passed
-        } else {
-            outcome.mark.exit()
-        }
+    pub(crate) fn accepts(&self, key: &DamageKey) -> bool {
+        matches!(self.damage.get(key), Some((Status::Known, _)))
     }
 
     /// Returns the descriptions of the results that have `status`.
@@ -171,27 +168,24 @@ impl GateResult {
 impl AcceptedFindings {
     /// Compares the findings of `run` with the accepted ones.
     pub fn check(&self, run: &GatedRun<'_>) -> GateResult {
-        let (found, mut result) = (findings(run.outcomes), GateResult::default());
+        let found = extents(&run.plan.flow, run.outcomes);
         let mut gone = self.gone(run, &found);
-        for finding in &found {
-            let description = format!("{}: {}", finding.key, finding.cause());
-            let (status, detail) = if let Some(entry) = self.find(&finding.key) {
+        let judged = found.iter().map(|(key, faults)| {
+            let status = if let Some(entry) = self.find(key) {
                 let known = || (Status::Known, entry.reason.clone().unwrap_or_default());
-                growth(entry, finding).map_or_else(known, |growth| (Status::New, growth))
+                growth(entry, faults, run).map_or_else(known, |growth| (Status::New, growth))
             } else {
-                let renamed = take(&mut gone, |entry| entry.resembles(finding));
+                let renamed = take(&mut gone, |entry| entry.resembles(key));
                 let detail =
                     |it: &Entry| format!("if it was only renamed, it replaces {}", it.key());
                 (Status::New, renamed.map(detail).unwrap_or_default())
             };
-            result
-                .known
-                .extend((status == Status::Known).then(|| finding.key.clone()));
-            let separator = if detail.is_empty() { "" } else { "; " };
-            result
-                .lines
-                .push((status, format!("{description}{separator}{detail}")));
-        }
+            (key.clone(), status)
+        });
+        let mut result = GateResult {
+            damage: judged.collect(),
+            lines: Vec::new(),
+        };
         let fixed = gone
             .iter()
             .map(|entry| (Status::Fixed, entry.key().to_string()));
@@ -202,14 +196,20 @@ impl AcceptedFindings {
         result
     }
 
-    fn find(&self, key: &FindingKey) -> Option<&Entry> {
+    /// Returns whether the file has an entry for all damage in `outcome`. Only [`Self::check`] can
+    /// tell whether that damage has grown.
+    pub fn lists(&self, outcome: &Outcome) -> bool {
+        damage(outcome).keys().all(|key| self.find(key).is_some())
+    }
+
+    fn find(&self, key: &DamageKey) -> Option<&Entry> {
         self.findings.iter().find(|entry| entry.key() == *key)
     }
 
     /// Returns the entries that `run` would have found again, but did not.
-    fn gone(&self, run: &GatedRun<'_>, found: &[Finding]) -> Vec<&Entry> {
+    fn gone(&self, run: &GatedRun<'_>, found: &BTreeMap<DamageKey, Faults>) -> Vec<&Entry> {
         let is_gone = |entry: &&Entry| {
-            found.iter().all(|it| it.key != entry.key())
+            !found.contains_key(&entry.key())
                 && entry
                     .faults
                     .keys()
@@ -271,9 +271,9 @@ impl AcceptedFindings {
 
     /// Accepts the findings of `run`. Keeps the reasons, and whatever `run` did not test.
     pub fn accept(&mut self, run: &GatedRun<'_>) {
-        let found = findings(run.outcomes);
+        let found = extents(&run.plan.flow, run.outcomes);
         let mut gone = self.gone(run, &found);
-        let mut entries: BTreeMap<FindingKey, Entry> = BTreeMap::new();
+        let mut entries: BTreeMap<DamageKey, Entry> = BTreeMap::new();
         for entry in &self.findings {
             let mut entry = entry.clone();
             entry
@@ -281,21 +281,21 @@ impl AcceptedFindings {
                 .retain(|it, _| !run.is_exhaustive(&entry.process, *it));
             entries.insert(entry.key(), entry);
         }
-        for finding in found {
-            let entry = entries.entry(finding.key.clone()).or_insert_with(|| Entry {
-                reason: take(&mut gone, |it| it.resembles(&finding))
-                    .and_then(|it| it.reason.clone()),
-                damage: finding.key.damage,
-                state: finding.key.state.clone(),
-                process: finding.key.process.clone(),
+        for (key, faults) in found {
+            let entry = entries.entry(key.clone()).or_insert_with(|| Entry {
+                reason: take(&mut gone, |it| it.resembles(&key)).and_then(|it| it.reason.clone()),
+                damage: key.kind,
+                state: key.state.clone(),
+                process: key.process.clone(),
                 faults: BTreeMap::new(),
             });
-            for (trigger, new) in finding.faults {
+            for (trigger, new) in faults {
                 let extent = entry.faults.entry(trigger).or_default();
-                (extent.amount, extent.windows) = (
-                    extent.amount.max(new.amount),
-                    extent.windows.max(new.windows),
-                );
+                extent.amount = extent.amount.max(new.amount);
+                extent.windows = extent.windows.max(new.windows);
+                if run.is_exhaustive(&key.process, trigger) {
+                    extent.bounds = new.bounds;
+                }
             }
         }
         self.findings = entries
@@ -314,12 +314,21 @@ impl AcceptedFindings {
     }
 }
 
-/// Says how `finding` exceeds its accepted `entry`, if it does.
-fn growth(entry: &Entry, finding: &Finding) -> Option<String> {
-    finding.faults.iter().find_map(|(trigger, now)| {
+/// Says how the damage under `faults` exceeds its accepted `entry`, if it does.
+fn growth(entry: &Entry, faults: &Faults, run: &GatedRun<'_>) -> Option<String> {
+    faults.iter().find_map(|(trigger, now)| {
         let Some(accepted) = entry.faults.get(trigger) else {
             return Some(format!("it is accepted, but not for `{trigger}`"));
         };
+        // A harmless call inside a window widens it too, but leaves its bounds in place. A shard
+        // has only some of the tests, so it cannot tell where a window ends.
+        if let Some(call) = accepted.bounds.intersection(&now.inside).next()
+            && run.is_exhaustive(&entry.process, *trigger)
+        {
+            return Some(format!(
+                "its window for `{trigger}` has grown past `{call}`, where it used to end"
+            ));
+        }
         let (name, accepted, now) = [
             ("amount", accepted.amount, now.amount),
             ("number of windows", accepted.windows, now.windows),
@@ -366,10 +375,16 @@ impl AcceptedFile for AcceptedFindings {
                 damage.as_str().unwrap_or_default(),
                 scalar(&entry.process)
             );
-            for (trigger, Extent { amount, windows }) in &entry.faults {
+            for (trigger, extent) in &entry.faults {
+                let (amount, windows) = (extent.amount, extent.windows);
+                let bounds: Vec<String> = extent.bounds.iter().map(|it| scalar(it)).collect();
+                let bounds = match bounds.join(", ") {
+                    none if none.is_empty() => none,
+                    bounds => format!(", bounds: [{bounds}]"),
+                };
                 let _ = writeln!(
                     text,
-                    "      {trigger}: {{ amount: {amount}, windows: {windows} }}"
+                    "      {trigger}: {{ amount: {amount}, windows: {windows}{bounds} }}"
                 );
             }
             let reason = entry
@@ -405,7 +420,7 @@ mod tests {
     use super::*;
     use crate::compare::DifferenceKind::{self, Duplicate, Missing};
     use crate::fault_kind::FaultKind::{Kill, Rejected};
-    use crate::for_tests::outcome;
+    use crate::for_tests::{after, failed, flow, outcome};
 
     const MAIL: (DifferenceKind, &str) = (Duplicate, "partner/mail");
     const CHARGE: (DifferenceKind, &str) = (Duplicate, "partner/charges");
@@ -465,8 +480,9 @@ mod tests {
         }
 
         fn compared_with(&self, before: &Self) -> Vec<Status> {
-            let lines = before.accepted().check(&self.run()).lines;
-            lines.into_iter().map(|(status, _)| status).collect()
+            let result = before.accepted().check(&self.run());
+            let all = result.damage.into_values().chain(result.lines);
+            all.map(|(status, _)| status).collect()
         }
     }
 
@@ -483,7 +499,7 @@ mod tests {
             edited
                 .outcomes
                 .iter()
-                .all(|it| result.verdict_of(it) == Exit::Passed)
+                .all(|it| it.mark == Mark::Survived || result.is_known(it))
         );
     }
 
@@ -492,7 +508,7 @@ mod tests {
         let both = Explored::kills(&[("b", &[MAIL, CHARGE])]);
         assert_eq!(both.compared_with(&duplicate_mail()), [New, Known]);
         let result = duplicate_mail().accepted().check(&both.run());
-        assert_eq!(result.verdict_of(&both.outcomes[0]), Exit::Failed);
+        assert!(!result.is_known(&both.outcomes[0]));
     }
 
     #[test]
@@ -509,12 +525,57 @@ mod tests {
     }
 
     #[test]
+    fn window_may_get_wider_but_must_keep_its_bounds() {
+        // Each call is followed by a kill, which repeats the mail if the call is in `window`.
+        let explored = |calls: &str, window: &[&str]| {
+            let kill = |call| {
+                failed(
+                    after(Kill, call),
+                    if window.contains(&call) { &[MAIL] } else { &[] },
+                )
+            };
+            let mut explored = Explored::new(&calls.split(", ").map(kill).collect::<Vec<_>>());
+            explored.plan.flow = flow(calls);
+            explored
+        };
+        let before = explored("receive, POST /mail, insert sent, ack", &["POST /mail"]);
+        for (calls, window, status) in [
+            (
+                "receive, POST /mail, insert log, insert sent, ack",
+                &["POST /mail", "insert log"][..],
+                Known,
+            ),
+            (
+                "receive, POST /mail, insert done, ack",
+                &["POST /mail"],
+                Known,
+            ),
+            (
+                "receive, POST /mail, insert sent, ack",
+                &["POST /mail", "insert sent"],
+                New,
+            ),
+        ] {
+            assert_eq!(
+                explored(calls, window).compared_with(&before),
+                [status],
+                "{calls}"
+            );
+        }
+        let accepted = before.accepted();
+        assert_eq!(
+            parse::<AcceptedFindings>(&accepted.to_yaml()).unwrap(),
+            accepted
+        );
+    }
+
+    #[test]
     fn harness_error_is_never_known() {
         let mut broken = duplicate_mail();
         broken.outcomes[1].mark = Mark::Error;
         assert_eq!(broken.accepted().findings, []);
         let result = duplicate_mail().accepted().check(&broken.run());
-        assert_eq!(result.verdict_of(&broken.outcomes[1]), Exit::HarnessError);
+        assert!(!result.is_known(&broken.outcomes[1]));
         assert_eq!(result.lines, [], "the finding is not fixed either");
     }
 
@@ -524,7 +585,8 @@ mod tests {
         accepted.findings[0].reason = Some("harmless".to_owned());
         let renamed = Explored::kills(&[("b", &[(Duplicate, "partner/v2/mail")])]);
         let result = accepted.check(&renamed.run());
-        assert!(matches!(&result.lines[..], [(New, text)] if text.contains("`partner/mail`")));
+        let statuses: Vec<_> = result.damage.into_values().chain(result.lines).collect();
+        assert!(matches!(&statuses[..], [(New, text)] if text.contains("`partner/mail`")));
         accepted.accept(&renamed.run());
         let [entry] = &accepted.findings[..] else {
             panic!("{accepted:?}")

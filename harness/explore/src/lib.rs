@@ -7,7 +7,7 @@
 //! control runs ─▶ routine (what an idle system does) ─▶ crash points ─▶ one test per point and fault
 //!       │                                                                        │
 //!       └───────▶ expected state ──────────────── compare ◀──────────────────────┘
-//!                                                    └─▶ mark ─▶ summary and reports
+//!                                                    └─▶ mark ─▶ findings ─▶ reports
 //! ```
 //!
 //! A *test* injects a fault at one crash point in its own rehearsal. Its result, such as `survived`
@@ -18,10 +18,10 @@
 //! | Layer | Modules | Rule |
 //! |---|---|---|
 //! | data | `request`, `point`, `fault_kind`, `mark`, `outcome`, `coverage`, `error` | Text for people is derived from these types, and never read back. |
-//! | decisions | `routine`, `activity`, `finish`, `trace`, `plan`, `compare`, `classify`, `finding` | They do no I/O and receive the time as a value, so their tests need no server. |
+//! | decisions | `routine`, `activity`, `finish`, `trace`, `plan`, `compare`, `classify`, `flow`, `damage`, `shape`, `finding` | They do no I/O and receive the time as a value, so their tests need no server. |
 //! | effects | `deployment`, `control`, `baseline`, `inject`, `trial`, `driver` | They start rehearsals and ask the decisions what to do. Only `clock` reads the time. |
 //!
-//! `results`, `gate` and `summary` save, check and format the outcomes.
+//! `results` saves the outcomes and `gate` checks them. `wording`, `diagram` and `summary` present them.
 
 #![allow(
     clippy::redundant_closure_for_method_calls,
@@ -35,12 +35,15 @@ mod clock;
 mod compare;
 mod control;
 mod coverage;
+mod damage;
 mod deployment;
+mod diagram;
 mod driver;
 mod error;
 mod fault_kind;
 mod finding;
 mod finish;
+mod flow;
 #[cfg(test)]
 mod for_tests;
 pub mod gate;
@@ -52,21 +55,25 @@ mod point;
 mod request;
 mod results;
 mod routine;
+mod shape;
 mod summary;
 mod trace;
 mod trial;
+mod wording;
 
 pub use compare::{Change, Difference, DifferenceKind, Direction, Expectation};
 pub use coverage::{Coverage, Gap, Obstacle};
+pub use damage::DamageKey;
 pub use driver::{Exploration, Progress, explore};
 pub use error::ExploreError;
 pub use fault_kind::FaultKind;
-pub use finding::{Extent, Finding, FindingKey, Trigger, findings};
+pub use finding::{Finding, findings};
 pub use mark::Mark;
 pub use outcome::{FollowUp, MarkReason, Outcome, ReasonId};
 pub use plan::TestPlan;
 pub use point::{CrashPoint, Phase, Site, TestCase, TestKey};
 pub use request::Request;
 pub use results::{Outcomes, merge, resume};
-pub use summary::{Rerun, Summary};
+pub use shape::Owner;
+pub use summary::{Rerun, Section, Summary};
 pub use trial::Inspection;

@@ -6,8 +6,6 @@ use rehearsal_checker::history::Conclusion;
 use rehearsal_run::Exit;
 use serde::{Deserialize, Serialize};
 
-use crate::fault_kind::FaultKind;
-
 /// The result of injecting a fault at a crash point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -73,32 +71,6 @@ impl Mark {
             Self::Inconclusive => Exit::Inconclusive,
             Self::Error => Exit::HarnessError,
             Self::Lost | Self::Duplicated | Self::Stuck | Self::WrongState => Exit::Failed,
-        }
-    }
-
-    /// Returns advice on how to fix this kind of failure.
-    pub fn hint(self, fault: FaultKind) -> Option<&'static str> {
-        match self {
-            Self::Survived | Self::Unreached | Self::Inconclusive | Self::Error => None,
-            Self::Lost if fault == FaultKind::Restart => {
-                Some("keep the work in storage that survives a crash of the dependency")
-            }
-            Self::Stuck if fault == FaultKind::Restart => {
-                Some("reconnect and subscribe again after a connection is lost")
-            }
-            Self::Lost => Some(
-                "acknowledge the message, or mark it as done, only after the work is committed",
-            ),
-            Self::Duplicated => Some(
-                "make the write idempotent, or record the message ID so that a retry can skip the \
-                 write",
-            ),
-            Self::Stuck => {
-                Some("make sure that another instance or a restart picks up unfinished work")
-            }
-            Self::WrongState => {
-                Some("make sure that a retry produces the same result as the first attempt")
-            }
         }
     }
 

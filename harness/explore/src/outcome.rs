@@ -7,7 +7,8 @@ use std::time::Duration;
 use rehearsal_checker::check::{FindingKind, Rule};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::compare::{Difference, ignore_hint};
+use crate::compare::{Difference, describe_all};
+use crate::flow::Event;
 use crate::mark::Mark;
 use crate::point::TestCase;
 
@@ -34,6 +35,9 @@ pub struct Outcome {
     pub history: Option<PathBuf>,
     /// The history lines that explain the result.
     pub excerpt: Vec<String>,
+    /// The work and the faults in order, if the test did not pass.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) sequence: Vec<Event>,
     /// The faults that can follow this one, if pairs were requested. The flag of each tells whether
     /// only recovery makes its call.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -177,40 +181,15 @@ impl Outcome {
             duration: Duration::ZERO,
             history: None,
             excerpt: Vec::new(),
+            sequence: Vec::new(),
             second_faults: Vec::new(),
         }
     }
 
-    /// Returns advice on how to fix the failure.
-    pub fn hint(&self) -> Option<&'static str> {
-        if self.follow_up == Some(FollowUp::Failed) && self.mark.is_failure() {
-            return Some("check the threads, connections and cached values that outlive the fault");
-        }
-        self.mark.hint(self.test.fault)
-    }
-
-    /// Returns the manifest lines that accept the differences, unless they are unfinished work.
-    pub fn ignore_hint(&self) -> Option<String> {
-        let is_unfinished = matches!(self.mark, Mark::Stuck | Mark::Inconclusive);
-        ignore_hint(&self.differences).filter(|_| !is_unfinished)
-    }
-
     /// Returns the lines that say why the test did not pass.
     pub fn problems(&self) -> Vec<String> {
-        /// More differences than this would push the advice and the rerun command off the screen.
-        const MAX_DIFFERENCES: usize = 10;
         let reasons = self.reasons.iter().map(ToString::to_string);
-        let differences = self.differences.iter().take(MAX_DIFFERENCES);
-        let mut lines: Vec<String> = reasons
-            .chain(differences.map(ToString::to_string))
-            .collect();
-        if let more @ 1.. = self.differences.len().saturating_sub(MAX_DIFFERENCES) {
-            lines.push(format!(
-                "and {}",
-                rehearsal_core::text::plural(more, "more difference")
-            ));
-        }
-        lines
+        reasons.chain(describe_all(&self.differences)).collect()
     }
 
     /// Returns the pairs that start with this test's fault. See `second_faults` for the flag.

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::coverage::{Coverage, Gap, Obstacle};
 use crate::fault_kind::FaultKind;
+use crate::flow::Flow;
 use crate::point::{CrashPoint, Phase, Site, TestCase, TestKey};
 use crate::request::Request;
 use crate::routine::Routine;
@@ -29,6 +30,7 @@ pub struct TestPlan {
     pub pairs: usize,
     /// What the tests compare, and what they leave out.
     pub coverage: Coverage,
+    pub(crate) flow: Flow,
 }
 
 /// The system and the options from which tests are planned.
@@ -85,6 +87,7 @@ impl TestPlan {
             tests,
             pairs: 0,
             coverage,
+            flow: Flow::default(),
         }
     }
 

@@ -1,5 +1,5 @@
-//! Formats the results of `rehearse explore`: one table per process, followed by the failures and
-//! their causes.
+//! Formats the results of `rehearse explore`: the findings, followed by one table of tests per
+//! process.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -12,19 +12,30 @@ use rehearsal_core::excerpt::LEGEND;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
 use rehearsal_core::text::plural;
+use rehearsal_manifest::presets::Shape;
 use rehearsal_run::accepted::{FileError, write_file};
+use rehearsal_run::finding::{Fact, FindingReport};
 use rehearsal_run::{Exit, Shard, command_line, explain_hints};
 
+use crate::compare::{describe_all, ignore_hint};
+use crate::damage::Trigger;
+use crate::diagram::diagrams;
 use crate::driver::Exploration;
 use crate::fault_kind::FaultKind;
+use crate::finding::{Finding, findings};
+use crate::gate::{GateResult, Status};
 use crate::mark::Mark;
-use crate::outcome::{FollowUp, Outcome, ReasonId};
+use crate::outcome::{FollowUp, Outcome};
 use crate::plan::TestPlan;
 use crate::point::{TestCase, TestKey};
+use crate::shape::Owner;
+use crate::wording;
 
 /// The number of characters after which the description of a crash point is shortened in a table. It
 /// leaves room for the results on a line of 100 columns.
 const MAX_WIDTH: usize = 72;
+/// The label of the team's reason for accepting a finding.
+const REASON: &str = "reason";
 
 /// The results of an exploration, ready to be printed.
 pub struct Summary<'a> {
@@ -32,9 +43,21 @@ pub struct Summary<'a> {
     /// The outcomes, in plan order.
     pub outcomes: &'a [Outcome],
     pub rerun: Rerun,
+    /// The result of `--check`.
+    pub gate: Option<&'a GateResult>,
+}
+
+/// A finding or a harness error, as the terminal shows it.
+pub struct Section {
+    pub verdict: Exit,
+    /// One line that starts with the symbol of the verdict.
+    pub heading: String,
+    /// Indented lines, each with its newline.
+    pub body: String,
 }
 
 /// The way to run one test again.
+#[derive(Clone)]
 pub enum Rerun {
     /// With `rehearse explore`. The arguments select the system and the options of this run, except
     /// for the faults.
@@ -44,6 +67,26 @@ pub enum Rerun {
         variable: &'static str,
         command: String,
     },
+}
+
+impl Rerun {
+    /// Returns the command that runs one test again.
+    pub fn command(&self, test: &TestCase) -> String {
+        let options = match self {
+            Self::Command(options) => options,
+            Self::Test { variable, command } => {
+                return format!("{variable}={} {command}", test.id());
+            }
+        };
+        let faults: BTreeSet<FaultKind> = test.parts().map(|part| part.fault).collect();
+        let faults: Vec<&str> = faults.into_iter().map(FaultKind::name).collect();
+        let mut arguments = vec!["--point".to_owned(), test.id()];
+        if faults != [FaultKind::Kill.name()] {
+            arguments.extend(["--fault".to_owned(), faults.join(",")]);
+        }
+        arguments.extend(options.iter().cloned());
+        command_line("explore", &arguments)
+    }
 }
 
 impl Summary<'_> {
@@ -63,30 +106,20 @@ impl Summary<'_> {
         self.outcomes.iter().filter(|it| it.test.then.is_none())
     }
 
-    /// Returns the command that runs one test again.
-    pub fn rerun_command(&self, test: &TestCase) -> String {
-        let options = match &self.rerun {
-            Rerun::Command(options) => options,
-            Rerun::Test { variable, command } => {
-                return format!("{variable}={} {command}", test.id());
-            }
-        };
-        let faults: BTreeSet<FaultKind> = test.parts().map(|part| part.fault).collect();
-        let faults: Vec<&str> = faults.into_iter().map(FaultKind::name).collect();
-        let mut arguments = vec!["--point".to_owned(), test.id()];
-        if faults != [FaultKind::Kill.name()] {
-            arguments.extend(["--fault".to_owned(), faults.join(",")]);
+    /// Renders the findings, the tables and the overview of `exploration`.
+    pub fn text(&self, exploration: &Exploration, sql: SqlDetail) -> String {
+        let mut text = String::new();
+        for Section { heading, body, .. } in self.sections(sql) {
+            let _ = writeln!(text, "{heading}\n{body}");
         }
-        arguments.extend(options.iter().cloned());
-        command_line("explore", &arguments)
+        text + &self.tests(exploration, sql)
     }
 
-    /// Renders the tables, the failures and the overview of `exploration`.
-    pub fn text(&self, exploration: &Exploration, sql: SqlDetail) -> String {
+    /// Renders the tables and the overview of `exploration`.
+    pub fn tests(&self, exploration: &Exploration, sql: SqlDetail) -> String {
         format!(
-            "{}{}\n{}time: control runs {:.2} s, tests {:.2} s\n",
+            "{}\n{}time: control runs {:.2} s, tests {:.2} s\n",
             self.tables(sql),
-            self.failures(sql),
             self.overview(exploration.tested, exploration.duration, sql),
             exploration.control_time.as_secs_f64(),
             exploration.duration.as_secs_f64(),
@@ -159,38 +192,108 @@ impl Summary<'_> {
         text
     }
 
-    /// Describes the failures, grouped by cause.
-    pub fn failures(&self, sql: SqlDetail) -> String {
-        let mut text = String::new();
-        for group in self.groups() {
-            let first = group[0];
-            let mut lines: Vec<String> = group.iter().map(|it| it.test.to_string()).collect();
-            lines.extend(explain(first));
-            lines.push(format!("rerun:   {}", self.rerun_command(&first.test)));
-            let lines = lines.join("\n").replace('\n', "\n    ");
-            let _ = writeln!(text, "\n{}\n    {lines}", format_mark(first.mark));
+    /// Returns the verdict of one test. A test whose damage is all known has passed.
+    pub fn verdict_of(&self, outcome: &Outcome) -> Exit {
+        match self.gate {
+            Some(gate) if gate.is_known(outcome) => Exit::Passed,
+            _ => outcome.mark.exit(),
         }
-        sql.format_text(&text)
     }
 
-    /// Groups the outcomes that did not pass. Outcomes with the same process, result and
-    /// differences are assumed to have the same cause.
-    fn groups(&self) -> Vec<Vec<&Outcome>> {
-        let mut groups: Vec<Vec<&Outcome>> = Vec::new();
-        let outcomes = self.outcomes.iter();
-        for outcome in outcomes.filter(|outcome| outcome.mark.exit() != Exit::Passed) {
-            let same = |group: &&mut Vec<&Outcome>| {
-                group[0].mark == outcome.mark
-                    && group[0].reasons == outcome.reasons
-                    && group[0].differences == outcome.differences
-                    && group[0].test.site.owner() == outcome.test.site.owner()
+    /// Describes the findings, with the known ones last. Their `tests` are indexes into `outcomes`.
+    pub fn findings(&self) -> Vec<FindingReport> {
+        let findings = findings(self.plan, self.outcomes);
+        let mut reports: Vec<_> = findings.iter().map(|it| self.report(it)).collect();
+        reports.sort_by_key(|it| it.verdict == Exit::Passed);
+        reports
+    }
+
+    fn report(&self, finding: &Finding) -> FindingReport {
+        let index = |test: &TestCase| self.outcomes.iter().position(|it| it.test == *test);
+        let tests: Vec<usize> = finding.tests.iter().filter_map(index).collect();
+        let example = &self.outcomes[tests[0]];
+        let is_known = self
+            .gate
+            .map(|gate| finding.damage.iter().all(|it| gate.accepts(it)));
+        let status = is_known.map(|it| if it { Status::Known } else { Status::New });
+        let mut details = describe(finding, example);
+        if let Some((gate, status)) = self.gate.zip(status) {
+            details.extend(describe_status(finding, gate, status));
+        }
+        let [with_fault, without_fault] = diagrams(&self.plan.flow, example);
+        FindingReport {
+            title: finding.title.clone(),
+            verdict: match is_known {
+                Some(true) => Exit::Passed,
+                _ => finding.damage[0].kind.exit(),
+            },
+            status: status.map(|it| it.to_string()),
+            shape: finding.shape.map(|it| it.id().to_owned()),
+            owner: finding.owner.id().to_owned(),
+            state: finding.damage.iter().map(|it| it.state.clone()).collect(),
+            details,
+            rerun: self.rerun.command(&example.test),
+            tests,
+            with_fault,
+            without_fault,
+        }
+    }
+
+    /// Describes each finding, followed by the tests that did not pass for another reason.
+    pub fn sections(&self, sql: SqlDetail) -> Vec<Section> {
+        let findings = self.findings();
+        let mut sections = Vec::new();
+        let mut add = |verdict, heading: String, body: &str| {
+            let lines = body.lines().map(|line| format!("    {line}\n"));
+            sections.push(Section {
+                verdict,
+                heading: sql.format_text(&heading),
+                body: sql.format_text(&lines.collect::<Vec<_>>().concat()),
+            });
+        };
+        for finding in &findings {
+            let example = &self.outcomes[finding.tests[0]];
+            let (mark, body) = if finding.verdict == Exit::Passed {
+                // The team has read a known finding before, so it must not bury the new ones.
+                let reasons = finding.details.iter().filter(|it| it.label == REASON);
+                let reasons = reasons.map(|it| format!("{REASON}:  {}\n", it.text));
+                (Mark::Unreached, reasons.collect::<Vec<_>>().concat())
+            } else {
+                // Without a shape, the history is all that explains the finding.
+                let with_excerpt = finding.shape.is_none() || sql == SqlDetail::Full;
+                (
+                    example.mark,
+                    finding.body() + &describe_history(example, with_excerpt),
+                )
             };
-            match groups.iter_mut().find(same) {
-                Some(group) => group.push(outcome),
-                None => groups.push(vec![outcome]),
+            add(
+                finding.verdict,
+                format!("{} {}", symbol(mark), finding.heading()),
+                &body,
+            );
+        }
+        let explained: BTreeSet<&usize> = findings.iter().flat_map(|it| &it.tests).collect();
+        let mut groups: indexmap::IndexMap<_, Vec<&Outcome>> = indexmap::IndexMap::new();
+        for (index, outcome) in self.outcomes.iter().enumerate() {
+            if outcome.mark.exit() != Exit::Passed && !explained.contains(&index) {
+                groups
+                    .entry((outcome.mark, outcome.problems()))
+                    .or_default()
+                    .push(outcome);
             }
         }
-        groups
+        for ((mark, problems), group) in groups {
+            let mut lines: Vec<String> = group.iter().map(|it| it.test.to_string()).collect();
+            lines.extend(problems);
+            lines.extend(explain_hints(explained_ids(group[0])));
+            lines.push(format!("rerun:   {}\n", self.rerun.command(&group[0].test)));
+            add(
+                mark.exit(),
+                format_mark(mark),
+                &(lines.join("\n") + &describe_history(group[0], true)),
+            );
+        }
+        sections
     }
 
     /// Returns what was compared, what was left out and what was not tried, each with a label.
@@ -280,24 +383,84 @@ impl Summary<'_> {
     }
 }
 
-/// Returns the lines that explain why a test did not pass, and what to do about it.
-fn explain(outcome: &Outcome) -> Vec<String> {
-    let mut lines = outcome.problems();
-    let hint = outcome.hint();
-    lines.extend(hint.map(|hint| format!("hint: {hint}")));
-    lines.extend(outcome.ignore_hint());
-    let ids = outcome
-        .reasons
-        .iter()
-        .map(|it| it.id)
-        .filter(|id| id.has_page());
-    lines.extend(explain_hints(ids.map(ReasonId::as_str)));
-    if !outcome.excerpt.is_empty() {
-        lines.push(format!("{LEGEND}\n  {}", outcome.excerpt.join("\n  ")));
+/// Returns the cause of a finding, its damage, its owner and the advice.
+fn describe(finding: &Finding, example: &Outcome) -> Vec<Fact> {
+    let mut facts = Vec::from_iter(finding.cause.as_ref().map(|it| Fact::new("cause", it)));
+    let mut damage = describe_all(&finding.differences);
+    let reasons = example.reasons.iter().map(ToString::to_string);
+    // Missing records are only a symptom if the work is unfinished.
+    let is_unfinished = matches!(example.mark, Mark::Stuck | Mark::Inconclusive);
+    let at = if is_unfinished { 0 } else { damage.len() };
+    damage.splice(at..at, reasons);
+    facts.push(Fact::new("result", damage.join("\n")));
+    match &finding.owner {
+        Owner::Application => facts.extend(finding.shape.map(|it| Fact::new("fix", wording::fix(it)))),
+        Owner::Library { name, behavior, fix } => facts.extend([
+            Fact::new("owner", format!("the library: {name} {behavior}")),
+            Fact::new("fix", fix),
+        ]),
+        Owner::TradeOff { service } => facts.extend([
+            Fact::new(
+                "owner",
+                format!("an at-least-once trade-off: `{service}` cannot recognize a repeat, and no sender can rule this one out"),
+            ),
+            Fact::new(
+                "fix",
+                format!("use the service's idempotency keys, or set `delivery: at-least-once` on `{service}` to accept this repeat"),
+            ),
+        ]),
     }
-    let history = outcome.history.iter();
-    lines.extend(history.map(|path| format!("history: {}", path.display())));
-    lines
+    let hint = ignore_hint(&finding.differences).filter(|_| !is_unfinished);
+    facts.extend(hint.map(|it| Fact::new("hint", it)));
+    let ids = finding
+        .shape
+        .map(Shape::id)
+        .into_iter()
+        .chain(explained_ids(example));
+    let commands = ids.map(|id| format!("rehearse explain {id}"));
+    let commands = Vec::from_iter(commands.collect::<indexmap::IndexSet<_>>()).join("\n");
+    facts.extend((!commands.is_empty()).then(|| Fact::new("help", commands)));
+    let mut faults: indexmap::IndexMap<String, usize> = indexmap::IndexMap::new();
+    for test in &finding.tests {
+        *faults.entry(Trigger::of(test).to_string()).or_default() += 1;
+    }
+    let faults = faults
+        .iter()
+        .map(|(fault, count)| format!("{count} with {fault}"));
+    facts.push(Fact::new("tests", faults.collect::<Vec<_>>().join(", ")));
+    facts
+}
+
+/// Returns the team's reasons for a known finding, or the damage that makes a finding new.
+fn describe_status(finding: &Finding, gate: &GateResult, status: Status) -> Vec<Fact> {
+    let mut facts = Vec::new();
+    for key in &finding.damage {
+        let fact = match gate.damage.get(key).filter(|(it, _)| *it == status) {
+            Some((Status::Known, reason)) if !reason.is_empty() => Fact::new(REASON, reason),
+            Some((Status::New, text)) if text.is_empty() => Fact::new("new", key.to_string()),
+            Some((Status::New, text)) => Fact::new("new", format!("{key}; {text}")),
+            _ => continue,
+        };
+        facts.extend((!facts.contains(&fact)).then_some(fact));
+    }
+    facts
+}
+
+/// Returns the IDs among the reasons of `outcome` that `rehearse explain` knows.
+fn explained_ids(outcome: &Outcome) -> impl Iterator<Item = &'static str> {
+    let ids = outcome.reasons.iter().map(|it| it.id);
+    ids.filter(|id| id.has_page()).map(|id| id.as_str())
+}
+
+fn describe_history(outcome: &Outcome, with_excerpt: bool) -> String {
+    let mut text = String::new();
+    if let Some(path) = &outcome.history {
+        let _ = writeln!(text, "history: {}", path.display());
+    }
+    if with_excerpt && !outcome.excerpt.is_empty() {
+        let _ = writeln!(text, "{LEGEND}\n  {}", outcome.excerpt.join("\n  "));
+    }
+    text
 }
 
 fn tests_per_minute(tested: usize, duration: Duration) -> u64 {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use rehearsal_core::call::ReplyKind;
-use rehearsal_core::ids::{Incarnation, RoleName};
+use rehearsal_core::ids::{CallId, Incarnation, RoleName};
 use rehearsal_core::normalized::{NormalizedCall, Signature};
 use rehearsal_engine::rehearsal::AnsweredCall;
 
@@ -31,6 +31,8 @@ pub(crate) struct Trace {
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub(crate) struct Step {
     pub(crate) point: CrashPoint,
+    /// The point's call in the run from which the trace was made.
+    pub(crate) id: CallId,
     /// Whether the point's call made a durable change.
     pub(crate) is_durable: bool,
     /// Whether the process had a queue message that it had not deleted or released.
@@ -252,6 +254,7 @@ impl Progress {
         self.previous = (is_exact || !is_durable).then(|| point.clone());
         Step {
             point,
+            id: answered.call.id,
             is_durable,
             holds_message: self.held_messages > 0,
             is_startup_reply: routine.is_startup_reply(answered),

@@ -7,19 +7,20 @@ use std::time::{Duration, Instant};
 
 use rehearsal_checker::history::Event;
 use rehearsal_checker::timeline;
-use rehearsal_core::ids::CallId;
+use rehearsal_core::ids::{CallId, FaultId};
 use rehearsal_core::text::short_list;
 use rehearsal_engine::rehearsal::{AnsweredCall, Hit, Reason, RehearsalError};
 use rehearsal_run::{Interrupt, Slot};
 
 use crate::baseline::{Baseline, Workload};
-use crate::classify::{Assessment, Observation, keep_only_duplicates};
+use crate::classify::{Assessment, Observation, drop_repeats, keep_only_duplicates};
 use crate::clock::{now, sleep};
 use crate::compare::{Comparison, Difference, State};
 use crate::deployment::{Context, Deployment, Ended};
 use crate::error::ExploreError;
 use crate::fault_kind::FaultKind;
 use crate::finish::{Memory, Next, TICK, Unfinished, is_unusual_work};
+use crate::flow::{Event as FlowEvent, Flow, FlowCall};
 use crate::inject::{FaultPhase, Injected, prepare};
 use crate::mark::Mark;
 use crate::outcome::{FollowUp, ReasonId};
@@ -46,6 +47,7 @@ pub struct Inspection {
 pub(crate) struct Trial<'a> {
     pub(crate) context: &'a Context,
     pub(crate) baseline: &'a Baseline,
+    pub(crate) flow: &'a Flow,
     pub(crate) messages: u32,
     /// The test, or `None` for a run without faults.
     pub(crate) test: Option<&'a TestCase>,
@@ -64,6 +66,7 @@ pub(crate) struct TrialResult {
     /// The crash points after the first fault, or of the whole workload if there is no fault.
     pub(crate) trace: Trace,
     pub(crate) excerpt: Vec<String>,
+    pub(crate) sequence: Vec<FlowEvent>,
     pub(crate) history: std::path::PathBuf,
     /// Whether every fault was triggered.
     pub(crate) is_reached: bool,
@@ -122,11 +125,14 @@ struct Settled<'a> {
     unfinished: Option<Unfinished>,
     /// The reason why missing work is acceptable.
     excuse: Option<String>,
+    /// The requests that may be repeated, each once.
+    repeats: Vec<&'a FlowCall>,
 }
 
 impl Settled<'_> {
     fn compare(&self) -> Comparison {
         let mut comparison = self.workload.compare(&self.state);
+        drop_repeats(&mut comparison, &self.repeats);
         if self.excuse.is_some() {
             keep_only_duplicates(&mut comparison);
         }
@@ -156,6 +162,7 @@ impl<'a> Trial<'a> {
             notes: Vec::new(),
             trace: Trace::default(),
             excerpt: Vec::new(),
+            sequence: Vec::new(),
             history: ended.history.clone(),
             is_reached: true,
             follow_up: None,
@@ -190,6 +197,9 @@ impl<'a> Trial<'a> {
                 result.trace = Trace::new(calls, &routine, generated, phase, self.messages);
                 self.assess(&observed, &mut result);
                 result.notes.extend(self.late_kill(&observed, calls));
+                let work = &calls[calls.partition_point(|it| it.answered < observed.submitted)..];
+                let system = (&**self.context.manifest(), &**routine);
+                result.sequence = self.flow.sequence(system, work, &observed.hits);
             }
             Err(error) => result.assessment.add_error(&error, self.test),
         }
@@ -199,7 +209,9 @@ impl<'a> Trial<'a> {
         if let Some(Err(error)) = with_follow_up.filter(|_| result.assessment.is_empty()) {
             result.skip_follow_up(error);
         }
-        if result.assessment.mark() != Mark::Survived {
+        if result.assessment.mark() == Mark::Survived {
+            result.sequence.clear();
+        } else {
             result.excerpt = self.excerpt(&ended, fault_time);
         }
         Ok(result)
@@ -268,9 +280,10 @@ impl<'a> Trial<'a> {
         let initial = deployment.state().await?;
         let submitted = now();
         let mut injected = injector.run(self.test, self.messages).await?;
+        let start = (&initial, injected.faults.clone());
         let is_forgotten = || self.is_forgotten(deployment, &injected);
         let recovered = self
-            .settle(deployment, slot, self.workload(), &initial, is_forgotten)
+            .settle(deployment, slot, self.workload(), &start, is_forgotten)
             .await?;
         let hits = injected.faults.iter();
         let hits: Vec<_> = hits
@@ -285,7 +298,7 @@ impl<'a> Trial<'a> {
             let followed_up = now();
             let rejection = deployment.submit_after_restart(workload.messages).await?;
             injected.rejection = injected.rejection.or(rejection);
-            let settled = self.settle(deployment, slot, workload, &initial, || true);
+            let settled = self.settle(deployment, slot, workload, &start, || true);
             follow_up = Some((followed_up, settled.await?));
         }
         if follow_up
@@ -312,13 +325,30 @@ impl<'a> Trial<'a> {
         test.is_some_and(|test| test.parts().any(|it| !it.fault.stops_process()))
     }
 
-    /// Watches the deployment until its state is final, or the time limit passes.
+    /// Returns the requests that `delivery: at-least-once` allows the system to repeat, once for
+    /// each time that one of `faults` was triggered.
+    fn allowed_repeats(&self, deployment: &Deployment, faults: &[FaultId]) -> Vec<&'a FlowCall> {
+        let parts = self.test.into_iter().flat_map(TestCase::parts).zip(faults);
+        let repeats = parts.filter_map(|(part, fault)| {
+            let request = self.flow.repeatable_request(part)?;
+            let service = deployment
+                .manifest()
+                .dependencies
+                .get(&request.call.dependency)?;
+            let hits = deployment.rehearsal().hits(*fault).len();
+            service.is_at_least_once.then(|| vec![request; hits])
+        });
+        repeats.flatten().collect()
+    }
+
+    /// Watches the deployment until its state is final, or the time limit passes. `initial` is the
+    /// state before the workload, and `faults` are the faults of the test.
     async fn settle(
         &self,
         deployment: &Deployment,
         slot: &Slot,
         workload: &'a Workload,
-        initial: &State,
+        (initial, faults): &(&State, Vec<FaultId>),
         is_forgotten: impl Fn() -> bool,
     ) -> Result<Settled<'a>, RehearsalError> {
         let mut final_state = None;
@@ -337,6 +367,7 @@ impl<'a> Trial<'a> {
             }
             let state = deployment.state().await?.since(initial);
             let mut comparison = workload.compare(&state);
+            drop_repeats(&mut comparison, &self.allowed_repeats(deployment, faults));
             if !comparison.differences.is_empty() && self.excuse(deployment).await?.is_some() {
                 keep_only_duplicates(&mut comparison);
             }
@@ -365,6 +396,7 @@ impl<'a> Trial<'a> {
             state,
             unfinished,
             excuse: self.excuse(deployment).await?,
+            repeats: self.allowed_repeats(deployment, faults),
         })
     }
 
@@ -443,6 +475,13 @@ impl<'a> Trial<'a> {
             .as_ref()
             .map(|it| format!("{it}, so only duplicates were checked"));
         result.notes.extend(excuse);
+        if drop_repeats(
+            &mut settled.workload.compare(&settled.state),
+            &settled.repeats,
+        ) {
+            let note = "a request was repeated, which `delivery: at-least-once` allows";
+            result.notes.push(note.to_owned());
+        }
         result.notes.extend_from_slice(&observed.injected.notes);
         result.comparison = comparison;
     }

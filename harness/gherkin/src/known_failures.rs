@@ -296,6 +296,7 @@ mod tests {
             warnings: Vec::new(),
             directory: PathBuf::new(),
             coverage: None,
+            findings: Vec::new(),
         }
     }
 

@@ -40,7 +40,7 @@ pub use library::parameter::{
 pub use library::signature::{Action, Argument, Inputs, Reader, Signature};
 pub use library::similarity::stem as word_stem;
 pub use library::{CompiledLibrary, ScenarioIssue, StepLibrary};
-pub use runner::event::{Fact, RunEvent, RunResult, ScenarioId};
+pub use runner::event::{RunEvent, RunResult, ScenarioId};
 pub use runner::outcome::{
     CloseResult, Evidence, FinalTotal, ScenarioOutcome, StepRecord, Warning,
 };

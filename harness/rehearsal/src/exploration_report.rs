@@ -6,12 +6,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rehearsal_explore::gate::{GateResult, Status};
+use rehearsal_explore::gate::Status;
 use rehearsal_explore::{Outcome, ReasonId, Summary, TestKey};
 use rehearsal_gherkin::report::RecordedResults;
 use rehearsal_gherkin::{
-    Cell, Evidence, Fact, RunInfo, RunResult, ScenarioId, ScenarioInfo, ScenarioOutcome,
+    Cell, Evidence, RunInfo, RunResult, ScenarioId, ScenarioInfo, ScenarioOutcome,
 };
+use rehearsal_run::finding::Fact;
 use rehearsal_run::{Exit, Shard};
 
 /// The ID of the evidence that `--check` adds if the exploration sees less than before.
@@ -26,15 +27,13 @@ pub fn is_derived(evidence: &Evidence) -> bool {
 }
 
 /// Returns the tests of `shard` as the results of `run`. `evidence` has the problems that belong to
-/// no test. Without a `summary`, the exploration ended before its tests were planned. `gate` is the
-/// result of `--check`.
+/// no test. Without a `summary`, the exploration ended before its tests were planned.
 ///
 /// The exit code and all reports take their verdict from the returned results.
 pub fn to_results(
     run: &RunInfo,
     manifest: &Path,
     summary: Option<(&Summary<'_>, Option<Shard>)>,
-    gate: &GateResult,
     evidence: Vec<Evidence>,
     duration: Duration,
 ) -> RecordedResults {
@@ -47,15 +46,18 @@ pub fn to_results(
         warnings: Vec::new(),
         directory: run.directory.clone(),
         coverage: Some(Vec::new()),
+        findings: Vec::new(),
     };
     let Some((summary, shard)) = summary else {
         return RecordedResults::new(run.clone(), result, Vec::new());
     };
-    for text in gate.with_status(Status::Unchecked) {
+    let lines = summary.gate.into_iter().flat_map(|gate| &gate.lines);
+    let (unchecked, lines): (Vec<_>, Vec<_>) = lines.partition(|(it, _)| *it == Status::Unchecked);
+    for (_, text) in unchecked {
         let evidence = Evidence::new(Exit::Failed, format!("{}: {text}", Status::Unchecked));
         result.evidence.push(evidence.with_finding(UNCHECKED));
     }
-    let verdicts = summary.outcomes.iter().map(|it| gate.verdict_of(it));
+    let verdicts = summary.outcomes.iter().map(|it| summary.verdict_of(it));
     let verdicts = verdicts.chain(result.evidence.iter().map(|it| it.verdict));
     result.exit = verdicts.fold(Exit::Passed, Exit::max);
     if let Some(shortfall) = summary
@@ -68,23 +70,17 @@ pub fn to_results(
         result.exit = Exit::Inconclusive;
     }
     let facts = std::iter::once(("crash points tested", summary.coverage()));
-    let facts = facts.chain(summary.facts(true)).map(|(label, text)| Fact {
-        label: label.to_owned(),
-        text,
-    });
-    let lines = gate
-        .lines
-        .iter()
-        .filter(|(status, _)| *status != Status::Unchecked);
-    let lines = lines.map(|(status, text)| Fact {
-        label: status.to_string(),
-        text: text.clone(),
-    });
+    let facts = facts
+        .chain(summary.facts(true))
+        .map(|(label, text)| Fact::new(label, text));
+    let lines = lines
+        .into_iter()
+        .map(|(status, text)| Fact::new(&status.to_string(), text));
     result.coverage = Some(lines.chain(facts).collect());
     let outcomes = || summary.outcomes.iter();
     let by_key: HashMap<TestKey, &Outcome> = outcomes().map(|it| (it.test.key(), it)).collect();
     let pairs = outcomes().map(|it| &it.test).filter(|it| it.then.is_some());
-    let mut rerun = Vec::new();
+    let (mut rerun, mut indexes) = (Vec::new(), HashMap::new());
     for test in summary.plan.for_shard(shard).into_iter().chain(pairs) {
         let info = ScenarioInfo {
             id: ScenarioId(rerun.len()),
@@ -102,25 +98,32 @@ pub fn to_results(
             }),
         };
         let outcome = by_key.get(&test.key()).copied();
-        let outcome =
-            outcome.map_or_else(ScenarioOutcome::skipped, |it| to_scenario_outcome(it, gate));
+        let outcome = outcome.map_or_else(ScenarioOutcome::skipped, |it| {
+            to_scenario_outcome(it, summary)
+        });
+        indexes.insert(test.key(), rerun.len());
         result.scenarios.push((Arc::new(info), Arc::new(outcome)));
-        rerun.push(summary.rerun_command(test));
+        rerun.push(summary.rerun.command(test));
+    }
+    result.findings = summary.findings();
+    for finding in &mut result.findings {
+        // A test that has not run is a scenario too, so the two lists have different indexes.
+        let keys = finding
+            .tests
+            .iter()
+            .map(|it| summary.outcomes[*it].test.key());
+        finding.tests = keys.filter_map(|key| indexes.get(&key).copied()).collect();
     }
     RecordedResults::new(run.clone(), result, rerun)
 }
 
-fn to_scenario_outcome(outcome: &Outcome, gate: &GateResult) -> ScenarioOutcome {
+fn to_scenario_outcome(outcome: &Outcome, summary: &Summary<'_>) -> ScenarioOutcome {
     let verdict = outcome.mark.exit();
-    let hint = outcome.hint();
-    let hints = hint.map(str::to_owned).into_iter();
-    let hints = hints.chain(outcome.ignore_hint());
     let find = |is_kind: fn(&ReasonId) -> bool| {
         let id = outcome.reasons.iter().map(|it| it.id).find(is_kind);
         id.map(|id| id.as_str().to_owned())
     };
     let evidence = (verdict != Exit::Passed).then(|| Evidence {
-        help: hints.reduce(|first, second| format!("{first}\n{second}")),
         rule: find(|id| matches!(id, ReasonId::Rule(_))),
         finding: find(|id| matches!(id, ReasonId::Diagnostic(_))),
         ..Evidence::new(verdict, outcome.problems().join("\n"))
@@ -135,7 +138,7 @@ fn to_scenario_outcome(outcome: &Outcome, gate: &GateResult) -> ScenarioOutcome 
         duration: outcome.duration,
         ..ScenarioOutcome::skipped()
     };
-    if gate.is_known(outcome) {
+    if summary.verdict_of(outcome) != verdict {
         converted.accept();
         converted.label = Some(format!("{} (known)", outcome.mark));
     }

@@ -52,10 +52,11 @@ pub use api::{Fault, Harness, HistoryEntry, Outage, Outcome, Rehearsal, Rule, Ve
 pub mod explore {
     pub use rehearsal_core::state::StoreKind;
     pub use rehearsal_explore::{
-        Change, Coverage, CrashPoint, Difference, DifferenceKind, Direction, Expectation,
-        FaultKind, FollowUp, Gap, Mark, MarkReason, Obstacle, Outcome as TestOutcome, Phase,
-        ReasonId, Site, TestCase,
+        Change, Coverage, CrashPoint, DamageKey, Difference, DifferenceKind, Direction,
+        Expectation, FaultKind, Finding, FollowUp, Gap, Mark, MarkReason, Obstacle,
+        Outcome as TestOutcome, Owner, Phase, ReasonId, Site, TestCase,
     };
+    pub use rehearsal_manifest::presets::Shape;
 
     pub use crate::api::{Exploration, ExploreOptions};
 }

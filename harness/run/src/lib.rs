@@ -6,6 +6,7 @@
 
 pub mod accepted;
 mod exit;
+pub mod finding;
 mod hints;
 mod interrupt;
 mod keep;

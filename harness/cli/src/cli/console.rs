@@ -7,6 +7,7 @@ use miette::Report;
 use rehearsal_core::redact::printable;
 use rehearsal_gherkin::report::Ci;
 use rehearsal_gherkin::report::diagnostic::diagnostic;
+use rehearsal_gherkin::report::terminal::color::Painter;
 use rehearsal_run::Interrupt;
 
 /// Returns the current width of stdout, if it is a terminal.
@@ -75,6 +76,13 @@ impl Console {
 
     pub(super) fn use_color_on_out(&self) -> bool {
         self.color.unwrap_or(self.out_is_terminal)
+    }
+
+    /// Returns the painter for text that is printed with [`Self::print_styled`].
+    pub(super) fn painter(&self) -> Painter {
+        Painter {
+            color: self.use_color_on_out(),
+        }
     }
 
     pub(super) fn use_color_on_err(&self) -> bool {

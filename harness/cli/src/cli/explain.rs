@@ -1,6 +1,6 @@
-//! `rehearse explain`: prints the reference page for a rule or a diagnostic.
+//! `rehearse explain`: prints the reference page for a shape, a rule or a diagnostic.
 //!
-//! `reference/rules` is a symlink to `docs/rules`, so that `cargo package` includes the pages.
+//! The entries of `reference` are symlinks into `docs`, so that `cargo package` includes the pages.
 
 use std::fmt::Write as _;
 
@@ -9,16 +9,26 @@ use rehearsal_run::Exit;
 
 use super::{CommandError, Console, help};
 
-macro_rules! rule_pages {
-    ($($id:literal,)*) => {
+macro_rules! pages {
+    ($directory:literal: $($id:literal,)*) => {
         &[$(Page {
             id: $id,
-            markdown: include_str!(concat!("../../reference/rules/", $id, ".md")),
+            markdown: include_str!(concat!("../../reference/", $directory, "/", $id, ".md")),
         }),*]
     };
 }
 
-const RULES: &[Page] = rule_pages![
+const SHAPES: &[Page] = pages!["shapes":
+    "acknowledged-too-early",
+    "marked-too-early",
+    "two-writes",
+    "commit-without-enqueue",
+    "not-idempotent",
+    "claim-not-released",
+    "error-not-retried",
+];
+
+const RULES: &[Page] = pages!["rules":
     "early-delete",
     "message-lost",
     "duplicate-terminal-state",
@@ -51,7 +61,7 @@ const DIAGNOSTICS: &str = include_str!("../../reference/rules/diagnostics.md");
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ExplainArguments {
-    /// ID of a rule or diagnostic, such as `message-lost` [default: list all IDs]
+    /// ID of a shape, rule or diagnostic, such as `message-lost` [default: list all IDs]
     #[arg(value_name = "ID")]
     id: Option<String>,
 }
@@ -102,7 +112,7 @@ fn diagnostics() -> impl Iterator<Item = Page> {
 }
 
 fn pages() -> impl Iterator<Item = Page> {
-    RULES.iter().copied().chain(diagnostics())
+    SHAPES.iter().chain(RULES).copied().chain(diagnostics())
 }
 
 fn find(id: &str) -> Result<Page, CommandError> {
@@ -127,6 +137,7 @@ fn list() -> String {
     let width = pages().map(|page| page.id.len()).max().unwrap_or(0);
     let mut text = String::new();
     for (heading, group) in [
+        ("Shapes of findings", SHAPES.to_vec()),
         ("Rules", RULES.to_vec()),
         ("Diagnostics", diagnostics().collect()),
     ] {

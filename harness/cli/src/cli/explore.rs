@@ -1,5 +1,6 @@
 //! `rehearse explore`: finds the crash points of a system and tests each one.
 
+mod progress;
 mod scope;
 
 use std::fmt::Write as _;
@@ -10,22 +11,25 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use rehearsal::internal::suite::Suite;
-use rehearsal::internal::to_results;
+use rehearsal::internal::{is_derived, to_results};
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
 use rehearsal_core::text::plural;
 use rehearsal_explore::gate::{AcceptedFindings, GateResult, GatedRun, Status};
 use rehearsal_explore::{
-    Exploration, ExploreError, Inspection, Mark, Outcomes, Progress, Request, Rerun, Summary,
-    explore as run, resume,
+    Exploration, ExploreError, Mark, Outcomes, Request, Rerun, Section, Summary, explore as run,
+    resume,
 };
-use rehearsal_gherkin::report::ReportOptions;
-use rehearsal_gherkin::{Evidence, RunInfo};
-use rehearsal_manifest::{Manifest, Provide};
+use rehearsal_gherkin::report::terminal::StatusBar;
+use rehearsal_gherkin::report::{ReportOptions, Stream};
+use rehearsal_gherkin::{Evidence, RunInfo, RunResult};
+use rehearsal_manifest::Manifest;
 use rehearsal_run::shards::{Command, ShardFile, Shards};
 use rehearsal_run::{Exit, Shard, command_line};
 
+use self::progress::ProgressPrinter;
 use self::scope::{ScopeArguments, build_request};
+use super::console::columns;
 use super::options::{AcceptArguments, AcceptedFiles, SystemArguments};
 use super::output::{
     KeepArgument, ReportArgument, check_for_exploration, check_writable, route, write_reports,
@@ -83,7 +87,9 @@ pub(super) fn explore(
     let info = Arc::new(system.new_run(&suite.manifest().name, scope.seed));
     let request = build_request(arguments, &scope, suite.manifest(), &info)?;
     let done = start(&request, &scope, &info.system, earlier.as_deref(), system)?;
-    let (mut options, _) = route(requests, system, console);
+    // A live line would be mixed into a report that goes to the same terminal.
+    let is_live = console.live && requests.iter().all(|it| it.path.is_some());
+    let (mut options, stream) = route(requests, system, console);
     options.keep = request.keep;
     let (started, manifest) = (Instant::now(), system.manifest.path());
     options
@@ -91,31 +97,41 @@ pub(super) fn explore(
         .map_err(CommandError::harness_error)?;
     console.print(&describe_request(&request, suite.manifest()));
     let sql = arguments.verbose.sql();
-    let exploration = match run_tests(&Arc::new(suite), &info, &request, &done, sql, console) {
+    let (suite, rerun) = (
+        Arc::new(suite),
+        Rerun::Command([scope.to_args(), system.to_args()].concat()),
+    );
+    let printer = ProgressPrinter::new(suite.manifest(), sql, &rerun, gate.accepted.as_ref());
+    let output = (printer, is_live.then_some(stream), sql);
+    let exploration = match run_tests(&suite, &info, &request, &done, output, console) {
         Ok(exploration) => exploration,
         Err(error) => {
-            let evidence = vec![Evidence {
-                help: error.report.help().map(|help| help.to_string()),
-                ..Evidence::new(error.exit, error.report.to_string())
-            }];
             let results = to_results(
                 &info,
                 &manifest,
                 None,
-                &GateResult::default(),
-                evidence,
+                vec![to_evidence(&error)],
                 started.elapsed(),
             );
             write_reports(&results, options, console);
             return Err(error);
         }
     };
+    let run = GatedRun {
+        plan: &exploration.plan,
+        outcomes: &exploration.outcomes,
+        faults: &request.fault_kinds,
+        processes: &request.processes,
+        every: request.every,
+    };
+    let checked = check(&gate, &run);
     let summary = Summary {
         plan: &exploration.plan,
         outcomes: &exploration.outcomes,
-        rerun: Rerun::Command([scope.to_args(), system.to_args()].concat()),
+        rerun,
+        gate: checked.as_ref(),
     };
-    console.print(&write_report(&summary, &exploration, &request, sql)?);
+    print_results(&summary, &exploration, &request, sql, console)?;
     let interruption = exploration.interrupted.then(|| {
         let command = resume_command(arguments, &request);
         let message = format!("interrupted; resume with `{command}`");
@@ -124,8 +140,8 @@ pub(super) fn explore(
     });
     let conclusion = Conclusion {
         summary,
+        run,
         shard: request.shard,
-        scope: &scope,
         accept_command: accept_command(&scope, system, &arguments.gate),
         evidence: Vec::from_iter(interruption),
         duration: started.elapsed(),
@@ -164,27 +180,32 @@ fn start(
     Ok(done.unwrap_or_default())
 }
 
-/// Starts the shared servers, runs the exploration and prints its progress.
+/// Starts the shared servers, runs the exploration and prints its progress. `live` is the stream for
+/// the live line, if there is to be one.
 fn run_tests(
     suite: &Arc<Suite>,
     info: &Arc<RunInfo>,
     request: &Request,
     done: &Outcomes,
-    sql: SqlDetail,
+    (mut printer, live, sql): (ProgressPrinter<'_>, Option<Stream>, SqlDetail),
     console: &mut Console,
 ) -> Result<Exploration, CommandError> {
     let interrupt = console.interrupt.clone();
-    let exploration = with_environment(suite, info, console, |environment, console| {
-        let mut on_progress = |progress: Progress<'_>| {
-            console.print(&sql.format_text(&describe_progress(&progress)));
-            if let Progress::Inspecting(inspection) = progress {
-                console.print_styled(&describe_addresses(inspection, suite.manifest()));
-            }
-        };
-        run(environment, request, done, &interrupt, &mut on_progress)
-            .map_err(|error| to_command_error(&error, sql))
+    let exploration = with_environment(suite, info, console, move |environment, console| {
+        printer.set_bar(live.map(|stream| StatusBar::new(stream, columns)));
+        run(environment, request, done, &interrupt, &mut |progress| {
+            printer.print(&progress, console);
+        })
+        .map_err(|error| to_command_error(&error, sql))
     })?;
     exploration.ok_or_else(|| to_command_error(&ExploreError::Interrupted, sql))
+}
+
+fn to_evidence(error: &CommandError) -> Evidence {
+    Evidence {
+        help: error.report.help().map(|help| help.to_string()),
+        ..Evidence::new(error.exit, error.report.to_string())
+    }
 }
 
 fn to_command_error(error: &ExploreError, sql: SqlDetail) -> CommandError {
@@ -200,85 +221,45 @@ fn to_command_error(error: &ExploreError, sql: SqlDetail) -> CommandError {
     CommandError { exit, report }
 }
 
-/// Writes the full report to the run directory and returns a shorter one for the terminal.
-fn write_report(
+/// Writes the full report to the run directory, and prints a shorter one.
+fn print_results(
     summary: &Summary<'_>,
     exploration: &Exploration,
     request: &Request,
     sql: SqlDetail,
-) -> Result<String, CommandError> {
+    console: &mut Console,
+) -> Result<(), CommandError> {
     let full_report = summary.save(exploration, &request.directory);
     let full_report = full_report.map_err(CommandError::harness_error)?;
-    let mut text = format!("\n{}", summary.text(exploration, sql));
+    print_findings(summary, sql, console);
+    let mut text = summary.tests(exploration, sql);
     let _ = writeln!(text, "full text: {}", full_report.display());
     let _ = writeln!(text, "results: {}", request.directory.display());
-    Ok(text)
+    console.print(&text);
+    Ok(())
 }
 
-fn describe_progress(progress: &Progress<'_>) -> String {
-    match progress {
-        Progress::Planned {
-            plan,
-            selected,
-            done,
-            duration,
-        } => {
-            let mut text = format!(
-                "control runs finished in {:.2} s and found {}: {}",
-                duration.as_secs_f64(),
-                plural(plan.points(), "crash point"),
-                plural(plan.tests.len(), "test"),
-            );
-            if *selected < plan.tests.len() {
-                let _ = write!(text, ", {selected} in this shard");
-            }
-            if *done > 0 {
-                let _ = write!(
-                    text,
-                    ", {done} reused from the earlier run (not rerun, even if the system has changed)"
-                );
-            }
-            text + "\n"
-        }
-        Progress::Tested {
-            outcome,
-            done,
-            total,
-            remaining,
-        } => format!(
-            "[{done:>3}/{total}] {:<12}  {}  {:.2} s, about {} s left\n",
-            outcome.mark,
-            outcome.test,
-            outcome.duration.as_secs_f64(),
-            remaining.as_secs(),
-        ),
-        Progress::Inspecting(inspection) => {
-            let mut text = String::new();
-            for difference in &inspection.differences {
-                let _ = writeln!(text, "{difference}");
-            }
-            text
-        }
+fn print_findings(summary: &Summary<'_>, sql: SqlDetail, console: &mut Console) {
+    console.print("\n");
+    for Section {
+        verdict,
+        heading,
+        body,
+    } in summary.sections(sql)
+    {
+        let heading = console.painter().verdict(verdict, &printable(&heading));
+        console.print_styled(&heading);
+        console.print(&format!("\n{body}\n"));
     }
 }
 
-/// Lists the addresses of a running deployment. They include the passwords that the harness
-/// generated for this run, but not those of external servers.
-fn describe_addresses(inspection: &Inspection, manifest: &Manifest) -> String {
-    let mut text = "the test is over, and its deployment is still running:\n".to_owned();
-    for (name, address) in &inspection.addresses {
-        let owner = name.split('.').next();
-        let is_external = manifest.dependencies.iter().any(|(name, dependency)| {
-            Some(name.as_str()) == owner && matches!(dependency.provide, Provide::External { .. })
-        });
-        let address = if is_external {
-            printable(address)
-        } else {
-            rehearsal_core::escape::terminal(address).into_owned()
-        };
-        let _ = writeln!(text, "  {name}: {address}");
-    }
-    text + "press Ctrl-C to stop it\n"
+/// Applies `--check`. If every shard ended during its control runs, there is no plan to compare.
+fn check(files: &AcceptedFiles<AcceptedFindings>, run: &GatedRun<'_>) -> Option<GateResult> {
+    let accepted = files
+        .accepted
+        .as_ref()
+        .filter(|_| !run.plan.tests.is_empty());
+    accepted.map(|it| it.check(run))
 }
 
 /// Returns the command that resumes an interrupted run.
@@ -294,8 +275,8 @@ fn resume_command(arguments: &ExploreArguments, request: &Request) -> String {
 /// A finished exploration, or the merged shards of one.
 struct Conclusion<'a> {
     summary: Summary<'a>,
+    run: GatedRun<'a>,
     shard: Option<Shard>,
-    scope: &'a ScopeArguments,
     /// The command that accepts the current findings.
     accept_command: String,
     /// The problems that belong to no test.
@@ -304,8 +285,7 @@ struct Conclusion<'a> {
 }
 
 impl Conclusion<'_> {
-    /// Applies `--check`, writes the reports with its verdict, and applies `--accept`. Returns the
-    /// verdict.
+    /// Writes the reports, applies `--accept` and prints the verdict. Returns the verdict.
     fn write(
         self,
         files: AcceptedFiles<AcceptedFindings>,
@@ -314,61 +294,69 @@ impl Conclusion<'_> {
         options: ReportOptions,
         console: &mut Console,
     ) -> Result<Exit, CommandError> {
-        let (faults, processes) = (self.scope.fault_kinds()?, self.scope.processes());
-        let run = GatedRun {
-            plan: self.summary.plan,
-            outcomes: self.summary.outcomes,
-            faults: &faults,
-            processes: &processes,
-            every: self.scope.is_every_time(),
-        };
-        // If every shard ended during its control runs, there is no plan to compare.
-        let accepted = files
-            .accepted
-            .as_ref()
-            .filter(|_| !run.plan.tests.is_empty());
-        let gate = accepted.map(|it| it.check(&run)).unwrap_or_default();
         // A test with a harness error may have been the only one to show a finding.
         let is_complete = self.evidence.is_empty()
             && self.summary.shortfall(self.shard).is_none()
-            && run.outcomes.iter().all(|it| it.mark != Mark::Error);
+            && self.run.outcomes.iter().all(|it| it.mark != Mark::Error);
         let tests = Some((&self.summary, self.shard));
-        let results = to_results(info, manifest, tests, &gate, self.evidence, self.duration);
+        let results = to_results(info, manifest, tests, self.evidence, self.duration);
         let exit = results.result.exit;
-        if accepted.is_some() {
-            let text = describe_gate(&gate, exit, &self.accept_command);
-            console.print(&SqlDetail::Short.format_text(&text));
-        }
         let written = write_reports(&results, options, console);
-        files.save(exit, is_complete, |it| it.accept(&run), console)?;
-        Ok(exit.max(written))
+        files.save(exit, is_complete, |it| it.accept(&self.run), console)?;
+        let exit = exit.max(written);
+        print_verdict(
+            &results.result,
+            exit,
+            self.summary.gate,
+            &self.accept_command,
+            console,
+        );
+        Ok(exit)
     }
 }
 
-fn describe_gate(gate: &GateResult, exit: Exit, accept_command: &str) -> String {
+/// Prints the last lines of an exploration: the results that belong to no finding, and the verdict.
+fn print_verdict(
+    result: &RunResult,
+    exit: Exit,
+    gate: Option<&GateResult>,
+    accept_command: &str,
+    console: &mut Console,
+) {
     let mut text = "\n".to_owned();
-    for (status, line) in &gate.lines {
-        let _ = writeln!(text, "{status}: {line}");
+    for evidence in result.evidence.iter().filter(|it| is_derived(it)) {
+        let _ = writeln!(text, "{}", evidence.message);
     }
-    let count = |status| gate.with_status(status).count();
-    let counts = [Status::New, Status::Unchecked, Status::Known, Status::Fixed];
-    let counts = counts
-        .into_iter()
-        .filter(|it| *it != Status::Unchecked || count(*it) > 0);
-    let counts: Vec<String> = counts.map(|it| format!("{} {it}", count(it))).collect();
-    let _ = writeln!(text, "check: {exit} ({})", counts.join(", "));
-    if count(Status::New) + count(Status::Unchecked) > 0 {
-        let _ = writeln!(
-            text,
-            "if these changes are intended, accept them: {accept_command}"
-        );
-    } else if count(Status::Fixed) > 0 {
-        let _ = writeln!(
-            text,
-            "remove the fixed findings, so that they cannot return: {accept_command}"
-        );
+    let mut counts = vec![plural(result.findings.len(), "finding")];
+    if let Some(gate) = gate {
+        for (status, line) in gate.lines.iter().filter(|(it, _)| *it != Status::Unchecked) {
+            let _ = writeln!(text, "{status}: {line}");
+        }
+        let known = result
+            .findings
+            .iter()
+            .filter(|it| it.verdict == Exit::Passed)
+            .count();
+        let [unchecked, fixed] =
+            [Status::Unchecked, Status::Fixed].map(|it| gate.with_status(it).count());
+        let new = result.findings.len() - known;
+        counts = vec![format!("{new} new, {known} known, {fixed} fixed")];
+        counts.extend((unchecked > 0).then(|| format!("{unchecked} {}", Status::Unchecked)));
+        if new + unchecked > 0 {
+            let _ = writeln!(
+                text,
+                "if these changes are intended, accept them: {accept_command}"
+            );
+        } else if fixed > 0 {
+            let _ = writeln!(
+                text,
+                "remove the fixed findings, so that they cannot return: {accept_command}"
+            );
+        }
     }
-    text
+    console.print(&SqlDetail::Short.format_text(&text));
+    let verdict = console.painter().verdict(exit, &exit.to_string());
+    console.print_styled(&format!("verdict: {verdict} ({})\n", counts.join(", ")));
 }
 
 fn accept_command(
@@ -399,22 +387,29 @@ pub(super) fn merge(
     let scope = ScopeArguments::read(runs[0])?;
     let info = system.new_run(shards.system(), scope.seed);
     let merged = rehearsal_explore::merge(&runs, &info.directory).map_err(CommandError::invalid)?;
+    let (faults, processes) = (scope.fault_kinds()?, scope.processes());
+    let run = GatedRun {
+        plan: &merged.plan,
+        outcomes: &merged.outcomes,
+        faults: &faults,
+        processes: &processes,
+        every: scope.is_every_time(),
+    };
+    let checked = check(&files, &run);
     let summary = Summary {
         plan: &merged.plan,
         outcomes: &merged.outcomes,
         rerun: Rerun::Command([scope.to_args(), system.to_args()].concat()),
+        gate: checked.as_ref(),
     };
     let duration = merged.outcomes.iter().map(|outcome| outcome.duration).sum();
-    console.print(&format!(
-        "{}{}\n{}",
-        summary.tables(sql),
-        summary.failures(sql),
-        summary.overview(merged.outcomes.len(), duration, sql),
-    ));
+    print_findings(&summary, sql, console);
+    let overview = summary.overview(merged.outcomes.len(), duration, sql);
+    console.print(&format!("{}\n{overview}", summary.tables(sql)));
     let conclusion = Conclusion {
         summary,
+        run,
         shard: None,
-        scope: &scope,
         accept_command: accept_command(&scope, system, gate),
         evidence: problems,
         duration,

@@ -126,6 +126,7 @@ fn merge_runs(
         warnings: results().flat_map(|it| it.warnings.clone()).collect(),
         directory: run.directory.clone(),
         coverage: None,
+        findings: Vec::new(),
     };
     result.warnings.sort();
     result.warnings.dedup();

@@ -127,6 +127,8 @@ fn apply_gate(
         None => Summary { results }.exit(),
     };
     files.save(exit, true, |it| coverage.accept(it, results), console)?;
+    let verdict = console.painter().verdict(exit, &exit.to_string());
+    console.print_styled(&format!("verdict: {verdict}\n"));
     Ok(exit)
 }
 

@@ -9,16 +9,14 @@ use std::process::{Command, Output, Stdio};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use rehearsal_core::excerpt::{LEGEND, TIMELINE_FILE};
-use rehearsal_run::Exit;
+use rehearsal_core::excerpt::TIMELINE_FILE;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::browser::run_script;
-use crate::mentions::{assert_mentions, mentions};
+use crate::mentions::assert_mentions;
 use crate::needs;
 use crate::python::{PythonFixture, copy_dir, output_text};
-use crate::sandbox::assert_reports_have;
 use crate::summary::{
     failures, has_full_coverage, latest_json, latest_report, outcomes, rerun_arguments,
 };
@@ -104,7 +102,13 @@ fn assert_finds_bugs(fixture: &str, expected: &[(&str, &str)]) {
     let failures = failures(&system.project());
     let found: Vec<(&str, &str)> = failures.iter().map(|it| (&*it.0, &*it.1)).collect();
     assert_eq!(found, expected, "{printed}");
-    assert!(printed.contains(LEGEND), "{printed}");
+    let findings = latest_json(&system.project(), "summary.json")["findings"].take();
+    let findings = findings.as_array().unwrap();
+    assert_eq!(findings.len(), expected.len(), "{printed}");
+    assert!(
+        findings.iter().all(|it| it["shape"].is_string()),
+        "{printed}"
+    );
     assert!(printed.contains("/report.txt"), "{printed}");
     let outcomes = outcomes(&system.project());
     let mut tests = outcomes.iter().map(|outcome| &outcome["test"]);
@@ -274,8 +278,10 @@ fn writes_the_reports_of_run() {
         .collect();
     assert_eq!(failed.len(), failures(&system.project()).len());
     assert_eq!(failed[0]["label"], "lost");
-    assert_eq!(printed.matches("::error file=").count(), failed.len());
-    assert_eq!(read("junit.xml").matches("<failure").count(), failed.len());
+    assert_eq!(summary["findings"][0]["shape"], "acknowledged-too-early");
+    assert_eq!(printed.matches("::error file=").count(), 1);
+    assert_eq!(read("junit.xml").matches("<failure").count(), 1);
+    assert_eq!(read("summary.md").matches("```mermaid").count(), 2);
     assert_eq!(read("junit.xml"), read("../../out.xml"));
     assert_eq!(read("summary.md").trim(), read("../../job.md").trim());
     for name in ["junit.xml", "summary.md", "report.html"] {
@@ -296,6 +302,8 @@ fn writes_the_reports_of_run() {
     let observed = run_script(browser, &read("report.html"), OPEN_FAILED_CELL, 1280);
     assert_eq!(observed["cells"], tests.len(), "{observed}");
     assert_eq!(observed["opened"], failed[0]["name"], "{observed}");
+    assert_eq!(observed["diagrams"], 2, "{observed}");
+    assert_eq!(observed["fault"], "killed", "{observed}");
     assert_eq!(observed["exits"], 1, "{observed}");
     assert_mentions(observed["entries"].as_str().unwrap(), &["ReceiveMessage"]);
     assert_mentions(observed["coverage"].as_str().unwrap(), &["queue/orders"]);
@@ -303,15 +311,17 @@ fn writes_the_reports_of_run() {
 
 /// Selects the first failure in the grid of the HTML report.
 const OPEN_FAILED_CELL: &str = r##"
+  observed.diagrams = document.querySelectorAll("#findings svg").length;
+  observed.fault = document.querySelector("#findings .fault").textContent;
   observed.cells = document.querySelectorAll("#grid td a").length;
   observed.coverage = document.getElementById("coverage").innerText;
   const changed = new Promise((done) => addEventListener("hashchange", done));
   document.querySelector("#grid .failed").click();
   await changed;
   await Promise.all(opened.values());
-  observed.opened = document.querySelector("details[open] .name").textContent;
-  observed.entries = document.querySelector("details[open] .entries").textContent;
-  observed.exits = document.querySelectorAll("details[open] .mark.critical[data-kind=exited]").length;
+  observed.opened = document.querySelector("details.scenario[open] .name").textContent;
+  observed.entries = document.querySelector("details.scenario[open] .entries").textContent;
+  observed.exits = document.querySelectorAll("details.scenario[open] .mark.critical[data-kind=exited]").length;
 "##;
 
 #[test]
@@ -451,48 +461,6 @@ fn merges_and_resumes_shards() {
 fn ran_tests(output: &Output) -> bool {
     let progress = regex::Regex::new(r"(?m)^\[ *\d+/\d+\]").unwrap();
     progress.is_match(&output_text(output))
-}
-
-#[test]
-fn check_fails_only_on_regression() {
-    let Some(broken) = System::new("acknowledges-first", "broken") else {
-        return;
-    };
-    let results_path = broken.root.path().join("accepted.yaml");
-    let results_path = results_path.to_str().unwrap();
-    let output = broken.rehearse(&["explore", "--accept", results_path]);
-    assert_eq!(output.status.code(), Some(1), "{}", output_text(&output));
-    let same = broken.rehearse(&["explore", "--check", results_path]);
-    assert_eq!(same.status.code(), Some(0), "{}", output_text(&same));
-    let read = |name: &str| latest_report(&broken.project(), name);
-    assert_reports_have(Exit::Passed, read);
-    // Every test has a known result, but the accepted file lists an effect that is gone.
-    let text = fs::read_to_string(results_path).unwrap();
-    fs::write(
-        results_path,
-        text.replace("effects:\n", "effects:\n  - gone/effect\n"),
-    )
-    .unwrap();
-    let unchecked = broken.rehearse(&["explore", "--check", results_path]);
-    assert_eq!(
-        unchecked.status.code(),
-        Some(1),
-        "{}",
-        output_text(&unchecked)
-    );
-    assert_reports_have(Exit::Failed, read);
-    fs::write(results_path, text.replace("damage: lost", "damage: stuck")).unwrap();
-    let regressed = broken.rehearse(&["explore", "--check", results_path]);
-    assert_eq!(
-        regressed.status.code(),
-        Some(1),
-        "{}",
-        output_text(&regressed)
-    );
-    let printed = output_text(&regressed);
-    let regression = ["new", "lost", "parcels", "DeleteMessage"];
-    let is_regression = |line: &str| regression.iter().all(|data| mentions(line, data));
-    assert!(printed.lines().any(is_regression), "{printed}");
 }
 
 #[test]

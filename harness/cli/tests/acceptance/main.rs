@@ -11,6 +11,7 @@ mod sandbox;
 mod amqp_systems;
 mod applications;
 mod browser;
+mod cases;
 mod compose;
 mod container_dependencies;
 mod crowd;

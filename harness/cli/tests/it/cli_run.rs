@@ -5,7 +5,7 @@ use rehearsal_run::Exit;
 use serde_json::{Value, json};
 
 use crate::mentions::assert_mentions;
-use crate::sandbox::{Sandbox, assert_reports_have};
+use crate::sandbox::Sandbox;
 use crate::wording::assert_wording;
 
 const FEATURE: &str = "\
@@ -187,27 +187,6 @@ fn check_passes_only_accepted_failures() {
 
     let feature = "DIR/features/delivery.feature";
     assert_eq!(run(&["--accept", feature]), Exit::Invalid);
-}
-
-#[test]
-fn every_report_has_the_verdict_of_the_gate() {
-    let sandbox = Sandbox::new(&[("features/delivery.feature", FEATURE)]);
-    let file = "DIR/accepted.yaml";
-    for (accepted, exit) in [("@fast", Exit::Failed), ("not @broken", Exit::Passed)] {
-        sandbox.run(&["--tags", accepted, "--accept", file]);
-        let output = sandbox.run(&["--tags", "not @broken", "--check", file]);
-        assert_eq!(output.exit, exit);
-        assert_eq!(
-            output.out.ends_with(" 0 failed\n"),
-            exit == Exit::Passed,
-            "{}",
-            output.out
-        );
-        assert_reports_have(exit, |name| sandbox.report(name));
-    }
-    // The results of a shard must not depend on the file with which it was checked.
-    let merge = ["merge", "--reports", "DIR/reports", "DIR/reports/latest"];
-    assert_eq!(sandbox.rehearse(&merge).exit, Exit::Failed);
 }
 
 #[test]

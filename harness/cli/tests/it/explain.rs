@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use rehearsal_checker::check::{FindingKind, Rule};
+use rehearsal_manifest::presets::Shape;
 use rehearsal_run::explain_hints;
 
 /// Returns the exit code, stdout and stderr.
@@ -23,7 +24,8 @@ fn explain(id: Option<&str>) -> (Option<i32>, String, String) {
 fn ids() -> Vec<&'static str> {
     let rules = Rule::ALL.iter().map(|rule| rule.id());
     let findings = FindingKind::ALL.iter().map(|kind| kind.id());
-    rules.chain(findings).collect()
+    let shapes = Shape::ALL.map(Shape::id).into_iter();
+    shapes.chain(rules).chain(findings).collect()
 }
 
 #[test]

@@ -25,6 +25,7 @@ mod serve_queue;
 mod show;
 mod stability;
 mod structure;
+mod verdict;
 mod version;
 
 use test_support::{mentions, wording};

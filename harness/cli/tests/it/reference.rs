@@ -298,6 +298,12 @@ fn json_page_describes_every_field() {
         ("summary.json", "scenarios.warnings.", OUTCOME, "Warning"),
         ("summary.json", "scenarios.steps.", OUTCOME, "StepRecord"),
         ("summary.json", "scenarios.totals.", OUTCOME, "FinalTotal"),
+        (
+            "summary.json",
+            "findings.",
+            "run/src/finding.rs",
+            "FindingReport",
+        ),
         ("--list", "", "cli/src/cli/list.rs", "ListedScenario"),
         ("explore", "", "explore/src/outcome.rs", "Outcome"),
         ("mutate", "", MUTANTS, "Results"),

@@ -113,18 +113,3 @@ impl Sandbox {
         text.replace(self.directory.path().to_str().unwrap(), "DIR")
     }
 }
-
-/// Asserts that the JSON, Markdown and XML reports of one run have the verdict `exit`, which is
-/// `Passed` or `Failed`. `read` returns the report with a given name.
-#[track_caller]
-pub fn assert_reports_have(exit: Exit, read: impl Fn(&str) -> String) {
-    let summary: serde_json::Value = serde_json::from_str(&read("summary.json")).unwrap();
-    assert_eq!(summary["code"], exit.code(), "{summary}");
-    let (markdown, junit) = (read("summary.md"), read("junit.xml"));
-    assert!(
-        markdown.starts_with(&format!("## Rehearsal: {exit}\n")),
-        "{markdown}"
-    );
-    assert_eq!(junit.contains("<failure"), exit == Exit::Failed, "{junit}");
-    assert!(!junit.contains("<error"), "{junit}");
-}

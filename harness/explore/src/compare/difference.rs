@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use rehearsal_core::state::StoreKind;
+use rehearsal_core::text::plural;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
@@ -42,6 +43,8 @@ pub enum DifferenceKind {
     Unexpected,
     /// Both have the record, with different values.
     Changed,
+    /// The record is a key that expires in the fault-free runs, but not in the test.
+    MissingExpiry,
 }
 
 /// A column, field or JSON member whose value differs.
@@ -105,8 +108,11 @@ pub enum Direction {
 impl Difference {
     /// Describes a whole record. `record` is its text.
     pub(super) fn new(kind: DifferenceKind, item: &Item, record: &str) -> Self {
-        let may_be_bookkeeping = kind != DifferenceKind::Missing
-            && !matches!(item.store.kind, StoreKind::Requests | StoreKind::Queue);
+        let may_be_bookkeeping = !is_external(item)
+            && !matches!(
+                kind,
+                DifferenceKind::Missing | DifferenceKind::MissingExpiry
+            );
         let address = skeleton_address(&item.address(), &item.store);
         Self {
             kind,
@@ -122,7 +128,8 @@ impl Difference {
     /// Describes the changed values of `item`.
     pub(super) fn changed(item: &Item, mut changes: Vec<Change>) -> Self {
         let suspects = changes.iter();
-        let suspects = suspects.filter(|change| change.direction != Direction::TooLittle);
+        let suspects =
+            suspects.filter(|it| it.direction != Direction::TooLittle && !is_external(item));
         let mut ignore: Vec<String> = suspects
             .map(|change| skeleton_address(&item.leaf_address(&change.path), &item.store))
             .collect();
@@ -164,7 +171,9 @@ impl Difference {
             DifferenceKind::Duplicate => Direction::TooMuch,
             DifferenceKind::Changed if all(Direction::TooLittle) => Direction::TooLittle,
             DifferenceKind::Changed if all(Direction::TooMuch) => Direction::TooMuch,
-            DifferenceKind::Changed | DifferenceKind::Unexpected => Direction::Unknown,
+            DifferenceKind::Changed
+            | DifferenceKind::Unexpected
+            | DifferenceKind::MissingExpiry => Direction::Unknown,
         }
     }
 }
@@ -184,6 +193,7 @@ impl fmt::Display for Difference {
             DifferenceKind::Duplicate => "duplicate",
             DifferenceKind::Unexpected => "unexpected",
             DifferenceKind::Changed => "changed",
+            DifferenceKind::MissingExpiry => "no expiry on",
         };
         write!(f, "{store} {}: {kind} {noun}", self.store)?;
         if !self.record.is_empty() {
@@ -243,9 +253,36 @@ impl fmt::Display for Expectation {
     }
 }
 
-/// Returns the manifest lines that accept `differences`, if all of them could be bookkeeping.
+/// Returns whether others can see `item`, so that it cannot be private bookkeeping.
+fn is_external(item: &Item) -> bool {
+    matches!(item.store.kind, StoreKind::Requests | StoreKind::Queue)
+}
+
+/// Returns whether the name in an address suggests a record of the attempts, and not of the work.
+/// Ignoring business data hides a bug, so the list has only words with little other use.
+pub(crate) fn looks_like_bookkeeping(address: &str) -> bool {
+    const WORDS: &str = "attempt attempts audit cache error errors heartbeat heartbeats hostname \
+        log logs metrics pid retries retry stats temp tmp trace traceback tries worker";
+    let mut words = address.split(|c: char| !c.is_alphanumeric());
+    words.any(|word| WORDS.split(' ').any(|it| it.eq_ignore_ascii_case(word)))
+}
+
+/// Returns a line for each of `differences`, or for the first few.
+pub(crate) fn describe_all(differences: &[Difference]) -> Vec<String> {
+    /// More differences than this would push the advice and the rerun command off the screen.
+    const MAX_DIFFERENCES: usize = 6;
+    let shown = differences.iter().take(MAX_DIFFERENCES);
+    let more = differences.len().saturating_sub(MAX_DIFFERENCES);
+    let more = (more > 0).then(|| format!("and {}", plural(more, "more difference")));
+    shown.map(ToString::to_string).chain(more).collect()
+}
+
+/// Returns the manifest lines that accept `differences`, if all of them look like bookkeeping.
 pub(crate) fn ignore_hint(differences: &[Difference]) -> Option<String> {
-    if differences.is_empty() || differences.iter().any(|it| it.ignore.is_empty()) {
+    let is_bookkeeping = |it: &Difference| {
+        !it.ignore.is_empty() && it.ignore.iter().all(|entry| looks_like_bookkeeping(entry))
+    };
+    if differences.is_empty() || !differences.iter().all(is_bookkeeping) {
         return None;
     }
     let entries: BTreeSet<&String> = differences.iter().flat_map(|it| &it.ignore).collect();
@@ -277,6 +314,26 @@ fn shorten(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn suggests_ignoring_only_what_looks_like_bookkeeping() {
+        let hint = |entries: &[&str]| {
+            let differences = entries.iter().map(|entry| Difference {
+                ignore: vec![(*entry).to_owned()],
+                ..crate::for_tests::damaged(DifferenceKind::Unexpected, entry)
+            });
+            ignore_hint(&differences.collect::<Vec<_>>())
+        };
+        assert!(hint(&["attempt_log", "jobs.last_error"]).is_some());
+        for entries in [
+            &["refunds"][..],
+            &["catalog"],
+            &["jobs.tries", "redis/quota"],
+            &[],
+        ] {
+            assert_eq!(hint(entries), None, "{entries:?}");
+        }
+    }
 
     #[test]
     fn saved_change_tells_null_from_a_missing_value() {

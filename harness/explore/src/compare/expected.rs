@@ -156,12 +156,12 @@ impl Expected {
         let intact: Vec<Template> = damaged.iter().map(Template::exact).collect();
         let templates = self.templates.iter().chain(&intact).collect();
         let matching = Matching::solve(templates, &items, period);
-        let (mut differences, extra) = self.differences(&matching, period);
+        let (mut differences, extra) = self.differences(&matching, actual);
         let expiring = self.filter.apply(&actual.expiring, period);
         let (notes, extra_keys) = match &self.expiring {
             Some(templates) => {
                 let matching = Matching::solve(templates.iter().collect(), &expiring, period);
-                self.differences(&matching, period)
+                self.differences(&matching, actual)
             }
             None => (Vec::new(), expiring.iter().collect()),
         };
@@ -197,8 +197,9 @@ impl Expected {
     fn differences<'i>(
         &self,
         matching: &Matching<'_, 'i>,
-        period: &Period,
+        actual: &State,
     ) -> (Vec<Difference>, Vec<&'i Item>) {
+        let period = &actual.period;
         let (mut missing, extra) = matching.unmatched();
         let mut differences = Vec::new();
         for item in &extra {
@@ -216,6 +217,7 @@ impl Expected {
                     Difference::changed(item, paths.into_iter().map(change).collect())
                 }
                 None if is_copy => whole(DifferenceKind::Duplicate),
+                None if self.should_expire(item, actual) => whole(DifferenceKind::MissingExpiry),
                 None => whole(DifferenceKind::Unexpected),
             });
         }
@@ -228,6 +230,13 @@ impl Expected {
         };
         differences.splice(0..0, missing.into_iter().map(describe));
         (differences, extra)
+    }
+
+    /// Returns whether the fault-free runs give an expiry to the key of `item`, and `actual` does not.
+    fn should_expire(&self, item: &Item, actual: &State) -> bool {
+        let mut templates = self.expiring.iter().flatten();
+        templates.any(|it| it.is_version(item, &actual.period))
+            && !actual.lifetimes.contains_key(&item.address())
     }
 
     fn change(&self, template: &Template, item: &Item, path: String, period: &Period) -> Change {

@@ -14,8 +14,8 @@ mod filter;
 mod item;
 mod pattern;
 
-pub(crate) use self::difference::ignore_hint;
 pub use self::difference::{Change, Difference, DifferenceKind, Direction, Expectation};
+pub(crate) use self::difference::{describe_all, ignore_hint, looks_like_bookkeeping};
 pub(crate) use self::expected::{Comparison, Expected};
 pub(crate) use self::filter::{Filter, covers};
 pub(crate) use self::item::State;

@@ -381,3 +381,25 @@ fn suggests_a_wildcard_only_for_a_generated_table_name() {
     assert_eq!(ignore, ["events_*", "log_v2"]);
     expect_with(&["events_*", "log_v2"], &[json!({})], &tables);
 }
+
+#[test]
+fn names_a_key_that_has_lost_its_expiry() {
+    let keys = |value: &str, seconds: Option<u64>| {
+        let record = Record {
+            expires_in: seconds.map(Duration::from_secs),
+            ..Record::new([("key", "quota".into()), ("value", value.into())])
+        };
+        let store = Store {
+            key: vec!["key".to_owned()],
+            ..Store::new(StoreKind::Keys, "redis".to_owned(), vec![record])
+        };
+        State::new(vec![store], SystemTime::now(), SystemTime::now())
+    };
+    let (idle, run) = (state(&json!({})), keys("1", Some(3600)));
+    let filter = Arc::new(Filter::new(&[], &[idle], &[], &run));
+    let expected = Expected::new(&filter, &[&run, &run], None).unwrap();
+    let differences = expected.compare(&keys("2", None)).differences;
+    assert_eq!(differences[0].kind, DifferenceKind::MissingExpiry);
+    assert!(differences[0].ignore.is_empty());
+    assert_eq!(expected.compare(&keys("2", Some(3600))).differences, []);
+}

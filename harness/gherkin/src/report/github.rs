@@ -1,4 +1,4 @@
-//! GitHub Actions annotations for warnings and for scenarios that did not pass.
+//! GitHub Actions annotations for findings, warnings and scenarios that did not pass.
 
 use std::io::Write;
 
@@ -27,7 +27,20 @@ impl<W: Write + Send> Annotations<W> {
                 escape_data(&evidence.message)
             )?;
         }
-        for (scenario, outcome) in &result.scenarios {
+        for finding in result
+            .findings
+            .iter()
+            .filter(|it| it.verdict != Exit::Passed)
+        {
+            writeln!(
+                self.writer,
+                "::error file={},line=1,title={}::{}",
+                escape_property(result.example(finding).map_or("", |it| &it.path)),
+                escape_property(&finding.heading()),
+                escape_data(finding.body().trim_end())
+            )?;
+        }
+        for (scenario, outcome) in result.unexplained() {
             for warning in &outcome.warnings {
                 writeln!(
                     self.writer,

@@ -1,9 +1,11 @@
-//! `junit.xml`: one test suite per feature, and one test case per scenario or example row.
+//! `junit.xml`: one test suite per feature, and one test case per scenario or example row. A
+//! finding is one test case, which replaces the tests that show it.
 
 use std::fmt::Write as _;
 
 use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
 use rehearsal_run::Exit;
+use rehearsal_run::finding::FindingReport;
 
 use super::rerun_command::RerunCommand;
 use super::terminal::table;
@@ -96,7 +98,12 @@ impl Junit {
 
     fn report(&self, result: &RunResult) -> quick_junit::Report {
         let mut suites: Vec<((&str, &str), TestSuite)> = Vec::new();
-        for (scenario, outcome) in &result.scenarios {
+        if !result.findings.is_empty() {
+            let mut suite = TestSuite::new("findings");
+            suite.add_test_cases(result.findings.iter().map(|it| finding_case(it, result)));
+            suites.push((("", "findings"), suite));
+        }
+        for (scenario, outcome) in result.unexplained() {
             let case = self.case(scenario, outcome);
             let key = (scenario.path.as_str(), scenario.feature.as_str());
             let position = suites.iter().position(|(known, _)| *known == key);
@@ -129,6 +136,23 @@ impl Junit {
         report.add_test_suites(suites.into_iter().map(|(_, suite)| suite));
         report
     }
+}
+
+fn finding_case(finding: &FindingReport, result: &RunResult) -> TestCase {
+    let mut status = match finding.verdict {
+        Exit::Passed => TestCaseStatus::success(),
+        Exit::Failed => TestCaseStatus::non_success(NonSuccessKind::Failure),
+        _ => TestCaseStatus::non_success(NonSuccessKind::Error),
+    };
+    status.set_type(finding.shape.clone().unwrap_or(finding.verdict.to_string()));
+    status.set_message(finding.heading());
+    status.set_description(finding.body());
+    let mut case = TestCase::new(finding.title.as_str(), status);
+    case.set_classname(result.example(finding).map_or("", |it| &it.path));
+    if let Some(status) = &finding.status {
+        case.add_property(("status", status.as_str()));
+    }
+    case
 }
 
 impl Report for Junit {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use rehearsal_core::escape::{html, markdown_block, markdown_line};
 use rehearsal_run::Exit;
+use rehearsal_run::finding::FindingReport;
 
 use super::{Destination, Report, ReportError, RerunCommand, counts, scenario_hints};
 use crate::{RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome};
@@ -20,6 +21,8 @@ pub struct Markdown {
 /// The maximum number of failures to list, and also the maximum number of warnings. The limit
 /// exists because CI systems truncate long summaries.
 const MAX_LISTED: usize = 50;
+/// The number of findings that get diagrams. A page with many of them is slow to load.
+const MAX_DIAGRAMS: usize = 10;
 /// The maximum number of lines to show from each failure message.
 const MAX_MESSAGE_LINES: usize = 12;
 
@@ -59,12 +62,21 @@ impl Markdown {
                 page,
                 "> **{}**: {}\n",
                 evidence.verdict,
-                markdown_line(&evidence.message)
+                with_code(&evidence.message)
+            );
+        }
+        for (number, finding) in result.findings.iter().enumerate().take(MAX_LISTED) {
+            write_finding(&mut page, finding, number < MAX_DIAGRAMS);
+        }
+        if result.findings.len() > MAX_LISTED {
+            let _ = writeln!(
+                page,
+                "And {} more findings.\n",
+                result.findings.len() - MAX_LISTED
             );
         }
         let failed: Vec<_> = result
-            .scenarios
-            .iter()
+            .unexplained()
             .filter(|(_, outcome)| outcome.ran && outcome.verdict != Exit::Passed)
             .collect();
         for (scenario, outcome) in failed.iter().take(MAX_LISTED) {
@@ -74,8 +86,11 @@ impl Markdown {
             let _ = writeln!(page, "And {} more.\n", failed.len() - MAX_LISTED);
         }
         warnings(&mut page, result);
+        if !result.findings.is_empty() {
+            page.push_str("### Coverage\n\n");
+        }
         for fact in result.coverage.iter().flatten() {
-            let (label, text) = (markdown_line(&fact.label), markdown_line(&fact.text));
+            let (label, text) = (markdown_line(&fact.label), with_code(&fact.text));
             let _ = writeln!(page, "- **{label}**: {text}");
         }
         page
@@ -132,6 +147,47 @@ impl Markdown {
     }
 }
 
+fn write_finding(page: &mut String, finding: &FindingReport, with_diagrams: bool) {
+    let _ = writeln!(page, "### {}\n", with_code(&capitalize(&finding.heading())));
+    let is_known = finding.verdict == Exit::Passed;
+    let body = markdown_block(finding.body().trim_end());
+    if is_known {
+        let _ = writeln!(
+            page,
+            "<details><summary>Details</summary>\n\n{body}\n\n</details>\n"
+        );
+        return;
+    }
+    let _ = writeln!(page, "{body}\n");
+    for (caption, state, diagram) in [
+        ("With the fault", " open", &finding.with_fault),
+        ("Without faults", "", &finding.without_fault),
+    ] {
+        if with_diagrams && !diagram.events.is_empty() {
+            let _ = writeln!(
+                page,
+                "<details{state}><summary>{caption}</summary>\n\n```mermaid\n{}```\n\n</details>\n",
+                diagram.to_mermaid()
+            );
+        }
+    }
+}
+
+/// Escapes the first line of `text`, and shows its parts in backticks as code.
+fn with_code(text: &str) -> String {
+    let parts = text
+        .lines()
+        .next()
+        .unwrap_or_default()
+        .split('`')
+        .enumerate();
+    let parts = parts.map(|(index, part)| match index % 2 {
+        0 => markdown_line(part),
+        _ => format!("<code>{}</code>", markdown_line(part)),
+    });
+    parts.collect::<Vec<_>>().concat()
+}
+
 /// Appends the warnings of all scenarios.
 fn warnings(page: &mut String, result: &RunResult) {
     let entries = result.scenarios.iter().flat_map(|(scenario, outcome)| {
@@ -180,6 +236,14 @@ impl Report for Markdown {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn code_cannot_contain_markup() {
+        assert_eq!(
+            with_code("*a* `<b>_c_`"),
+            r"\*a\* <code>&lt;b&gt;\_c\_</code>"
+        );
+    }
 
     #[test]
     fn capitalizes_first_letter() {

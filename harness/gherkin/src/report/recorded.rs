@@ -8,11 +8,11 @@ use std::time::Duration;
 use rehearsal_core::ids::RunId;
 use rehearsal_core::redact::printable;
 use rehearsal_run::Exit;
+use rehearsal_run::finding::{Fact, FindingReport};
 use serde::Deserialize;
 
 use crate::{
-    Evidence, Fact, Listener, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome,
-    from_seconds,
+    Evidence, Listener, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, from_seconds,
 };
 
 /// An error from loading a run.
@@ -66,6 +66,8 @@ struct RecordedRun {
     #[serde(default)]
     warnings: Vec<String>,
     coverage: Option<Vec<Fact>>,
+    #[serde(default)]
+    findings: Vec<FindingReport>,
     scenarios: Vec<RecordedScenario>,
 }
 
@@ -88,6 +90,11 @@ impl RecordedResults {
         result.warnings.iter_mut().for_each(sanitize);
         let facts = result.coverage.iter_mut().flatten();
         facts.map(|fact| &mut fact.text).for_each(sanitize);
+        result
+            .findings
+            .iter_mut()
+            .flat_map(FindingReport::texts_mut)
+            .for_each(sanitize);
         for (info, outcome) in &mut result.scenarios {
             let ScenarioInfo { name, cell, .. } = Arc::make_mut(info);
             let point = cell.iter_mut().map(|cell| &mut cell.point);
@@ -148,6 +155,7 @@ impl RecordedResults {
             evidence: summary.evidence,
             warnings: summary.warnings,
             coverage: summary.coverage,
+            findings: summary.findings,
             scenarios,
             duration: summary.duration,
             directory: directory.to_owned(),

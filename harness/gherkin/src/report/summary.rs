@@ -8,10 +8,11 @@ use std::time::{Duration, Instant};
 
 use rehearsal_core::ids::RunId;
 use rehearsal_run::Exit;
+use rehearsal_run::finding::{Fact, FindingReport};
 use serde::Serialize;
 
 use super::{Destination, Report, ReportError, RerunCommand, status_label};
-use crate::{Evidence, Fact, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds};
+use crate::{Evidence, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds};
 
 /// The version of the file format. Increment it for changes that would break programs that read the
 /// file.
@@ -48,6 +49,8 @@ struct SummaryFile<'a> {
     warnings: &'a [String],
     #[serde(skip_serializing_if = "Option::is_none")]
     coverage: Option<&'a [Fact]>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    findings: Option<&'a [FindingReport]>,
     scenarios: Vec<SummaryEntry<'a>>,
 }
 
@@ -119,6 +122,9 @@ impl Summary {
             evidence: result.map_or(&[], |result| &result.evidence),
             warnings: result.map_or(&[], |result| &result.warnings),
             coverage: result.and_then(|result| result.coverage.as_deref()),
+            findings: result
+                .filter(|it| it.is_exploration())
+                .map(|it| &*it.findings),
             scenarios: self
                 .scenarios
                 .iter()

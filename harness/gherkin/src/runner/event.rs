@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rehearsal_run::Exit;
+use rehearsal_run::finding::{Fact, FindingReport};
 use serde::{Deserialize, Serialize};
 
 use super::outcome::{Evidence, ScenarioOutcome};
@@ -78,13 +79,8 @@ pub struct RunResult {
     pub directory: PathBuf,
     /// What an exploration covered. This is `None` for a run of scenarios.
     pub coverage: Option<Vec<Fact>>,
-}
-
-/// A statement about what an exploration compared or left out.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Fact {
-    pub label: String,
-    pub text: String,
+    /// The findings of an exploration. Their `tests` are indexes into `scenarios`.
+    pub findings: Vec<FindingReport>,
 }
 
 impl RunResult {
@@ -110,6 +106,21 @@ impl RunResult {
             Exit::Passed if self.is_exploration() => "the system survived every injected fault",
             exit => exit.description(),
         }
+    }
+
+    /// Returns the scenarios that no finding explains. Reports show the findings in place of the
+    /// others.
+    pub(crate) fn unexplained(
+        &self,
+    ) -> impl Iterator<Item = &(Arc<ScenarioInfo>, Arc<ScenarioOutcome>)> {
+        let is_explained = |index: usize| self.findings.iter().any(|it| it.tests.contains(&index));
+        let scenarios = self.scenarios.iter().enumerate();
+        scenarios.filter_map(move |(index, scenario)| (!is_explained(index)).then_some(scenario))
+    }
+
+    /// Returns the first test of `finding`, unless the results were edited.
+    pub(crate) fn example(&self, finding: &FindingReport) -> Option<&ScenarioInfo> {
+        Some(&self.scenarios.get(*finding.tests.first()?)?.0)
     }
 
     /// Counts the scenarios that ran and have this verdict.

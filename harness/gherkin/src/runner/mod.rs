@@ -460,6 +460,7 @@ impl<'a> Dispatcher<'a> {
             duration: self.started.elapsed(),
             directory: run.directory.clone(),
             coverage: None,
+            findings: Vec::new(),
         };
         self.emit(&RunEvent::RunEnded {
             result: Arc::new(result.clone()),

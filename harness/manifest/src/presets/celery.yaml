@@ -9,10 +9,22 @@ redis:
   signs: [" _kombu.binding.", " unacked_index"]
   recovery: 1h
   shorten: set `visibility_timeout` in `broker_transport_options`
+  windows:
+    - &early-ack
+      shape: acknowledged-too-early
+      after: [HDEL, ZREM, basic.ack, DeleteMessage]
+      behavior: acknowledges a task before it runs, by default
+      fix: set `task_acks_late = True` and `task_reject_on_worker_lost = True`, and make the task idempotent
+    - shape: acknowledged-too-early
+      after: [BRPOP]
+      behavior: pops a task from Redis before it records the task as unacknowledged
+      fix: no setting closes this short window; use RabbitMQ or SQS as the broker
 amqp:
   queues:
     "{queue}": {}
   signs: [" celery"]
+  windows: [*early-ack]
 sqs:
   queues:
     "{queue}": {}
+  windows: [*early-ack]

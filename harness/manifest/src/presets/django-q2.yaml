@@ -15,3 +15,8 @@ redis:
     "{queue}": { list: "django_q:{queue}:q" }
   bookkeeping: ["django_q:{queue}:cluster*"]
   signs: [" django_q:"]
+  windows:
+    - shape: acknowledged-too-early
+      after: [BLPOP]
+      behavior: removes a task from Redis when it fetches the task
+      fix: use a broker that supports receipts, such as the `orm` broker

@@ -6,3 +6,8 @@ redis:
   queues:
     "{queue}": { list: "huey.redis.{queue}" }
   signs: [" huey."]
+  windows:
+    - shape: acknowledged-too-early
+      after: [BRPOP, RPOP]
+      behavior: removes a task from Redis when it fetches the task
+      fix: no setting closes this window; enqueue unfinished work again from a periodic task

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use indexmap::IndexMap;
 use rehearsal_core::normalized::Signature;
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
 pub(crate) use self::expand::expand;
@@ -95,6 +95,67 @@ struct Transport {
     #[serde(default, deserialize_with = "duration")]
     recovery: Option<Duration>,
     shorten: Option<String>,
+    #[serde(default)]
+    windows: Vec<KnownWindow>,
+}
+
+/// A place at which a library itself loses or strands a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct KnownWindow {
+    pub shape: Shape,
+    /// Texts of which at least one occurs in the normalized call that opens the window.
+    pub after: Vec<String>,
+    /// What the library does, as the rest of a sentence that starts with its name.
+    pub behavior: String,
+    /// The instruction that closes the window.
+    pub fix: String,
+}
+
+/// A common kind of bug. `rehearse explain` has a page for each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Shape {
+    /// The message leaves its queue before the work is done.
+    AcknowledgedTooEarly,
+    /// A write marks the work as done before it is.
+    MarkedTooEarly,
+    /// Two writes to one store are not in one transaction.
+    TwoWrites,
+    /// A write is committed, but the job that belongs to it is never enqueued.
+    CommitWithoutEnqueue,
+    /// A write takes effect again if it is repeated.
+    NotIdempotent,
+    /// A claim or lock outlives the process that took it.
+    ClaimNotReleased,
+    /// A call fails, and neither it nor its job is tried again.
+    ErrorNotRetried,
+}
+
+impl Shape {
+    /// All shapes, in the order in which `rehearse explain` lists them.
+    pub const ALL: [Self; 7] = [
+        Self::AcknowledgedTooEarly,
+        Self::MarkedTooEarly,
+        Self::TwoWrites,
+        Self::CommitWithoutEnqueue,
+        Self::NotIdempotent,
+        Self::ClaimNotReleased,
+        Self::ErrorNotRetried,
+    ];
+
+    /// Returns the stable ID, such as `not-idempotent`.
+    pub fn id(self) -> &'static str {
+        match self {
+            Self::AcknowledgedTooEarly => "acknowledged-too-early",
+            Self::MarkedTooEarly => "marked-too-early",
+            Self::TwoWrites => "two-writes",
+            Self::CommitWithoutEnqueue => "commit-without-enqueue",
+            Self::NotIdempotent => "not-idempotent",
+            Self::ClaimNotReleased => "claim-not-released",
+            Self::ErrorNotRetried => "error-not-retried",
+        }
+    }
 }
 
 /// A preset as one dependency uses it.
@@ -223,6 +284,11 @@ impl Library {
     /// Returns the instruction that shortens [`Self::recovery`].
     pub fn shorten(&self) -> Option<&str> {
         self.transport.shorten.as_deref()
+    }
+
+    /// Returns the places at which the library itself loses or strands a job.
+    pub fn windows(&self) -> &[KnownWindow] {
+        &self.transport.windows
     }
 
     /// Returns whether the only queue is the library's default queue.

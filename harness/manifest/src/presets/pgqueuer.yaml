@@ -12,3 +12,8 @@ postgres:
       claim: queue_manager_id
   bookkeeping: [pgqueuer_log, pgqueuer_statistics]
   signs: [pgqueuer]
+  windows:
+    - shape: claim-not-released
+      after: [pgqueuer]
+      behavior: leaves the job of a dead worker in the state `picked`, by default
+      fix: set `retry_timer` on the entrypoint

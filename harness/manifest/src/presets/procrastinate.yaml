@@ -23,3 +23,8 @@ postgres:
     - procrastinate_jobs.scheduled_at
     - procrastinate_jobs.worker_id
   signs: [procrastinate_]
+  windows:
+    - shape: claim-not-released
+      after: [procrastinate_fetch_job]
+      behavior: leaves the job of a dead worker in the state `doing`
+      fix: call `get_stalled_jobs` and `retry_job` from a periodic task

@@ -8,3 +8,8 @@ redis:
     "{queue}": { list: "rq:queue:{queue}", processing: ["rq:queue:{queue}:intermediate", "rq:wip:{queue}"] }
   bookkeeping: ["rq:worker:*", "rq:workers*", "rq:queues", "rq:clean_registries:*", "rq:execution*", "rq:scheduler*"]
   signs: [" rq:"]
+  windows:
+    - shape: claim-not-released
+      after: [LMOVE, BLPOP, LPOP]
+      behavior: runs the job of a dead worker again only if the job has retries left
+      fix: enqueue the job with `retry=Retry(max=3)`

@@ -12,3 +12,8 @@ redis:
   signs: [" stat:processed", SADD processes, "SADD queues"]
   recovery: 40s
   shorten: set `sidekiq_retry_in`, and `average_scheduled_poll_interval` in the server's configuration
+  windows:
+    - shape: acknowledged-too-early
+      after: [BRPOP]
+      behavior: removes a job from Redis when it fetches the job
+      fix: use `super_fetch` of Sidekiq Pro, or enqueue unfinished work again from a periodic job

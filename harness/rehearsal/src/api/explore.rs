@@ -6,9 +6,9 @@ use std::time::Instant;
 
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
-use rehearsal_explore::gate::GateResult;
 use rehearsal_explore::{
-    Coverage, ExploreError, FaultKind, Outcome, Outcomes, Request, Rerun, Summary,
+    Coverage, ExploreError, FaultKind, Finding, Outcome, Outcomes, Request, Rerun, Summary,
+    findings,
 };
 use rehearsal_gherkin::report::{RerunCommand, describe_errors};
 use rehearsal_gherkin::{Evidence, Project as _, RunEvent, RunInfo, RunOptions, with_shared};
@@ -121,6 +121,7 @@ impl ExploreOptions {
 #[derive(Clone, Debug)]
 pub struct Exploration {
     exit: Exit,
+    findings: Vec<Finding>,
     tests: Vec<Outcome>,
     coverage: Coverage,
     summary: String,
@@ -130,6 +131,11 @@ impl Exploration {
     /// Returns the verdict, which corresponds to the exit code of `rehearse explore`.
     pub fn verdict(&self) -> Verdict {
         Verdict::of(self.exit)
+    }
+
+    /// Returns the bugs that the tests found, each once. Those of the application come first.
+    pub fn findings(&self) -> &[Finding] {
+        &self.findings
     }
 
     /// Returns the result of each test, ordered by process and call. The list is empty if the
@@ -162,6 +168,7 @@ impl Exploration {
     pub(super) fn invalid(summary: String) -> Self {
         Self {
             exit: Exit::Invalid,
+            findings: Vec::new(),
             tests: Vec::new(),
             coverage: Coverage::default(),
             summary,
@@ -189,6 +196,7 @@ impl Exploration {
                 variable: POINT_VARIABLE,
                 command: test_command.to_owned(),
             },
+            gate: None,
         });
         let (sql, mut text) = (SqlDetail::Short, String::new());
         if let Some((summary, explored)) = summary.as_ref().zip(explored.as_ref()) {
@@ -206,14 +214,7 @@ impl Exploration {
             &suite.manifest().path,
             summary.as_ref().map(|it| (it, None)),
         );
-        let results = to_results(
-            &run,
-            manifest,
-            tests,
-            &GateResult::default(),
-            evidence,
-            started.elapsed(),
-        );
+        let results = to_results(&run, manifest, tests, evidence, started.elapsed());
         let rerun = RerunCommand::Recorded(Arc::new(results.rerun.clone()));
         let mut reports = test_target::report_options(target, rerun).into_reports(&run);
         results.replay(&mut reports);
@@ -228,10 +229,17 @@ impl Exploration {
             lines.extend(describe_errors(reports.errors()));
             Exit::HarnessError
         };
-        let explored = explored.map(|it| (it.outcomes, it.plan.coverage));
-        let (tests, coverage) = explored.unwrap_or_default();
+        let explored = explored.map(|it| {
+            (
+                findings(&it.plan, &it.outcomes),
+                it.outcomes,
+                it.plan.coverage,
+            )
+        });
+        let (findings, tests, coverage) = explored.unwrap_or_default();
         Self {
             exit,
+            findings,
             tests,
             coverage,
             summary: printable(&(text + &lines.join("\n"))),

@@ -107,7 +107,7 @@ impl Survey {
         let count = |is_counted: fn(&ConfirmedEffect) -> bool| {
             effects.iter().filter(|effect| is_counted(effect)).count()
         };
-        let is_awaited = call.request.inner().is_awaited();
+        let (is_awaited, wrote) = (call.request.inner().is_awaited(), call.wrote(reply));
         let is_durable = kind == ReplyKind::Messages
             || is_durable_change(call, reply)
             || call.request.inner().is_service_request()
@@ -123,6 +123,8 @@ impl Survey {
                 answered: Instant::now(),
                 kind,
                 is_durable,
+                wrote,
+                sent: count(|it| matches!(it, ConfirmedEffect::Sent(_))),
                 received: count(|it| matches!(it, ConfirmedEffect::Delivered(..))),
                 settled: count(|it| {
                     matches!(
@@ -237,6 +239,10 @@ pub struct AnsweredCall {
     pub is_durable: bool,
     /// Whether the caller waits for the reply. If not, it may be further along when it is killed.
     pub is_awaited: bool,
+    /// Whether the reply confirms a durable write. Changes to queues do not count.
+    pub wrote: bool,
+    /// The number of queue messages that the call sent.
+    pub sent: usize,
     /// The number of queue messages that the call received.
     pub received: usize,
     /// The number of queue messages that the call deleted or released.

@@ -9,14 +9,16 @@ use std::sync::Arc;
 use base64::Engine as _;
 use rehearsal_core::excerpt::TIMELINE_FILE;
 use rehearsal_run::Exit;
+use rehearsal_run::finding::{Fact, FindingReport};
 use serde::Serialize;
 
 use super::{Destination, Report, ReportError, RerunCommand, counts};
-use crate::{Evidence, Fact, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds};
+use crate::{Evidence, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds};
 
 const PAGE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("page.css");
 const TIMELINE: &str = include_str!("timeline.js");
+const FINDINGS: &str = include_str!("findings.js");
 const SCRIPT: &str = include_str!("page.js");
 
 /// The size limit for all timelines together. To stay within the limit, the report first omits the
@@ -44,6 +46,7 @@ struct PageData<'a> {
     evidence: &'a [Evidence],
     warnings: &'a [String],
     coverage: Option<&'a [Fact]>,
+    findings: &'a [FindingReport],
     noun: &'static str,
     scenarios: Vec<PageScenario<'a>>,
 }
@@ -101,6 +104,7 @@ impl Html {
             evidence: &result.evidence,
             warnings: &result.warnings,
             coverage: result.coverage.as_deref(),
+            findings: &result.findings,
             noun: result.noun(),
             scenarios: scenarios.collect(),
         };
@@ -119,7 +123,7 @@ impl Html {
             ("{{STYLE}}", STYLE),
             ("{{RUN}}", &data),
             ("{{TIMELINES}}", &compressed),
-            ("{{SCRIPT}}", &format!("{TIMELINE}\n{SCRIPT}")),
+            ("{{SCRIPT}}", &format!("{TIMELINE}\n{FINDINGS}\n{SCRIPT}")),
         ]))
     }
 }

@@ -29,6 +29,7 @@ function renderHeader() {
   document.getElementById("head").append(
     make("h1", {}, `${run.coverage ? "Exploration" : "Rehearsal"} of ${run.system || "a system"}`),
     make("div", { class: "head" }, verdictLabel(run.exit || "interrupted"), make("span", {}, run.description),
+      run.findings.length ? make("span", {}, plural(run.findings.length, "finding")) : null,
       make("span", {}, `${plural(run.scenarios.length, run.noun)}: ${counts}`), make("span", {}, seconds(run.duration)), theme),
     ...run.warnings.map((warning) => make("p", { class: "muted" }, warning)),
     make("p", { class: "muted" }, `run ${run.run}, seed ${run.seed}, reports in `, make("code", {}, run.directory)));
@@ -203,6 +204,7 @@ function handleShortcut(event) {
 }
 
 renderHeader();
+renderFindings();
 if (run.coverage) renderExploration();
 renderList();
 renderFilters();

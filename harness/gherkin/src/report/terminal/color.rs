@@ -35,7 +35,7 @@ impl Painter {
     }
 
     /// Colors `text` according to the verdict `exit`, such as green for `Passed`.
-    pub(super) fn verdict(self, exit: Exit, text: &str) -> String {
+    pub fn verdict(self, exit: Exit, text: &str) -> String {
         let code = match exit {
             Exit::Passed => "32",
             Exit::Failed => "31",

@@ -13,9 +13,13 @@ mod printer;
 pub mod results;
 #[cfg(feature = "terminal")]
 mod screen;
+#[cfg(feature = "terminal")]
+mod status_bar;
 pub(crate) mod table;
 #[cfg(feature = "terminal")]
 mod timings;
 
 #[cfg(feature = "terminal")]
 pub use printer::{Terminal, TerminalOptions};
+#[cfg(feature = "terminal")]
+pub use status_bar::StatusBar;

@@ -58,6 +58,8 @@ pub struct Dependency {
     pub preset: Option<UsedPreset>,
     /// How long the system takes to run an interrupted or failed job again.
     pub recovery: Option<Duration>,
+    /// Whether the service may get a request again that its sender could not record.
+    pub is_at_least_once: bool,
 }
 
 /// The preset that a dependency names with `uses`.
@@ -234,6 +236,15 @@ keys! {
     /// changed the library's timers. Up to two minutes, it increases the default `limits`. If it
     /// exceeds `limits.idle`, a job that stays in flight is `inconclusive` instead of stuck.
     RECOVERY("recovery") { shape: Duration, default: Described("the preset's value"), example: "5s" }
+    /// For HTTP and SMTP: set this to `at-least-once` if the service cannot recognize a repeated
+    /// request and you accept that. `rehearse explore` then allows one repeat of a request if a
+    /// fault falls between that request and the caller's next durable write. Any other repeat is
+    /// still a finding, and so is a repeat on a route with `idempotency`.
+    DELIVERY("delivery") {
+        shape: Words(&["exactly-once", "at-least-once"]),
+        default: Literal("exactly-once"),
+        example: "at-least-once",
+    }
     /// The dependency's queues, by name. SQS queues are created for each rehearsal. See `SQS
     /// queue`, `Redis queue`, `RabbitMQ queue` or `PostgreSQL queue`.
     QUEUES("queues") {
@@ -317,7 +328,15 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
         fixed_port(cx, node, table.key_path(DependencyKeys::ADDRESS)).map(Some)
     });
     let hosts = table.or_default(cx, DependencyKeys::HOSTS, read_hosts);
+    let is_at_least_once = table.or_default(cx, DependencyKeys::DELIVERY, |cx, node, key_path| {
+        let (written, known) = (
+            text(cx, node, key_path)?,
+            table.words(DependencyKeys::DELIVERY),
+        );
+        choice(cx, node.span, key_path.to_owned(), written, &known).map(|it| it == "at-least-once")
+    });
     Some(Dependency {
+        is_at_least_once: is_at_least_once?,
         preset,
         recovery: recovery?,
         protocol,
@@ -369,6 +388,10 @@ fn reject_other_protocol_keys<'n>(
             &[DependencyKeys::ROUTES, DependencyKeys::HOSTS],
             "a dependency with `protocol: http`",
         );
+    }
+    if !protocol.is_service() {
+        let applies_to = "a dependency with `protocol: http` or `smtp`";
+        table.reject(cx, &[DependencyKeys::DELIVERY], applies_to);
     }
     if protocol != AMQP {
         table.reject(cx, &[DependencyKeys::MANAGEMENT_PORT], EXTERNAL_BROKER);

@@ -1,0 +1,181 @@
+//! Prints the progress of an exploration, and each finding as soon as a test shows it.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use rehearsal_core::normalized::SqlDetail;
+use rehearsal_core::redact::printable;
+use rehearsal_core::text::plural;
+use rehearsal_explore::gate::AcceptedFindings;
+use rehearsal_explore::{DamageKey, Inspection, Outcome, Progress, Rerun, TestPlan, findings};
+use rehearsal_gherkin::report::terminal::StatusBar;
+use rehearsal_manifest::{Manifest, Provide};
+use rehearsal_run::Exit;
+
+use crate::cli::Console;
+
+pub(super) struct ProgressPrinter<'a> {
+    manifest: &'a Manifest,
+    sql: SqlDetail,
+    rerun: &'a Rerun,
+    accepted: Option<&'a AcceptedFindings>,
+    /// The live line, if the output is a terminal.
+    bar: Option<StatusBar>,
+    plan: TestPlan,
+    /// The damage of the findings that have been printed.
+    printed: BTreeSet<DamageKey>,
+    failed: usize,
+}
+
+impl<'a> ProgressPrinter<'a> {
+    pub(super) fn new(
+        manifest: &'a Manifest,
+        sql: SqlDetail,
+        rerun: &'a Rerun,
+        accepted: Option<&'a AcceptedFindings>,
+    ) -> Self {
+        Self {
+            manifest,
+            sql,
+            rerun,
+            accepted,
+            bar: None,
+            plan: TestPlan::default(),
+            printed: BTreeSet::new(),
+            failed: 0,
+        }
+    }
+
+    /// Shows `bar` below the output from now on.
+    pub(super) fn set_bar(&mut self, bar: Option<StatusBar>) {
+        self.bar = bar;
+    }
+
+    pub(super) fn print(&mut self, progress: &Progress<'_>, console: &mut Console) {
+        let text = match *progress {
+            Progress::Controls => {
+                let text = "running the system without faults";
+                match &self.bar {
+                    Some(bar) => return bar.set_message(text),
+                    None => format!("{text}\n"),
+                }
+            }
+            Progress::Planned {
+                plan,
+                selected,
+                done,
+                duration,
+            } => {
+                self.plan = plan.clone();
+                self.update_bar(done, selected, String::new());
+                describe_plan(plan, selected, done, duration)
+            }
+            Progress::Tested {
+                outcome,
+                done,
+                total,
+                remaining,
+            } => self.describe_test(outcome, (done, total), remaining, console),
+            Progress::Inspecting(inspection) => {
+                self.bar = None;
+                describe_inspection(inspection, self.manifest, self.sql)
+            }
+        };
+        match &self.bar {
+            Some(bar) => bar.suspend(|| console.print_styled(&text)),
+            None => console.print_styled(&text),
+        }
+    }
+
+    fn update_bar(&self, done: usize, total: usize, message: String) {
+        if let Some(bar) = &self.bar {
+            bar.set_message(message);
+            bar.set_progress(done, total);
+        }
+    }
+
+    fn describe_test(
+        &mut self,
+        outcome: &Outcome,
+        (done, total): (usize, usize),
+        remaining: Duration,
+        console: &Console,
+    ) -> String {
+        let (painter, verdict) = (console.painter(), outcome.mark.exit());
+        let safe = |text: &str| printable(&self.sql.format_text(text));
+        let left = format!("about {} s left", remaining.as_secs());
+        let mut time = format!("{:.2} s", outcome.duration.as_secs_f64());
+        if self.bar.is_none() {
+            let _ = write!(time, ", {left}");
+        }
+        let mut text = format!(
+            "[{done:>3}/{total}] {}  {}  {}\n",
+            painter.verdict(verdict, &format!("{:<12}", outcome.mark)),
+            safe(&outcome.test.to_string()),
+            painter.dim(&time),
+        );
+        // One test shows only a part of a window. The summary at the end has all of it.
+        if verdict == Exit::Failed && !self.accepted.is_some_and(|it| it.lists(outcome)) {
+            self.failed += 1;
+            for finding in findings(&self.plan, std::slice::from_ref(outcome)) {
+                if !self.printed.contains(&finding.damage[0]) {
+                    let title =
+                        painter.verdict(verdict, &safe(&format!("found: {}", finding.title)));
+                    let rerun = safe(&self.rerun.command(&outcome.test));
+                    let _ = writeln!(text, "{:10}{title}\n{:10}rerun: {rerun}", "", "");
+                }
+                self.printed.extend(finding.damage);
+            }
+        }
+        let failed = (self.failed > 0).then(|| format!("{} failed · ", self.failed));
+        self.update_bar(done, total, failed.unwrap_or_default() + &left);
+        text
+    }
+}
+
+fn describe_plan(plan: &TestPlan, selected: usize, done: usize, duration: Duration) -> String {
+    let mut text = format!(
+        "control runs finished in {:.2} s and found {}: {}",
+        duration.as_secs_f64(),
+        plural(plan.points(), "crash point"),
+        plural(plan.tests.len(), "test"),
+    );
+    if selected < plan.tests.len() {
+        let _ = write!(text, ", {selected} in this shard");
+    }
+    if done > 0 {
+        let _ = write!(
+            text,
+            ", {done} reused from the earlier run (not rerun, even if the system has changed)"
+        );
+    }
+    text + "\n"
+}
+
+/// Lists the differences and the addresses of a running deployment. The addresses include the
+/// passwords that the harness generated for this run, but not those of external servers.
+fn describe_inspection(inspection: &Inspection, manifest: &Manifest, sql: SqlDetail) -> String {
+    let mut text = String::new();
+    for difference in &inspection.differences {
+        let _ = writeln!(
+            text,
+            "{}",
+            printable(&sql.format_text(&difference.to_string()))
+        );
+    }
+    text += "the test is over, and its deployment is still running:\n";
+    for (name, address) in &inspection.addresses {
+        let owner = name.split('.').next();
+        let is_external = manifest.dependencies.iter().any(|(name, dependency)| {
+            Some(name.as_str()) == owner && matches!(dependency.provide, Provide::External { .. })
+        });
+        let address = if is_external {
+            printable(address)
+        } else {
+            rehearsal_core::escape::terminal(address).into_owned()
+        };
+        let _ = writeln!(text, "  {name}: {address}");
+    }
+    text + "press Ctrl-C to stop it\n"
+}

@@ -1,0 +1,384 @@
+//! The *flow*: the calls that one message causes without faults, each with what it does. Findings
+//! use it to name the place of a fault, and to recognize the shape of a bug.
+
+use std::collections::BTreeSet;
+
+use rehearsal_core::call::ReplyKind;
+use rehearsal_core::ids::{DependencyName, Incarnation, RoleName};
+use rehearsal_core::normalized::{NormalizedCall, Signature, SqlDetail};
+use rehearsal_core::state::StoreKind;
+use rehearsal_core::url::match_path;
+use rehearsal_engine::rehearsal::{AnsweredCall, Hit};
+use rehearsal_manifest::presets::{KnownWindow, Library};
+use rehearsal_manifest::{Dependency, Manifest};
+use serde::{Deserialize, Serialize};
+
+use crate::compare::Difference;
+use crate::fault_kind::FaultKind;
+use crate::point::{CrashPoint, Phase, TestCase};
+use crate::routine::Routine;
+use crate::trace::Trace;
+
+/// Redis commands are named with their keys if that takes no more characters than this. A title
+/// has two names, and should fit on one line.
+const MAX_NAME_LEN: usize = 40;
+/// A sequence keeps no more events than this, because a retry loop can make thousands of calls.
+const MAX_EVENTS: usize = 500;
+
+/// What a call does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum CallKind {
+    /// It changes nothing that outlives a crash of the caller.
+    Read,
+    /// It receives a message that stays in its queue.
+    Receive,
+    /// It receives a message and removes it.
+    Take,
+    /// It removes a message that was received earlier.
+    Acknowledge,
+    Enqueue,
+    /// It is a write to a service that cannot recognize a repeat.
+    Request,
+    /// It is a write to a service that can recognize a repeat.
+    IdempotentRequest,
+    /// It takes a lock that a crash does not release.
+    Lock,
+    Write,
+}
+
+/// One call of a [`Flow`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FlowCall {
+    pub(crate) process: RoleName,
+    pub(crate) call: NormalizedCall,
+    pub(crate) reply: ReplyKind,
+    pub(crate) kind: CallKind,
+}
+
+/// A worker library that the system uses.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct UsedLibrary {
+    pub(crate) name: String,
+    pub(crate) dependency: DependencyName,
+    pub(crate) windows: Vec<KnownWindow>,
+}
+
+/// The calls that one message causes, and the facts about the system that explain them. It is saved
+/// with the plan, so that `rehearse merge` needs no manifest.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Flow {
+    pub(crate) calls: Vec<FlowCall>,
+    /// The processes that answer requests.
+    pub(crate) servers: BTreeSet<RoleName>,
+    pub(crate) databases: BTreeSet<DependencyName>,
+    pub(crate) libraries: Vec<UsedLibrary>,
+}
+
+/// One event of a test.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Event {
+    Call {
+        by: Incarnation,
+        call: NormalizedCall,
+        kind: CallKind,
+    },
+    /// The fault with the index `part` in the test was triggered for the first time.
+    Fault { by: Incarnation, part: usize },
+}
+
+impl CallKind {
+    fn of(answered: &AnsweredCall, manifest: &Manifest) -> Self {
+        let call = &answered.call.normalized;
+        let dependency = manifest.dependencies.get(&call.dependency);
+        match (answered.received > 0, answered.settled > 0) {
+            (true, true) => Self::Take,
+            (true, false) => Self::Receive,
+            (false, true) => Self::Acknowledge,
+            _ if answered.sent > 0 => Self::Enqueue,
+            _ => match dependency.filter(|it| it.protocol.is_service()) {
+                Some(service) if answered.wrote => Self::of_request(service, &call.signature),
+                None if answered.call.takes_permanent_lock => Self::Lock,
+                // Any other change to a message only extends its lease.
+                None if answered.is_durable && answered.kind != ReplyKind::Messages => Self::Write,
+                _ => Self::Read,
+            },
+        }
+    }
+
+    fn of_request(service: &Dependency, signature: &Signature) -> Self {
+        let Signature::Request { method, path } = signature else {
+            return Self::Request;
+        };
+        let route = service.routes().iter().find(|route| {
+            ["*", method].contains(&route.method.as_str())
+                && match_path(&route.path, path).is_some()
+        });
+        if route.is_some_and(|it| !it.is_write(method) && !it.store) {
+            Self::Read
+        } else if route.is_some_and(|it| it.key_header.is_some())
+            || matches!(method.as_str(), "PUT" | "DELETE")
+        {
+            Self::IdempotentRequest
+        } else {
+            Self::Request
+        }
+    }
+
+    pub(crate) fn is_delivery(self) -> bool {
+        matches!(self, Self::Receive | Self::Take)
+    }
+
+    pub(crate) fn is_request(self) -> bool {
+        matches!(self, Self::Request | Self::IdempotentRequest)
+    }
+}
+
+impl FlowCall {
+    /// Returns whether this call may be the one that writes the record of `difference`.
+    pub(crate) fn writes(&self, difference: &Difference) -> bool {
+        let is_own = self.call.dependency.as_str() == difference.store;
+        match (difference.store_kind, &self.call.signature) {
+            (StoreKind::Requests, Signature::Request { path, .. }) => {
+                let address = difference.address.split('/').skip(1);
+                let segments = path.trim_start_matches('/').split('/');
+                let fits = |(it, own): (&str, &str)| it == own || it.contains('*') || own == "{}";
+                is_own
+                    && address.clone().count() == segments.clone().count()
+                    && address.zip(segments).all(fits)
+            }
+            (StoreKind::Requests | StoreKind::Keys, _) => is_own,
+            (StoreKind::Table, Signature::Statements(sql) | Signature::Commit(sql)) => {
+                let table = difference.store.rsplit([':', '.']).next();
+                let mut words = sql.split(|c: char| !c.is_alphanumeric() && c != '_');
+                words.any(|word| table.is_some_and(|it| it.eq_ignore_ascii_case(word)))
+            }
+            _ => false,
+        }
+    }
+}
+
+/// Returns the name of a call in a sentence, such as `insert into orders` or `DeleteMessage`.
+pub(crate) fn short_name(call: &NormalizedCall) -> String {
+    let text = call.to_string();
+    match &call.signature {
+        Signature::Statements(_) | Signature::Commit(_) => SqlDetail::Short.format_call(&text),
+        Signature::Commands(_) if text.len() <= MAX_NAME_LEN => text,
+        _ => call.names().swap_remove(0),
+    }
+}
+
+impl Flow {
+    /// Describes the calls of `trace`. `calls` are those of the run from which it was made.
+    pub(crate) fn new(
+        manifest: &Manifest,
+        trace: &Trace,
+        calls: &[AnsweredCall],
+        libraries: &[(DependencyName, Library)],
+    ) -> Self {
+        let calls = trace.steps.iter().filter_map(|step| {
+            Some(FlowCall {
+                reply: step.point.reply?,
+                kind: CallKind::of(calls.iter().find(|it| it.call.id == step.id)?, manifest),
+                process: step.point.process.clone(),
+                call: step.point.call.clone(),
+            })
+        });
+        let servers = manifest.processes.iter().filter(|(_, it)| it.listens);
+        let databases = manifest.dependencies.iter();
+        let databases = databases.filter(|(_, it)| it.protocol.is_database());
+        let libraries = libraries.iter().map(|(dependency, library)| UsedLibrary {
+            name: library.preset.library.clone(),
+            dependency: dependency.clone(),
+            windows: library.windows().to_vec(),
+        });
+        Self {
+            calls: calls.collect(),
+            servers: servers.map(|(name, _)| name.clone()).collect(),
+            databases: databases.map(|(name, _)| name.clone()).collect(),
+            libraries: libraries.collect(),
+        }
+    }
+
+    pub(crate) fn calls_of(&self, process: &str) -> impl Iterator<Item = &FlowCall> {
+        let calls = self.calls.iter();
+        calls.filter(move |it| it.process.as_str() == process)
+    }
+
+    /// Returns the calls of `process` whose effect outlives a crash.
+    pub(crate) fn effects(&self, process: &str) -> Vec<&FlowCall> {
+        let calls = self.calls_of(process);
+        calls.filter(|it| it.kind != CallKind::Read).collect()
+    }
+
+    /// Returns the call of `point` and the calls of its process before it.
+    fn up_to(&self, point: &CrashPoint) -> Option<Vec<&FlowCall>> {
+        if point.phase != Phase::Work {
+            return None;
+        }
+        let mut calls: Vec<&FlowCall> = self.calls_of(point.process.as_str()).collect();
+        let fits =
+            |it: &FlowCall| it.call == point.call && point.reply.is_none_or(|r| r == it.reply);
+        let matches: Vec<usize> = (0..calls.len()).filter(|at| fits(calls[*at])).collect();
+        // With several messages, the later occurrences repeat those of the first message.
+        let occurrence = (point.nth as usize).checked_sub(1)?;
+        calls.truncate(matches[occurrence.checked_rem(matches.len())?] + 1);
+        Some(calls)
+    }
+
+    /// Returns the call at which `test` injects its fault.
+    pub(crate) fn target(&self, test: &TestCase) -> Option<&FlowCall> {
+        self.up_to(test.site.crash_point()?)?.pop()
+    }
+
+    /// Returns the *position* of the fault of `test`: how many [effects](Self::effects) its process
+    /// has had by then. It is `None` if the fault is not at a call of the flow.
+    pub(crate) fn position(&self, test: &TestCase) -> Option<usize> {
+        let point = test.site.crash_point()?;
+        let mut calls = self.up_to(point)?;
+        // The first copy of a duplicated call takes effect.
+        if point.reply.is_none() && test.fault != FaultKind::Duplicated {
+            calls.pop();
+        }
+        Some(calls.iter().filter(|it| it.kind != CallKind::Read).count())
+    }
+
+    /// Returns the request that any sender may have to repeat after the fault of `test`, because
+    /// the fault falls between that request and the sender's next durable write.
+    pub(crate) fn repeatable_request(&self, test: &TestCase) -> Option<&FlowCall> {
+        let effects = self.effects(test.site.owner());
+        let last = *effects.get(self.position(test)?.checked_sub(1)?)?;
+        let target = self.target(test)?;
+        // A sender that sees its next request fail knows that the previous one has succeeded.
+        let has_moved_on =
+            test.fault.fails_call() && target.kind.is_request() && !std::ptr::eq(target, last);
+        (last.kind == CallKind::Request && !has_moved_on).then_some(last)
+    }
+
+    /// Returns the name of `call` in backticks, with its number if its process has made such a call
+    /// before.
+    pub(crate) fn quote(&self, call: &FlowCall) -> String {
+        let name = short_name(&call.call);
+        let own = self.calls_of(call.process.as_str());
+        let earlier = own.take_while(|it| !std::ptr::eq(*it, call));
+        let is_alike = |it: &&FlowCall| {
+            (it.kind == CallKind::Read) == (call.kind == CallKind::Read)
+                && short_name(&it.call) == name
+        };
+        match earlier.filter(is_alike).count() {
+            0 => format!("`{name}`"),
+            earlier => format!("`{name}` (call {})", earlier + 1),
+        }
+    }
+
+    /// Returns the work and the faults of a test in order. `hits` has the first hit of each fault.
+    pub(crate) fn sequence(
+        &self,
+        (manifest, routine): (&Manifest, &Routine),
+        calls: &[AnsweredCall],
+        hits: &[Option<Hit>],
+    ) -> Vec<Event> {
+        let calls = calls.iter().filter_map(|answered| {
+            let (by, call) = (&answered.call.incarnation, &*answered.call.normalized);
+            let kind = CallKind::of(answered, manifest);
+            let mut own = self.calls_of(by.role.as_str());
+            let is_shown = match own.position(|it| it.call.covers(call)) {
+                // The first call shows that the work has started again, even if it is a read.
+                Some(at) if at == 0 || kind != CallKind::Read => {
+                    !routine.is_idle_reply(answered)
+                        || kind != CallKind::Read && answered.kind != ReplyKind::Empty
+                }
+                Some(_) => false,
+                None => {
+                    kind != CallKind::Read
+                        && routine.is_work(answered)
+                        && !routine.is_startup_reply(answered)
+                }
+            };
+            let (by, call) = is_shown.then(|| (by.clone(), call.clone()))?;
+            Some((answered.answered, Event::Call { by, call, kind }))
+        });
+        let faults = hits.iter().enumerate().filter_map(|(part, hit)| {
+            let hit = hit.as_ref()?;
+            let by = hit.incarnation.clone();
+            Some((hit.at, Event::Fault { by, part }))
+        });
+        let mut events: Vec<_> = calls.take(MAX_EVENTS).chain(faults).collect();
+        events.sort_by_key(|(at, _)| *at);
+        events.into_iter().map(|(_, event)| event).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::compare::DifferenceKind::Duplicate;
+    use crate::fault_kind::FaultKind::{Duplicated, Kill, LostReply, Rejected};
+    use crate::for_tests::{after, call, damaged, delete, flow, manifest, receive, test};
+
+    #[test]
+    fn tells_what_a_call_does() {
+        let sent = AnsweredCall {
+            sent: 1,
+            ..call("SEND", 0)
+        };
+        let extended = AnsweredCall {
+            kind: ReplyKind::Messages,
+            ..call("EXTEND", 0)
+        };
+        for (call, kind) in [
+            (receive(0), CallKind::Receive),
+            (delete(0), CallKind::Acknowledge),
+            (sent, CallKind::Enqueue),
+            (extended, CallKind::Read),
+            (call("select", 0), CallKind::Read),
+            (call("INSERT", 0), CallKind::Write),
+        ] {
+            assert_eq!(CallKind::of(&call, &manifest("")), kind, "{call:?}");
+        }
+    }
+
+    #[test]
+    fn position_counts_the_effects_before_the_fault() {
+        let flow = flow("receive, select, insert a, ack");
+        for (test, position) in [
+            (test(Rejected, "select"), Some(1)),
+            (test(Rejected, "insert a"), Some(1)),
+            (test(Duplicated, "insert a"), Some(2)),
+            (after(Kill, "insert a"), Some(2)),
+            (after(Kill, "other"), None),
+        ] {
+            assert_eq!(flow.position(&test), position, "{test}");
+        }
+    }
+
+    #[test]
+    fn request_is_repeatable_only_until_the_next_durable_write() {
+        let flow = flow("receive, POST /a, POST /b, select, insert a, PUT /c, ack");
+        for (test, request) in [
+            (after(Kill, "POST /a"), Some("POST /a")),
+            (after(LostReply, "POST /b"), Some("POST /b")),
+            (test(Rejected, "select"), Some("POST /b")),
+            (test(Rejected, "insert a"), Some("POST /b")),
+            (test(Rejected, "POST /b"), None),
+            (after(Kill, "insert a"), None),
+            (after(Kill, "PUT /c"), None),
+        ] {
+            let found = flow.repeatable_request(&test).map(|it| it.call.to_string());
+            assert_eq!(found.as_deref(), request, "{test}");
+        }
+    }
+
+    #[test]
+    fn call_writes_only_its_own_table_or_path() {
+        let flow = flow("insert orders_log, POST /orders/{}");
+        let writes = |address| [0, 1].map(|at| flow.calls[at].writes(&damaged(Duplicate, address)));
+        assert_eq!(writes("orders_log"), [true, false]);
+        assert_eq!(writes("partner/orders/*"), [false, true]);
+        assert_eq!(
+            [writes("orders"), writes("partner/orders")],
+            [[false; 2]; 2]
+        );
+    }
+}

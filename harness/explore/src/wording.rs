@@ -1,0 +1,272 @@
+//! The sentences that describe a finding.
+
+use rehearsal_checker::check::Rule;
+use rehearsal_core::normalized::Signature;
+use rehearsal_core::state::StoreKind;
+use rehearsal_manifest::presets::Shape;
+
+use crate::compare::{Difference, DifferenceKind};
+use crate::damage::Window;
+use crate::fault_kind::FaultKind;
+use crate::flow::{Flow, FlowCall, short_name};
+use crate::mark::Mark;
+use crate::outcome::{FollowUp, ReasonId};
+use crate::point::TestCase;
+
+/// A title quotes a wrong value only up to this length, which is enough for a status or an amount.
+const MAX_VALUE_LEN: usize = 24;
+
+/// Says what happens, and under which fault.
+pub(crate) fn title(flow: &Flow, window: &Window<'_>) -> String {
+    let example = window.example();
+    let damage = match window.difference() {
+        _ if example.mark == Mark::Inconclusive => "the result is unknown".to_owned(),
+        Some(difference) if example.mark != Mark::Stuck => {
+            describe_damage(flow, window, difference)
+        }
+        _ => describe_reasons(example.reasons.iter().map(|it| it.id)),
+    };
+    let later = match example.follow_up {
+        Some(FollowUp::Failed) => "for the next message, ",
+        _ => "",
+    };
+    let mut conditions = vec![describe_window(flow, window)];
+    conditions.extend(
+        example
+            .test
+            .then
+            .iter()
+            .map(|it| describe_fault(flow, it, "")),
+    );
+    let every = if example.test.every {
+        " on every attempt"
+    } else {
+        ""
+    };
+    format!(
+        "{later}{damage} if {}{every}",
+        conditions.join(", and then ")
+    )
+}
+
+fn describe_damage(flow: &Flow, window: &Window<'_>, difference: &Difference) -> String {
+    use DifferenceKind::{Changed, Duplicate, Missing, MissingExpiry, Unexpected};
+    let (state, kind) = (&window.key.state, difference.kind);
+    if difference.store_kind == StoreKind::Requests {
+        let call = flow.calls.iter().find(|it| it.writes(difference));
+        let request = match call.map(|it| &it.call.signature) {
+            Some(Signature::Action { .. }) => "a mail".to_owned(),
+            Some(signature) => format!("the request `{signature}`"),
+            None => format!("a request to `{}`", difference.address),
+        };
+        return match kind {
+            Missing => format!("{request} is lost"),
+            Duplicate => format!("{request} is sent twice"),
+            Changed => format!("{request} has the wrong content"),
+            Unexpected | MissingExpiry => format!("{request} is sent by mistake"),
+        };
+    }
+    match (kind, difference.store_kind) {
+        (Changed, _) => describe_change(window, difference),
+        (MissingExpiry, _) => format!("the key `{state}` never expires"),
+        (Missing, StoreKind::Table) => format!("a row of `{state}` is lost"),
+        (Missing, StoreKind::Queue) => format!("a message to `{state}` is lost"),
+        (Missing, StoreKind::Schema) => format!("`{state}` is never created"),
+        (Missing, _) => format!("a write to `{state}` is lost"),
+        (Duplicate, StoreKind::Table) => format!("a row of `{state}` is written twice"),
+        (Duplicate, StoreKind::Queue) => format!("a message to `{state}` is sent twice"),
+        (Duplicate, _) => format!("`{state}` is written twice"),
+        (Unexpected, StoreKind::Table) => format!("`{state}` gets an unexpected row"),
+        (Unexpected, StoreKind::Queue) => format!("a message stays in `{state}`"),
+        (Unexpected, _) => format!("`{state}` is left behind"),
+    }
+}
+
+fn describe_change(window: &Window<'_>, difference: &Difference) -> String {
+    let state = &window.key.state;
+    let mut changes = difference.changes.iter();
+    let change = changes.find(|it| state.ends_with(&it.path));
+    let value = change.and_then(|it| Some(it.actual.as_ref()?.to_string()));
+    match (
+        window.key.kind,
+        value.filter(|it| it.len() <= MAX_VALUE_LEN),
+    ) {
+        (Mark::Lost, _) => format!("an update of `{state}` is lost"),
+        (Mark::Duplicated, _) => format!("`{state}` is updated twice"),
+        (_, Some(value)) => format!("`{state}` ends as {value}"),
+        (_, None) => format!("`{state}` ends with the wrong value"),
+    }
+}
+
+fn describe_reasons(mut reasons: impl Iterator<Item = ReasonId>) -> String {
+    let text = reasons.find_map(|id| {
+        Some(match id {
+            ReasonId::UnfinishedWork => "the job is stuck".to_owned(),
+            ReasonId::CannotStart => "the process cannot start again".to_owned(),
+            ReasonId::NotAccepted => "the message is never accepted".to_owned(),
+            ReasonId::Rule(Rule::MessageLost) => "the message is lost".to_owned(),
+            ReasonId::Rule(rule) => format!("the rule `{}` is violated", rule.id()),
+            _ => return None,
+        })
+    });
+    text.unwrap_or_else(|| "the job is stuck".to_owned())
+}
+
+fn describe_window(flow: &Flow, window: &Window<'_>) -> String {
+    let test = &window.example().test;
+    if !test.fault.stops_process() {
+        let more = if window.tests.len() > 1 {
+            " or a later call"
+        } else {
+            ""
+        };
+        return describe_fault(flow, test, more);
+    }
+    let place = match window
+        .bounds(flow)
+        .map(|it| it.map(|call| flow.quote(call)))
+    {
+        [Some(opening), Some(closing)] => format!("between {opening} and {closing}"),
+        [Some(opening), None] => format!("after {opening}"),
+        [None, Some(closing)] => format!("before {closing}"),
+        [None, None] => return describe_fault(flow, test, ""),
+    };
+    format!(
+        "`{}` {} {place}",
+        test.site.owner(),
+        describe_stop(test.fault)
+    )
+}
+
+fn describe_stop(fault: FaultKind) -> &'static str {
+    match fault {
+        FaultKind::Terminate => "gets SIGTERM",
+        _ => "dies",
+    }
+}
+
+/// Describes the fault of one test. `more` follows the name of its call.
+fn describe_fault(flow: &Flow, test: &TestCase, more: &str) -> String {
+    let (process, dependency) = (test.site.owner(), test.site.dependency());
+    let location = test.location.replace('"', "`");
+    let Some(point) = test.site.crash_point() else {
+        return format!("`{dependency}` restarts {location}");
+    };
+    let name = flow.target(test).map(|it| flow.quote(it));
+    let call = name.unwrap_or_else(|| format!("`{}`", short_name(&point.call))) + more;
+    match test.fault {
+        FaultKind::Kill | FaultKind::Terminate => {
+            format!("`{process}` {} {location}", describe_stop(test.fault))
+        }
+        FaultKind::LostRequest => format!("`{process}` loses its connection before {call}"),
+        FaultKind::LostReply => format!("`{process}` loses the reply to {call}"),
+        FaultKind::Rejected => format!("`{process}` gets an error from {call}"),
+        FaultKind::Unavailable => format!("`{process}` keeps getting errors from {call}"),
+        FaultKind::Unanswered => format!("`{process}` keeps losing the reply to {call}"),
+        FaultKind::Duplicated => format!("the network repeats {call} of `{process}`"),
+        FaultKind::Redelivered => {
+            format!("the message is delivered again while `{process}` is at {call}")
+        }
+        FaultKind::Delayed => format!("another instance runs while `{process}` waits for {call}"),
+        FaultKind::Paused => format!("another instance runs while `{process}` is paused at {call}"),
+        FaultKind::Restart => format!("`{dependency}` restarts after {call} of `{process}`"),
+    }
+}
+
+/// Explains a shape with the names of the calls.
+pub(crate) fn cause(
+    flow: &Flow,
+    window: &Window<'_>,
+    (shape, blamed): (Shape, &FlowCall),
+) -> String {
+    let (call, [_, closing]) = (flow.quote(blamed), window.bounds(flow));
+    let next = closing.map_or_else(|| "the rest of the work".to_owned(), |it| flow.quote(it));
+    match shape {
+        Shape::AcknowledgedTooEarly => {
+            format!("acknowledged too early: {call} takes the message off its queue before {next}")
+        }
+        Shape::MarkedTooEarly => {
+            format!("marked as done too early: after {call}, nothing tries {next} again")
+        }
+        Shape::TwoWrites => {
+            format!("two writes without a transaction: {call} is kept even if {next} never follows")
+        }
+        Shape::CommitWithoutEnqueue => {
+            format!("commit without enqueue: after {call}, nothing tries {next} again")
+        }
+        Shape::NotIdempotent => {
+            format!("a write is not idempotent: {call} takes effect again if the work is repeated")
+        }
+        Shape::ClaimNotReleased => {
+            format!("a claim or lock is never released: what {call} took stays taken")
+        }
+        Shape::ErrorNotRetried => {
+            format!("an error is not retried: after {call} fails, the work is not tried again")
+        }
+    }
+}
+
+/// Returns the usual fix for a shape.
+pub(crate) fn fix(shape: Shape) -> &'static str {
+    match shape {
+        Shape::AcknowledgedTooEarly => "acknowledge the message only after the work is committed",
+        Shape::MarkedTooEarly => "do the work first, and mark it as done afterwards",
+        Shape::TwoWrites => "make both writes in one transaction",
+        Shape::CommitWithoutEnqueue => {
+            "write the job to an outbox in the same transaction, or enqueue it again on a retry"
+        }
+        Shape::NotIdempotent => {
+            "give the write a key that is the same on every attempt, or record that it is done"
+        }
+        Shape::ClaimNotReleased => "let the claim expire, so that another attempt can take over",
+        Shape::ErrorNotRetried => {
+            "retry the call, or let the job fail so that its queue retries it"
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::compare::DifferenceKind::{Duplicate, Missing, MissingExpiry};
+    use crate::damage::windows;
+    use crate::fault_kind::FaultKind::{Kill, LostReply, Rejected};
+    use crate::for_tests::{after, failed, flow, nth, status, test};
+    use crate::outcome::{MarkReason, Outcome};
+
+    #[test]
+    fn title_names_the_damage_and_the_whole_window() {
+        let flow = flow("receive, update a, select, insert b, POST /c, update a, ack");
+        let title = |outcomes: &[Outcome]| title(&flow, &windows(&flow, outcomes)[0]);
+        let lost = |test| failed(test, &[(Missing, "partner/c")]);
+        let mut wrong = lost(nth(after(Kill, "update a"), 2));
+        wrong.differences = vec![status("a", "sending")];
+        let stuck = Outcome {
+            mark: Mark::Stuck,
+            reasons: vec![MarkReason::new(ReasonId::UnfinishedWork, "")],
+            ..lost(after(Kill, "other"))
+        };
+        let titles = [
+            title(&[lost(after(Kill, "update a")), lost(after(Kill, "insert b"))]),
+            title(&[
+                lost(test(Rejected, "select")),
+                lost(test(Rejected, "insert b")),
+            ]),
+            title(&[failed(after(LostReply, "insert b"), &[(Duplicate, "b")])]),
+            title(&[failed(
+                after(Kill, "ack"),
+                &[(MissingExpiry, "redis/quota")],
+            )]),
+            title(&[wrong]),
+            title(&[stuck]),
+        ];
+        insta::assert_snapshot!(titles.join("\n"), @r#"
+        the request `POST /c` is lost if `worker` dies between `update a` and `POST /c`
+        the request `POST /c` is lost if `worker` gets an error from `select` or a later call
+        a row of `b` is written twice if `worker` loses the reply to `insert b`
+        the key `redis/quota` never expires if `worker` dies after `ack`
+        `a.status` ends as "sending" if `worker` dies between `update a` (call 2) and `ack`
+        the job is stuck if `worker` dies after `other`
+        "#);
+    }
+}

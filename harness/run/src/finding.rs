@@ -1,0 +1,180 @@
+//! A finding as people read it. The explorer writes it, and the terminal and every report show it.
+
+use std::fmt::Write as _;
+
+use serde::{Deserialize, Serialize};
+
+use crate::exit::Exit;
+
+/// A statement with a short label, such as `compared` or `fix`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fact {
+    pub label: String,
+    pub text: String,
+}
+
+impl Fact {
+    pub fn new(label: &str, text: impl Into<String>) -> Self {
+        Self {
+            label: label.to_owned(),
+            text: text.into(),
+        }
+    }
+}
+
+/// One bug that an exploration found.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FindingReport {
+    /// What happens, and under which fault.
+    pub title: String,
+    /// `Passed` if `--check` accepts the finding.
+    pub verdict: Exit,
+    /// With `--check`: `new` or `known`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub status: Option<String>,
+    /// The ID of the shape, for `rehearse explain`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shape: Option<String>,
+    /// `application`, `library` or `trade-off`.
+    pub owner: String,
+    /// The addresses of the damaged state, starting with the most important.
+    pub state: Vec<String>,
+    /// The cause, the damage and the advice.
+    pub details: Vec<Fact>,
+    /// The indexes of the tests that show the finding. The first is the example.
+    pub tests: Vec<usize>,
+    /// The command that runs the example again.
+    pub rerun: String,
+    pub with_fault: Diagram,
+    pub without_fault: Diagram,
+}
+
+impl FindingReport {
+    /// Returns the title, preceded by the status if there is one.
+    pub fn heading(&self) -> String {
+        match &self.status {
+            Some(status) => format!("{status}: {}", self.title),
+            None => self.title.clone(),
+        }
+    }
+
+    /// Returns the details and the rerun command as aligned lines.
+    pub fn body(&self) -> String {
+        let rerun = Fact::new("rerun", &self.rerun);
+        let mut text = String::new();
+        for Fact { label, text: fact } in self.details.iter().chain([&rerun]) {
+            let fact = fact.replace('\n', "\n         ");
+            let _ = writeln!(text, "{:<8} {fact}", format!("{label}:"));
+        }
+        text
+    }
+
+    /// Returns every text that can come from the system under test.
+    pub fn texts_mut(&mut self) -> impl Iterator<Item = &mut String> {
+        let diagrams = [&mut self.with_fault, &mut self.without_fault].into_iter();
+        let events = diagrams.flat_map(|it| &mut it.events);
+        let details = self.details.iter_mut().map(|it| &mut it.text);
+        let texts = events.map(|it| &mut it.text).chain(details);
+        texts.chain(&mut self.state).chain([&mut self.title])
+    }
+}
+
+/// A sequence diagram. Its events are in order, and it has no time axis.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Diagram {
+    /// The names of the processes and dependencies, from left to right.
+    pub participants: Vec<String>,
+    pub events: Vec<DiagramEvent>,
+}
+
+/// One row of a [`Diagram`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiagramEvent {
+    pub kind: EventKind,
+    /// An index into the participants.
+    pub from: usize,
+    /// The same as `from`, unless the event is a call.
+    pub to: usize,
+    pub text: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum EventKind {
+    Call,
+    /// A call that does the damage, or that the fault keeps from happening.
+    MarkedCall,
+    Fault,
+    Note,
+}
+
+impl Diagram {
+    /// Returns the source of the diagram for Mermaid.
+    pub fn to_mermaid(&self) -> String {
+        let mut text = "sequenceDiagram\n".to_owned();
+        for (index, name) in self.participants.iter().enumerate() {
+            let _ = writeln!(text, "    participant p{index} as {}", escape(name));
+        }
+        for event in &self.events {
+            let (from, to, label) = (event.from, event.to, escape(&event.text));
+            let row = match event.kind {
+                EventKind::Call | EventKind::MarkedCall => format!("p{from}->>p{to}: {label}"),
+                EventKind::Fault | EventKind::Note => format!("Note over p{from}: {label}"),
+            };
+            let _ = match event.kind {
+                // A translucent background is readable in the light and the dark theme.
+                EventKind::MarkedCall | EventKind::Fault => {
+                    writeln!(text, "    rect rgba(255, 0, 0, 0.15)\n    {row}\n    end")
+                }
+                EventKind::Call | EventKind::Note => writeln!(text, "    {row}"),
+            };
+        }
+        text
+    }
+}
+
+/// Replaces the characters that could end a Mermaid statement or its code block with entity codes.
+fn escape(text: &str) -> String {
+    let mut escaped = String::new();
+    for character in text.chars() {
+        if character.is_alphanumeric() || " _-./(),".contains(character) {
+            escaped.push(character);
+        } else {
+            let _ = write!(escaped, "#{};", u32::from(character));
+        }
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_cannot_end_a_mermaid_statement() {
+        let event = |kind, to, text: &str| DiagramEvent {
+            kind,
+            from: 0,
+            to,
+            text: text.to_owned(),
+        };
+        let diagram = Diagram {
+            participants: vec!["worker".to_owned(), "redis".to_owned()],
+            events: vec![
+                event(EventKind::Call, 1, "SET a; `b`\n"),
+                event(EventKind::Fault, 0, "killed"),
+            ],
+        };
+        let expected = [
+            "sequenceDiagram",
+            "participant p0 as worker",
+            "participant p1 as redis",
+            "p0->>p1: SET a#59; #96;b#96;#10;",
+            "rect rgba(255, 0, 0, 0.15)",
+            "Note over p0: killed",
+            "end",
+        ];
+        let text = diagram.to_mermaid();
+        assert_eq!(text.lines().map(str::trim).collect::<Vec<_>>(), expected);
+    }
+}
