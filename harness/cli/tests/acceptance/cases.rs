@@ -1,0 +1,69 @@
+//! Runs the commands in the `expect` file of each directory in `tests/cases/`.
+
+use std::fs;
+use std::process::Command;
+
+use tempfile::TempDir;
+
+use crate::needs;
+use crate::python::{PythonFixture, copy_dir, output_text};
+
+const CASES: PythonFixture = PythonFixture {
+    directory: "cases",
+    imports: "import celery, psycopg2, redis",
+};
+
+fn assert_holds(test: &str) {
+    let Some(path) = CASES.path().filter(|_| needs::redis()) else {
+        return;
+    };
+    let copy = TempDir::new().unwrap();
+    copy_dir(&CASES.source().join(test.replace('_', "-")), copy.path());
+    for line in fs::read_to_string(copy.path().join("expect"))
+        .unwrap()
+        .lines()
+    {
+        let (code, script) = line.split_once(' ').unwrap();
+        let output = Command::new("bash")
+            .args(["-c", script])
+            .current_dir(copy.path())
+            .env("PATH", &path)
+            .env("REHEARSE", env!("CARGO_BIN_EXE_rehearse"))
+            .output()
+            .unwrap();
+        assert_eq!(
+            output.status.code(),
+            code.parse().ok(),
+            "{script}\n{}",
+            output_text(&output)
+        );
+    }
+}
+
+macro_rules! cases {
+    ($($name:ident,)*) => {
+        $(#[test]
+        fn $name() {
+            assert_holds(stringify!($name));
+        })*
+
+        #[test]
+        fn every_directory_has_a_test() {
+            let entries = fs::read_dir(CASES.source()).unwrap().map(Result::unwrap);
+            for entry in entries.filter(|it| it.path().is_dir()) {
+                let name = entry.file_name().into_string().unwrap().replace('-', "_");
+                assert!([$(stringify!($name)),*].contains(&&*name), "{name}");
+            }
+        }
+    };
+}
+
+cases! {
+    batch_mail_retry,
+    gate_fails_but_reports_pass,
+    gate_hides_new_duplicate,
+    gate_rejects_harmless_change,
+    missing_expiry_not_named,
+    password_in_invalid_url,
+    shards_deleted_before_merge,
+}
