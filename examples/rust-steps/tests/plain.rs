@@ -43,7 +43,10 @@ fn a_crash_after_an_early_delete_loses_the_parcel() {
     let exploration = Harness::new("early-delete.yaml")
         .program(env!("CARGO_BIN_EXE_packer"))
         .reports(env!("CARGO_TARGET_TMPDIR"))
-        .explore_expecting(Verdict::Failed, &ExploreOptions::new());
+        .explore_expecting(
+            Verdict::Failed,
+            &ExploreOptions::new().faults([FaultKind::Kill]),
+        );
     let [failure] = exploration.failures()[..] else {
         panic!("{}", exploration.summary());
     };

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
-use rehearsal_core::ids::{Incarnation, RoleName};
+use rehearsal_core::ids::{CallId, Incarnation, RoleName};
 use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_engine::rehearsal::{AnsweredCall, SurveyedCall};
 use rehearsal_manifest::{Manifest, Template};
@@ -22,6 +22,9 @@ const MAX_RETRIES: usize = 50;
 /// A call that has had no reply for this long is waiting for a lock. The calls of a small workload
 /// otherwise take milliseconds, even on a busy machine.
 pub(crate) const BLOCKED: Duration = Duration::from_secs(1);
+/// An actor that makes the very same call this many times in a row is polling a lock. A job that
+/// gets anywhere sends other values.
+const POLLS_OF_A_LOCK: usize = 5;
 
 /// The calls of a deployment so far.
 #[derive(Default)]
@@ -203,6 +206,71 @@ impl Activity<'_> {
             || self.calls.holds_message(process)
     }
 
+    /// Returns the calls for the workload that were answered after `since`, starting with the latest.
+    fn work_after(&self, since: Instant) -> impl Iterator<Item = &AnsweredCall> {
+        // Once there is data, a periodic read can keep finding it.
+        let is_routine =
+            |it: &AnsweredCall| self.routine.is_idle_call(&it.call) && !self.routine.is_work(it);
+        self.calls.after(since).filter(move |it| !is_routine(it))
+    }
+
+    /// Returns whether an actor has done more than receive a message since `since`, or is trying to.
+    pub(crate) fn has_other_actor_run(&self, held: CallId, since: Instant) -> bool {
+        let mut open = self.calls.open.iter();
+        self.work_after(since)
+            .any(|it| it.received == 0 && it.sent == 0 && it.settled == 0)
+            || open.any(|it| it.id != held && !self.routine.is_idle_call(it))
+    }
+
+    /// Returns what the other actors do while the call `held` of the process `holder` is held. They
+    /// count as finished once they have made no call since `since` for `pause`.
+    pub(crate) fn others(
+        &self,
+        (holder, held): (&Incarnation, CallId),
+        since: Instant,
+        pause: Duration,
+    ) -> Others {
+        let open = self.calls.open.iter();
+        let open = open.filter(|it| it.id != held && !self.routine.is_idle_call(it));
+        if let Some(latest) = open.max_by_key(|it| it.began) {
+            // A database says whether a statement waits for a lock. Other servers cannot.
+            let dependency = self
+                .manifest
+                .dependencies
+                .get(&latest.normalized.dependency);
+            let can_tell = dependency.is_some_and(|it| it.protocol.is_database());
+            let is_blocked = !can_tell && self.now - latest.began > BLOCKED;
+            return if is_blocked {
+                Others::Blocked
+            } else {
+                Others::Working
+            };
+        }
+        let last = self.work_after(since).next();
+        let repeats = self.work_after(since).take_while(|it| {
+            last.is_some_and(|last| {
+                last.call.values == it.call.values && last.call.normalized == it.call.normalized
+            })
+        });
+        if repeats.count() >= POLLS_OF_A_LOCK {
+            return Others::Blocked;
+        }
+        let since = last.map_or(since, |it| it.answered);
+        let mut running = self.calls.running.iter().filter(|(it, _)| *it != holder);
+        let is_silent = self.now - since > pause
+            && running.all(|(it, own)| self.routine.has_polled(&it.role, own, since, self.now));
+        if is_silent {
+            Others::Silent
+        } else {
+            Others::Working
+        }
+    }
+
+    /// Returns whether `call` is still waiting for its reply.
+    pub(crate) fn is_open(&self, call: CallId) -> bool {
+        self.calls.open.iter().any(|it| it.id == call)
+    }
+
     /// Returns the latest call that another instance of `held`'s role made for the workload.
     fn last_other_call(&self, held: &Incarnation, since: Instant) -> Option<&AnsweredCall> {
         self.calls.after(since).find(|it| {
@@ -242,6 +310,16 @@ impl Activity<'_> {
                 && (!self.calls.holds_message(other) || quiet > self.manifest.limits.observe)
         })
     }
+}
+
+/// What the other actors do while one is held.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Others {
+    Working,
+    /// They have finished, or have not begun.
+    Silent,
+    /// One of them waits for a lock, or polls one.
+    Blocked,
 }
 
 /// Returns whether the processes of all control `runs` have made their startup calls.
@@ -434,6 +512,30 @@ mod tests {
         let mut blocked = other(&[receive(200)]);
         blocked.set_open(vec![by(worker(2, 1), call("UPDATE", 300)).call], at(300));
         assert!(!is_done(&blocked, 1200) && is_done(&blocked, 1400));
+    }
+
+    #[test]
+    fn held_call_waits_until_the_others_are_silent_or_blocked() {
+        let held = call("UPDATE", 100).call;
+        let others = |made: &[AnsweredCall], open: &[AnsweredCall], now| {
+            let other = |it: &AnsweredCall| by(worker(2, 1), it.clone());
+            let made: Vec<_> = made.iter().map(other).collect();
+            let mut calls = calls(&[worker(1, 1), worker(2, 1)], &made);
+            let open = open.iter().map(|it| other(it).call).chain([held.clone()]);
+            calls.set_open(open.collect(), at(now));
+            let pause = Duration::from_millis(300);
+            ask(&calls, now, |it| {
+                it.others((&worker(1, 1), held.id), at(100), pause)
+            })
+        };
+        let finished = [receive(200), call("select", 300), poll(400)];
+        assert_eq!(others(&finished, &[], 500), Others::Working);
+        assert_eq!(others(&finished, &[], 700), Others::Silent);
+        let waiting = [call("lock", 300)];
+        assert_eq!(others(&[], &waiting, 1200), Others::Working);
+        assert_eq!(others(&[], &waiting, 1400), Others::Blocked);
+        let polling = [200, 300, 400, 500, 600].map(|it| call("try", it));
+        assert_eq!(others(&polling, &[], 650), Others::Blocked);
     }
 
     #[test]

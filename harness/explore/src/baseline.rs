@@ -21,6 +21,8 @@ use crate::coverage::Coverage;
 use crate::deployment::Context;
 use crate::error::ExploreError;
 use crate::finish::Pace;
+use crate::plan::kinds;
+use crate::point::Load;
 use crate::trace::GeneratedNames;
 
 /// With more messages than this, only some of their orders are run.
@@ -35,13 +37,14 @@ pub(crate) struct Baseline {
     queue_bookkeeping: BTreeSet<String>,
     pub(crate) generated_names: GeneratedNames,
     pub(crate) libraries: Vec<(DependencyName, Library)>,
-    /// The workloads, keyed by their number of messages.
-    pub(crate) workloads: BTreeMap<u32, Workload>,
+    pub(crate) workloads: BTreeMap<Load, Workload>,
+    /// The workloads of the race tests. Their controls run when the first test needs them.
+    races: BTreeMap<Load, OnceLock<Result<Workload, ExploreError>>>,
 }
 
-/// The fault-free behavior for one number of messages.
+/// The fault-free behavior for one kind and number of messages.
 pub(crate) struct Workload {
-    pub(crate) messages: u32,
+    pub(crate) load: Load,
     /// The orders in which the messages can be processed, starting with the natural one.
     orders: Vec<Vec<u32>>,
     pub(crate) runs: Vec<FaultFree>,
@@ -50,6 +53,8 @@ pub(crate) struct Workload {
     /// The states that are correct according to further control runs.
     refined: OnceLock<Result<Vec<Expected>, ExploreError>>,
     with_follow_up: OnceLock<Result<Box<Self>, ExploreError>>,
+    /// The state after the message has been submitted twice, if that is stable.
+    twice: OnceLock<Option<Expected>>,
     /// Whether the last message is a follow-up message.
     has_follow_up: bool,
 }
@@ -82,21 +87,74 @@ impl Baseline {
         let filter = Arc::new(filter);
         let mut workloads = BTreeMap::new();
         let mut generated_names = GeneratedNames::default();
-        for (messages, runs) in controls.fault_free {
+        for (load, runs) in controls.fault_free {
             generated_names.learn([&runs[0].calls, &runs[1].calls], &context.routine.borrow());
-            let workload = Workload::new(context, &filter, (messages, orders(messages)), runs)?;
-            if !workload.expected.has_effect() && manifest.terminal.is_empty() {
-                return Err(ExploreError::NothingToCompare);
-            }
-            workloads.insert(messages, workload);
+            let orders = orders(load.messages);
+            workloads.insert(
+                load.clone(),
+                Workload::new(context, &filter, (load, orders), runs)?,
+            );
         }
+        // A sweeper has nothing to do by itself, so it is enough if one kind has an effect.
+        if !workloads.values().any(|it| it.expected.has_effect()) && manifest.terminal.is_empty() {
+            return Err(ExploreError::NothingToCompare);
+        }
+        let kinds = kinds(manifest);
+        let pairs = kinds
+            .iter()
+            .flat_map(|kind| kinds.iter().map(move |other| (kind, other)));
+        let races = pairs.map(|(kind, other)| {
+            let load = Load {
+                kind: kind.clone(),
+                messages: 2,
+                against: other.clone().filter(|_| other != kind),
+                is_race: true,
+            };
+            (load, OnceLock::new())
+        });
         Ok(Self {
             filter,
             queue_bookkeeping,
             generated_names,
             libraries,
             workloads,
+            races: races.collect(),
         })
+    }
+
+    /// Returns the workload of `load`. The first call for a race runs its controls.
+    pub(crate) fn workload(
+        &self,
+        load: &Load,
+        context: &Context,
+        slot: &Slot,
+    ) -> Result<&Workload, &ExploreError> {
+        let Some(race) = self.races.get(load) else {
+            return Ok(&self.workloads[load]);
+        };
+        let run_controls = || {
+            let paces = self.workloads.values().map(|it| it.pace);
+            let slowest = paces
+                .max_by_key(|it| it.longest_pause)
+                .expect("there is a workload");
+            let runs = [0, 1].map(|variant| Serial {
+                load: load.clone(),
+                order: vec![1, 2],
+                has_extra: false,
+                has_restart: false,
+                variant,
+                observe: slowest.control_observe(),
+            });
+            let runs = slot
+                .block_on(run_serial(context, &runs))
+                .map_err(RehearsalError::Thread)??;
+            let workload = Workload::new(context, &self.filter, (load.clone(), orders(2)), runs)?;
+            Ok(Workload {
+                pace: slowest,
+                ..workload
+            })
+        };
+        race.get_or_init(run_controls).as_ref()
     }
 
     /// Records what is compared. Call this again after the tests, because a test can cause
@@ -140,11 +198,11 @@ impl Workload {
     fn new(
         context: &Context,
         filter: &Arc<Filter>,
-        (messages, orders): (u32, Vec<Vec<u32>>),
+        (load, orders): (Load, Vec<Vec<u32>>),
         runs: Vec<FaultFree>,
     ) -> Result<Self, ExploreError> {
         Ok(Self {
-            messages,
+            load,
             orders,
             pace: Pace {
                 observe: context.manifest().limits.observe,
@@ -154,6 +212,7 @@ impl Workload {
             runs,
             refined: OnceLock::new(),
             with_follow_up: OnceLock::new(),
+            twice: OnceLock::new(),
             has_follow_up: false,
         })
     }
@@ -166,7 +225,7 @@ impl Workload {
         slot: &Slot,
     ) -> Result<&Self, &ExploreError> {
         let run_controls = || {
-            let messages = self.messages + 1;
+            let messages = self.load.messages + 1;
             let orders = self.orders.iter().map(|it| [it, &[messages][..]].concat());
             let orders: Vec<Vec<u32>> = orders.collect();
             let runs = [0, 1].map(|variant| Serial {
@@ -175,13 +234,33 @@ impl Workload {
             });
             let runs = slot.block_on(run_serial(context, &runs));
             let runs = runs.map_err(RehearsalError::Thread)??;
-            let workload = Self::new(context, filter, (messages, orders), runs)?;
+            let load = Load {
+                messages,
+                ..self.load.clone()
+            };
+            let workload = Self::new(context, filter, (load, orders), runs)?;
             Ok(Box::new(Self {
                 has_follow_up: true,
                 ..workload
             }))
         };
         self.with_follow_up.get_or_init(run_controls).as_deref()
+    }
+
+    /// Returns the state after two whole submissions of the only message. The first call runs its
+    /// controls. If they do not pass, the system does not allow such a repeat.
+    pub(crate) fn submitted_twice(
+        &self,
+        context: &Context,
+        filter: &Arc<Filter>,
+        slot: &Slot,
+    ) -> Option<&Expected> {
+        let run_controls = || {
+            let runs = [0, 1].map(|variant| self.serial(&[1, 1], variant));
+            let runs = slot.block_on(run_serial(context, &runs)).ok()?.ok()?;
+            expected(filter, &[&runs[0], &runs[1]]).ok()
+        };
+        self.twice.get_or_init(run_controls).as_ref()
     }
 
     /// Returns the states that are known to be correct.
@@ -204,7 +283,7 @@ impl Workload {
         !comparison.differences.is_empty()
             && !matches!(self.refined.get(), Some(Ok(_)))
             && !comparison.is_untouched
-            && (self.messages > 1
+            && (self.load.messages > 1
                 || has(DifferenceKind::Changed)
                 || has(DifferenceKind::Missing) && has(DifferenceKind::Unexpected))
     }
@@ -230,9 +309,10 @@ impl Workload {
 
     fn serial(&self, order: &[u32], variant: u8) -> Serial {
         Serial {
+            load: self.load.clone(),
             order: order.to_vec(),
             // The first of the further runs shows which values belong to a process.
-            has_extra: variant == 2,
+            has_extra: variant == 2 && !self.load.is_race,
             has_restart: false,
             variant,
             observe: self.pace.control_observe(),

@@ -5,7 +5,7 @@ use rehearsal_core::state::StoreKind;
 use rehearsal_engine::rehearsal::{ProcessError, Reason, RehearsalError, RejectionCause};
 use rehearsal_manifest::Manifest;
 
-use crate::compare::{Comparison, Difference, DifferenceKind, Direction, Expectation};
+use crate::compare::{Change, Comparison, Difference, DifferenceKind, Direction, Expectation};
 use crate::fault_kind::FaultKind;
 use crate::finish::Unfinished;
 use crate::flow::FlowCall;
@@ -198,9 +198,8 @@ impl Assessment {
         } else if is_incomplete && has_extra_record {
             // The extra record may be a job that is still waiting, or one that was given up.
             let limit = manifest.limits.idle;
-            let text = format!(
-                "the state below is from the end of the time limit of {limit:?}\n{RAISE_LIMIT}"
-            );
+            let text =
+                format!("this state is from the end of the time limit of {limit:?}\n{RAISE_LIMIT}");
             self.reasons
                 .push(MarkReason::new(ReasonId::TimeLimit, text));
         }
@@ -301,7 +300,12 @@ fn can_disturb_client(test: Option<&TestCase>, manifest: &Manifest) -> bool {
     test.into_iter().flat_map(TestCase::parts).any(|part| {
         let point = part.site.crash_point();
         part.fault == FaultKind::Restart
-            || point.is_some_and(|it| manifest.processes[&it.process].listens)
+            || point.is_some_and(|it| {
+                manifest
+                    .processes
+                    .get(&it.process)
+                    .is_some_and(|it| it.listens)
+            })
     })
 }
 
@@ -314,6 +318,51 @@ pub(crate) fn keep_only_duplicates(comparison: &mut Comparison) {
             || changes
                 .any(|it| it.direction == Direction::TooMuch && it.expected != Expectation::Absent)
     });
+}
+
+/// Drops the differences that are correct if `fault` has kept the job from succeeding.
+pub(crate) fn drop_doomed_work(comparison: &mut Comparison, fault: FaultKind) {
+    let mut all = comparison.differences.iter().chain(&comparison.notes);
+    if fault.dooms_job() && all.any(is_failure_record) {
+        keep_only_duplicates(comparison);
+    } else if fault == FaultKind::BadMessage {
+        // The field may be optional, and then the job rightly writes other values.
+        let differences = &mut comparison.differences;
+        differences.retain(|it| {
+            it.kind != DifferenceKind::Changed || it.changes.iter().any(is_in_progress)
+        });
+    }
+}
+
+/// Returns whether `difference` is something that no successful job writes, such as an error status
+/// or a dead letter.
+fn is_failure_record(difference: &Difference) -> bool {
+    let is_new =
+        |it: &Change| it.direction == Direction::Unknown || it.expected == Expectation::Absent;
+    difference.kind == DifferenceKind::Unexpected
+        || difference
+            .changes
+            .iter()
+            .any(|it| is_new(it) && !is_in_progress(it))
+}
+
+/// Returns whether `change` leaves a status such as `processing`. Only its name tells such a status
+/// from one such as `failed`.
+fn is_in_progress(change: &Change) -> bool {
+    const WAITING: [&str; 7] = [
+        "new",
+        "queued",
+        "started",
+        "claimed",
+        "active",
+        "in_progress",
+        "created",
+    ];
+    let value = change.actual.as_ref().and_then(|it| it.as_str());
+    let value = value.unwrap_or_default().to_lowercase();
+    // A sentence is an error message, and a job that fails for lack of something is `missing`.
+    value.ends_with("ing") && !value.contains(' ') && !value.ends_with("missing")
+        || WAITING.contains(&&*value)
 }
 
 /// Drops one duplicate for each of `requests`, which `delivery: at-least-once` allows the system to
@@ -329,6 +378,12 @@ pub(crate) fn drop_repeats(comparison: &mut Comparison, requests: &[&FlowCall]) 
         }
     }
     differences.len() < count
+}
+
+/// Returns whether `status` is a request's final answer in a race. No fault explains a 500 there, so
+/// a retry would only hide an exception.
+pub(crate) fn is_refusal(status: u16) -> bool {
+    status == 500 || status >= 400 && !is_retryable(Some(status))
 }
 
 /// Returns whether a client should submit again after a reply with this HTTP `status`, or after no
@@ -607,6 +662,26 @@ mod tests {
         };
         assert!(drop_repeats(&mut comparison, &[&flow("POST /a").calls[0]]));
         assert_eq!(comparison.differences, [other, own]);
+    }
+
+    #[test]
+    fn job_that_cannot_succeed_must_record_its_failure() {
+        use FaultKind::{BadMessage, PermanentError, Rejected};
+        let remaining = |fault, others: &[Difference]| {
+            let mut comparison = comparison(&[Missing]);
+            comparison.differences.extend_from_slice(others);
+            drop_doomed_work(&mut comparison, fault);
+            comparison.differences.len()
+        };
+        let status = |value| [crate::for_tests::status("jobs", value)];
+        assert_eq!(remaining(PermanentError, &status("failed")), 0);
+        assert_eq!(
+            remaining(BadMessage, &comparison(&[Unexpected]).differences),
+            0
+        );
+        assert_eq!(remaining(BadMessage, &[]), 1);
+        assert_eq!(remaining(PermanentError, &status("processing")), 2);
+        assert_eq!(remaining(Rejected, &status("failed")), 2);
     }
 
     #[test]

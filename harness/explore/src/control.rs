@@ -6,9 +6,10 @@
 //! | restart | The state that a restart alone changes |
 //! | fault-free, twice | The expected state, and the values that vary between runs |
 //!
-//! Each has one instance of every process, and gets one message at a time, so no race can affect it.
-//! They run at the same time. The idle run therefore lasts as long as the others, and shows every
-//! periodic call that they make. If a process has a fixed port, they run one after another.
+//! Each has one instance of every process and gets one message at a time, and each delivery waits
+//! for the job or request before it, so no race can affect it. They run at the same time. The idle
+//! run therefore lasts as long as the others, and shows every periodic call that they make. If a
+//! process has a fixed port, they run one after another.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
@@ -20,7 +21,7 @@ use futures::future::{join_all, try_join_all};
 use nix::sys::signal::Signal;
 use rehearsal_checker::history::Conclusion;
 use rehearsal_core::ids::Incarnation;
-use rehearsal_engine::rehearsal::{AnsweredCall, Reason, RehearsalError};
+use rehearsal_engine::rehearsal::{AnsweredCall, DeliveryOrder, Reason, RehearsalError};
 use rehearsal_manifest::Restart;
 use tokio::sync::watch;
 
@@ -34,6 +35,8 @@ use crate::fault_kind::FaultKind;
 use crate::finish::{Pace, TICK, is_only_delayed};
 use crate::inject::kill_if_slow_to_exit;
 use crate::mark::Mark;
+use crate::plan::kinds;
+use crate::point::Load;
 use crate::routine::{ProcessCalls, Routine};
 
 /// The second run starts its workload later, so that timestamps in whole seconds differ too.
@@ -45,8 +48,8 @@ pub(crate) struct Controls {
     pub(crate) idle: Vec<State>,
     /// States of a system that had no work and was restarted.
     pub(crate) restarted: Vec<State>,
-    /// Two fault-free runs for each number of messages.
-    pub(crate) fault_free: BTreeMap<u32, Vec<FaultFree>>,
+    /// Two fault-free runs for each kind and number of messages.
+    pub(crate) fault_free: BTreeMap<Load, Vec<FaultFree>>,
 }
 
 /// The result of one fault-free run.
@@ -59,11 +62,14 @@ pub(crate) struct FaultFree {
     /// Whether a delayed message was still in a queue at the end.
     pub(crate) leaves_delayed: bool,
     assessment: Assessment,
+    /// Whether a message was submitted twice on purpose, which the checker's rules do not expect.
+    is_repeat: bool,
 }
 
 /// The description of one fault-free run.
 #[derive(Clone)]
 pub(crate) struct Serial {
+    pub(crate) load: Load,
     /// The numbers of the messages, in the order of submission.
     pub(crate) order: Vec<u32>,
     /// Whether to submit one more message after the state has been read.
@@ -76,6 +82,24 @@ pub(crate) struct Serial {
     pub(crate) observe: Duration,
 }
 
+/// The deployment of one control run.
+struct Setup {
+    name: String,
+    load: Load,
+    /// The number of messages to declare.
+    messages: u32,
+    variant: u8,
+}
+
+fn idle_setup(name: &str, variant: u8) -> Setup {
+    Setup {
+        name: name.to_owned(),
+        load: Load::default(),
+        messages: 0,
+        variant,
+    }
+}
+
 /// Runs all controls. Sends the routine to `routine` as it becomes known.
 pub(crate) async fn run_controls(
     context: &Context,
@@ -84,10 +108,18 @@ pub(crate) async fn run_controls(
     let request = &context.request;
     let counts = request.fault_kinds.iter();
     let counts: BTreeSet<u32> = counts.map(|fault| request.messages_for(*fault)).collect();
-    let runs = counts.iter().flat_map(|count| {
+    let loads = kinds(context.manifest()).into_iter().flat_map(|kind| {
+        counts.iter().map(move |count| Load {
+            kind: kind.clone(),
+            messages: *count,
+            ..Load::default()
+        })
+    });
+    let runs = loads.flat_map(|load| {
         [0, 1].map(|variant| Serial {
-            order: (1..=*count).collect(),
-            has_extra: variant == 0 && *count > 1,
+            load: load.clone(),
+            order: (1..=load.messages).collect(),
+            has_extra: variant == 0 && load.messages > 1,
             has_restart: false,
             variant,
             observe: context.manifest().limits.observe,
@@ -97,7 +129,7 @@ pub(crate) async fn run_controls(
     if context.manifest().is_serial() {
         return run_controls_in_turn(context, &runs, routine).await;
     }
-    let idle = [("idle", 0), ("restart", 1)].map(|(name, variant)| (name.to_owned(), 0, variant));
+    let idle = [("idle", 0), ("restart", 1)].map(|(name, variant)| idle_setup(name, variant));
     let all = idle.into_iter().chain(runs.iter().map(Serial::setup));
     let mut deployments = start_all(context, all).await?;
     let observed = observe_controls(context, &deployments, &runs, routine).await;
@@ -110,9 +142,9 @@ pub(crate) async fn run_controls(
         .into_iter()
         .map(|it| it.end(Conclusion::Passed, Vec::new()));
     let (_, results) = tokio::join!(join_all(end_idle), end_all(fault_free, results));
-    let mut fault_free: BTreeMap<u32, Vec<FaultFree>> = BTreeMap::new();
+    let mut fault_free: BTreeMap<Load, Vec<FaultFree>> = BTreeMap::new();
     for (run, result) in runs.iter().zip(results?) {
-        fault_free.entry(run.count()).or_default().push(result);
+        fault_free.entry(run.load.clone()).or_default().push(result);
     }
     let [idle, restarted] = states.unwrap_or_default();
     Ok(Controls {
@@ -156,11 +188,14 @@ async fn run_controls_in_turn(
         Ok((before, states))
     })
     .await?;
-    let mut fault_free: BTreeMap<u32, Vec<FaultFree>> = BTreeMap::new();
+    let mut fault_free: BTreeMap<Load, Vec<FaultFree>> = BTreeMap::new();
     for run in runs {
         let started = now();
         let results = run_together(context, std::slice::from_ref(run)).await?;
-        fault_free.entry(run.count()).or_default().extend(results);
+        fault_free
+            .entry(run.load.clone())
+            .or_default()
+            .extend(results);
         period = period.max(now() - started);
     }
     let [first, last] = observe_idle("idle", period, &others).await?;
@@ -178,8 +213,7 @@ async fn run_alone<T>(
     variant: u8,
     observe: impl AsyncFnOnce(&Deployment) -> Result<T, RehearsalError>,
 ) -> Result<T, RehearsalError> {
-    let mut deployments =
-        start_all(context, std::iter::once((name.to_owned(), 0, variant))).await?;
+    let mut deployments = start_all(context, std::iter::once(idle_setup(name, variant))).await?;
     let observed = match wait_for_startup(&deployments).await {
         Ok(()) => observe(&deployments[0]).await,
         Err(error) => Err(error),
@@ -226,8 +260,7 @@ impl Serial {
         self.order.iter().copied().max().unwrap_or_default()
     }
 
-    /// Returns the name, the number of messages and the variant of the deployment.
-    fn setup(&self) -> (String, u32, u8) {
+    fn setup(&self) -> Setup {
         let order: Vec<String> = self.order.iter().map(|it| format!("M{it}")).collect();
         let order = match &order[..] {
             // The name becomes a directory, so it must stay short with many messages.
@@ -236,8 +269,19 @@ impl Serial {
             }
             order => order.join("-"),
         };
-        let name = format!("fault-free-{order}-{}", self.variant + 1);
-        (name, self.count() + u32::from(self.has_extra), self.variant)
+        let race = self.load.is_race.then(|| "race".to_owned());
+        let parts = [&self.load.kind, &self.load.against, &race]
+            .into_iter()
+            .flatten();
+        let parts: Vec<String> = parts
+            .map(|it| it.replace(|c: char| !c.is_alphanumeric(), "_") + "-")
+            .collect();
+        Setup {
+            name: format!("fault-free-{}{order}-{}", parts.concat(), self.variant + 1),
+            load: self.load.clone(),
+            messages: self.count() + u32::from(self.has_extra),
+            variant: self.variant,
+        }
     }
 
     async fn submit(&self, deployment: &Deployment) -> Result<FaultFree, RehearsalError> {
@@ -245,6 +289,7 @@ impl Serial {
         let (mut calls, mut leaves_delayed) = (None, false);
         // Late work shows at the first message. The others need to be watched only that long.
         let mut pause = self.observe;
+        deployment.set_up().await?;
         for number in &self.order {
             if self.has_restart && self.order.last() == Some(number) {
                 restart_all(deployment, false).await?;
@@ -285,6 +330,7 @@ impl Serial {
             calls: calls.unwrap_or_default(),
             leaves_delayed,
             assessment,
+            is_repeat: self.order.len() > self.count() as usize,
         })
     }
 }
@@ -313,17 +359,25 @@ async fn finish_message(
 
 async fn start_all(
     context: &Context,
-    setups: impl Iterator<Item = (String, u32, u8)>,
+    setups: impl Iterator<Item = Setup>,
 ) -> Result<Vec<Deployment>, RehearsalError> {
-    let starting = setups.map(async |(name, messages, variant)| {
-        let mut plan = context.plan(messages, variant);
-        for (role, process) in &context.manifest().processes {
-            plan.set_instances(role.clone(), process.instances.min(1));
-        }
-        context
-            .start(&name, &format!("control run {name}"), &plan)
-            .await
-    });
+    let starting = setups.map(
+        async |Setup {
+                   name,
+                   load,
+                   messages,
+                   variant,
+               }| {
+            let mut plan = context.plan(&load, messages, variant);
+            plan.set_delivery_order(DeliveryOrder::Serial);
+            for (role, process) in &context.manifest().processes {
+                plan.set_instances(role.clone(), process.instances.min(1));
+            }
+            context
+                .start(&name, &format!("control run {name}"), (&plan, &load))
+                .await
+        },
+    );
     let (mut deployments, mut failure) = (Vec::new(), None);
     // Starting more deployments than there are cores can make a heavy process miss `ready_within`.
     let cores = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
@@ -360,7 +414,9 @@ async fn end_all(
     let ended = join_all(ending).await;
     let mut results = results?;
     for (result, ended) in results.iter_mut().zip(ended) {
-        result.assessment.add_check(&ended.check, false);
+        if !result.is_repeat {
+            result.assessment.add_check(&ended.check, false);
+        }
         if result.assessment.mark() != Mark::Survived {
             return Err(ExploreError::FailsWithoutFaults {
                 mark: result.assessment.mark(),

@@ -34,6 +34,8 @@ pub struct Coverage {
     pub has_expiring_keys: bool,
     /// The writes that have no crash point, because an idle process makes them too.
     pub idle_writes: BTreeSet<NormalizedCall>,
+    /// The kinds of message that were not tested, because another kind causes the same calls.
+    pub equivalent_kinds: Vec<String>,
     /// The reasons why the coverage is incomplete.
     pub gaps: Vec<Gap>,
 }
@@ -50,6 +52,8 @@ pub enum Gap {
     SubmitUrl(DependencyName),
     /// Only one of the fault-free runs made these calls.
     Irregular(BTreeSet<NormalizedCall>),
+    /// Only one of the fault-free runs made these writes, so neither shows the correct result.
+    Unstable(BTreeSet<NormalizedCall>),
     /// The fault cannot be injected every time.
     NotRepeatable(FaultKind),
     /// The fault applies to none of the calls that were made.
@@ -77,12 +81,15 @@ pub enum Obstacle {
     SingleInstance,
     /// The queue has no lease that the harness can end.
     NoLease,
+    /// The manifest says `instances: 1`.
+    Singleton,
 }
 
 impl Gap {
     fn label(&self) -> &'static str {
         match self {
             Self::NoCalls(_) | Self::NoEffect(_) => "not observed",
+            Self::Unstable(_) => "unstable",
             _ => "not tried",
         }
     }
@@ -107,6 +114,13 @@ impl fmt::Display for Gap {
             Self::Irregular(calls) => {
                 let calls = short_list(quoted(calls));
                 write!(f, "faults at {calls}, which only one fault-free run made")
+            }
+            Self::Unstable(calls) => {
+                let calls = short_list(quoted(calls));
+                write!(
+                    f,
+                    "the system is unstable even without faults: only one run made {calls}"
+                )
             }
             Self::NotRepeatable(fault) => {
                 write!(f, "`{fault}`: it cannot be combined with `--times every`")
@@ -136,6 +150,7 @@ impl fmt::Display for Obstacle {
             Self::SingleInstance => {
                 "it has one instance and consumes no queue; set `consumes` or `instances: 2`"
             }
+            Self::Singleton => "`instances: 1` rules out two of its jobs in different instances",
             Self::NoLease => {
                 "its queue has no lease that the harness can end; `paused` waits for the lease"
             }
@@ -148,9 +163,12 @@ fn quoted(calls: &BTreeSet<NormalizedCall>) -> BTreeSet<String> {
 }
 
 impl Coverage {
-    /// Returns whether every requested fault could be tried, and every process had an effect.
+    /// Returns whether every requested fault that applies to the system could be tried, and every
+    /// process had an effect.
     pub fn is_complete(&self) -> bool {
-        self.gaps.is_empty()
+        self.gaps
+            .iter()
+            .all(|it| matches!(it, Gap::NotApplicable(_)))
     }
 
     /// Returns each fact as a label and its text. Long lists are shortened unless `in_full`.
@@ -199,6 +217,10 @@ impl Coverage {
             (
                 "no crash points (also written without work)",
                 list(&mut quoted(&self.idle_writes).iter()),
+            ),
+            (
+                "merged (same calls as another kind)",
+                list(&mut self.equivalent_kinds.iter()),
             ),
         ];
         facts.retain(|(_, text)| !text.is_empty());

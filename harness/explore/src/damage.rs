@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
+use std::sync::LazyLock;
 
+use regex::Regex;
 use rehearsal_core::redact::redactor;
 use serde::Deserialize;
 
@@ -19,11 +21,17 @@ use crate::mark::Mark;
 use crate::outcome::{Outcome, ReasonId};
 use crate::point::TestCase;
 
+/// Matches the name or the key of a message.
+static MESSAGE: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"\b(key-of-)?M\d+\b").expect("the regex is valid"));
+
 /// One kind of damage to one part of the state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DamageKey {
     /// The process at whose calls the fault is injected, or the dependency that is restarted.
     pub process: String,
+    /// The kind of message, if the manifest has several.
+    pub action: Option<String>,
     /// The address of the damaged state, in the syntax of `explore.ignore`. If a rule or unfinished
     /// work shows the damage, this is the ID of that reason in parentheses.
     pub state: String,
@@ -70,17 +78,22 @@ pub(crate) struct Extent {
     pub(crate) inside: BTreeSet<String>,
 }
 
-/// Returns the windows in `outcomes`, which are in plan order.
+/// Returns the windows of `flow`'s kind of message in `outcomes`, which are in plan order.
 pub(crate) fn windows<'a>(flow: &Flow, outcomes: &'a [Outcome]) -> Vec<Window<'a>> {
     let mut windows: Vec<Window<'a>> = Vec::new();
     // The windows that the previous test of each fault and process was in.
-    let mut open: BTreeMap<(Trigger, &str), BTreeMap<DamageKey, usize>> = BTreeMap::new();
+    let mut open: BTreeMap<_, BTreeMap<DamageKey, usize>> = BTreeMap::new();
     // A test without a verdict says nothing about its crash point, so it does not end a window.
-    let outcomes = outcomes.iter();
+    let outcomes = outcomes.iter().filter(|it| it.test.kind == flow.kind);
     for outcome in outcomes.filter(|it| !matches!(it.mark, Mark::Unreached | Mark::Error)) {
         let (trigger, damage) = (Trigger::of(&outcome.test), damage(outcome));
         let open = open
-            .entry((trigger, outcome.test.site.owner()))
+            .entry((
+                trigger,
+                outcome.test.site.owner(),
+                &outcome.test.against,
+                outcome.test.races_its_repeat(),
+            ))
             .or_default();
         // Pairs are tested in random order, so they have no neighbors and form one window.
         if outcome.mark != Mark::Inconclusive && trigger.then.is_none() {
@@ -116,11 +129,16 @@ pub(crate) fn windows<'a>(flow: &Flow, outcomes: &'a [Outcome]) -> Vec<Window<'a
 
 /// Returns how much of each kind of damage each kind of fault causes.
 pub(crate) fn extents(
-    flow: &Flow,
+    flows: &[Flow],
     outcomes: &[Outcome],
 ) -> BTreeMap<DamageKey, BTreeMap<Trigger, Extent>> {
     let mut all: BTreeMap<DamageKey, BTreeMap<Trigger, Extent>> = BTreeMap::new();
-    for window in windows(flow, outcomes) {
+    let windows = flows.iter().flat_map(|flow| {
+        windows(flow, outcomes)
+            .into_iter()
+            .map(move |it| (flow, it))
+    });
+    for (flow, window) in windows {
         let faults = all.entry(window.key.clone()).or_default();
         let extent = faults.entry(window.trigger).or_default();
         extent.amount = extent.amount.max(window.amount);
@@ -156,7 +174,10 @@ pub(crate) fn damage(outcome: &Outcome) -> BTreeMap<DamageKey, u32> {
     let reasons = outcome.reasons.iter().filter_map(|reason| {
         let kind = match reason.id {
             // These only explain the other reasons and the differences.
-            ReasonId::TimeLimit | ReasonId::FollowUpFailed | ReasonId::FaultIncomplete => {
+            ReasonId::TimeLimit
+            | ReasonId::FollowUpFailed
+            | ReasonId::FaultIncomplete
+            | ReasonId::Deadlock => {
                 return None;
             }
             ReasonId::NotReached if outcome.mark.is_failure() => return None,
@@ -193,6 +214,8 @@ fn damage_in(outcome: &Outcome, difference: &Difference) -> Vec<(DamageKey, u32)
             Direction::TooMuch => Mark::Duplicated,
             Direction::Unknown => Mark::WrongState,
         };
+        // In a race, chance decides which message's member of a shared record is damaged.
+        let path = MESSAGE.replace_all(path, "*");
         let state = format!("{}.{path}", difference.address);
         (DamageKey::new(outcome, &state, kind), change.amount)
     });
@@ -232,6 +255,7 @@ impl DamageKey {
     fn new(outcome: &Outcome, state: &str, kind: Mark) -> Self {
         Self {
             process: outcome.test.site.owner().to_owned(),
+            action: outcome.test.kind.clone(),
             // An address can contain a secret, and the accepted findings are committed.
             state: redactor().text(state).into_owned(),
             kind: if outcome.mark.is_failure() {
@@ -250,7 +274,8 @@ impl DamageKey {
 
 impl fmt::Display for DamageKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} `{}` in `{}`", self.kind, self.state, self.process)
+        write!(f, "{} `{}` in `{}`", self.kind, self.state, self.process)?;
+        self.action.iter().try_for_each(|it| write!(f, " ({it})"))
     }
 }
 
@@ -316,7 +341,7 @@ mod tests {
                 faults.collect::<Vec<_>>().join(", ")
             )
         };
-        extents(&Flow::default(), outcomes)
+        extents(&[Flow::default()], outcomes)
             .into_iter()
             .map(describe)
             .collect()

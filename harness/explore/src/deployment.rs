@@ -2,7 +2,7 @@
 //! decide.
 
 use std::cell::{Cell, OnceCell, Ref, RefCell};
-use std::collections::HashSet;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -10,6 +10,7 @@ use std::time::{Duration, Instant, SystemTime};
 use rehearsal_checker::check::CheckResult;
 use rehearsal_checker::history::{Conclusion, Entry, Event};
 use rehearsal_core::ids::{Incarnation, MessageName};
+use rehearsal_core::state::{Record, Store, StoreKind};
 use rehearsal_engine::rehearsal::{
     AnsweredCall, DependencyError, Environment, Plan, Reason, Rehearsal, RehearsalError,
     RehearsalInfo, RejectionCause, Submission,
@@ -19,10 +20,14 @@ use rehearsal_manifest::protocol::ReceiveMode;
 use tokio::sync::watch;
 
 use crate::activity::{Activity, Calls};
-use crate::classify::{Rejection, is_retryable};
+use crate::classify::{Rejection, is_refusal, is_retryable};
 use crate::clock::{now, sleep, wall_time};
-use crate::compare::State;
-use crate::finish::{TICK, TimeLimit, Unfinished, is_starting, poll_interval};
+use crate::compare::{REPLIES, State};
+use crate::fault_kind::FaultKind;
+use crate::finish::{
+    MAX_STARTS, MIN_PAUSE, TICK, TimeLimit, Unfinished, is_starting, poll_interval,
+};
+use crate::point::Load;
 use crate::request::Request;
 use crate::routine::Routine;
 
@@ -56,16 +61,20 @@ impl Context {
         Arc::clone(&self.routine.borrow())
     }
 
-    /// Returns a plan that declares `messages` messages. Database sequences start at a different
-    /// high value for each `variant`, so that generated IDs differ between control runs.
-    pub(crate) fn plan(&self, messages: u32, variant: u8) -> Plan {
+    /// Returns a plan that declares the first `messages` messages of `load`. Database sequences
+    /// start at a different high value for each `variant`, so that generated IDs differ between
+    /// control runs.
+    pub(crate) fn plan(&self, load: &Load, messages: u32, variant: u8) -> Plan {
         let mut plan = Plan::default();
         let kinds = &self.manifest().messages.kinds;
         let kind = kinds.keys().next().map_or("plain", String::as_str);
         for number in 1..=messages {
-            plan.declare(&message(number), kind);
+            plan.declare(&message(number), load.kind_of(number).unwrap_or(kind));
         }
         plan.enable_survey(FIRST_ID + ID_DISTANCE * i64::from(variant));
+        if self.request.fault_kinds.contains(&FaultKind::KillChild) {
+            plan.find_children();
+        }
         plan
     }
 
@@ -74,7 +83,7 @@ impl Context {
         &self,
         name: &str,
         title: &str,
-        plan: &Plan,
+        (plan, load): (&Plan, &Load),
     ) -> Result<Deployment, RehearsalError> {
         let info = RehearsalInfo {
             run: self.request.run.clone(),
@@ -94,12 +103,17 @@ impl Context {
             disturbed: Cell::new(started),
             open_submissions: Cell::new(0),
             uncertain_submission: OnceCell::new(),
+            has_repeated: Cell::new(false),
+            withholding: RefCell::default(),
+            is_race: load.is_race,
+            is_repeating: Cell::new(false),
+            refusals: RefCell::default(),
             calls: RefCell::default(),
         })
     }
 }
 
-fn message(number: u32) -> MessageName {
+pub(crate) fn message(number: u32) -> MessageName {
     MessageName::new(format!("M{number}"))
 }
 
@@ -116,6 +130,16 @@ pub(crate) struct Deployment {
     open_submissions: Cell<u32>,
     /// Why the client first repeated a submission that may have succeeded.
     uncertain_submission: OnceCell<String>,
+    /// Whether the client has repeated a submission.
+    has_repeated: Cell<bool>,
+    /// The messages for whose submissions the deliveries wait.
+    withholding: RefCell<BTreeSet<u32>>,
+    /// See [`Load::is_race`].
+    is_race: bool,
+    /// Whether the first message races with its own repeat.
+    is_repeating: Cell<bool>,
+    /// In a race: the status of each message that the system has refused.
+    refusals: RefCell<BTreeMap<u32, u16>>,
     calls: RefCell<Calls>,
 }
 
@@ -177,9 +201,57 @@ impl Deployment {
                 {
                     sleep(TICK).await;
                 }
-                stores => return Ok(State::new(stores?, self.clock, wall_time())),
+                stores => {
+                    let stores = stores?.into_iter().chain(self.refused_requests()).collect();
+                    return Ok(State::new(stores, self.clock, wall_time()));
+                }
             }
         }
+    }
+
+    /// Returns the refusals as state, because they must be those of some serial order too.
+    fn refused_requests(&self) -> Option<Store> {
+        let refusals = Some(self.refusals.borrow()).filter(|it| !it.is_empty())?;
+        let records = refusals.iter().map(|(number, status)| {
+            Record::new([
+                ("path", message(*number).as_str().into()),
+                ("status", (*status).into()),
+            ])
+        });
+        Some(Store::new(
+            StoreKind::Requests,
+            REPLIES.to_owned(),
+            records.collect(),
+        ))
+    }
+
+    /// Runs `messages.setup`, and waits for the work that it causes.
+    pub(crate) async fn set_up(&self) -> Result<(), RehearsalError> {
+        if self.manifest().messages.setup.is_some() {
+            self.rehearsal.client().set_up().await?;
+            self.disturb();
+            self.watch(async |pending, quiet| Ok(pending.is_empty() && quiet > MIN_PAUSE))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Changes the set of submissions for which deliveries wait.
+    fn withhold(&self, change: impl FnOnce(&mut BTreeSet<u32>)) {
+        let mut withholding = self.withholding.borrow_mut();
+        change(&mut withholding);
+        self.rehearsal.withhold_deliveries(!withholding.is_empty());
+    }
+
+    /// Submits the first message again, while its first submission is still held.
+    pub(crate) async fn repeat(&self) -> Result<Option<Rejection>, RehearsalError> {
+        self.is_repeating.set(true);
+        self.submit(1).await
+    }
+
+    /// Lets jobs overtake the submissions that are in progress.
+    pub(crate) fn release_deliveries(&self) {
+        self.withhold(BTreeSet::clear);
     }
 
     /// Records that the harness has just acted on the system, which may cause more work.
@@ -187,18 +259,31 @@ impl Deployment {
         self.disturbed.set(now());
     }
 
-    /// Submits a message. Like a real client, retries until the system accepts it.
+    /// Submits a message. Like a real client, retries until the system accepts it. Jobs wait for the
+    /// end of each attempt, so that only a race test can let one overtake its request.
     pub(crate) async fn submit(&self, number: u32) -> Result<Option<Rejection>, RehearsalError> {
         let message = message(number);
         let mut deadline = None;
         loop {
             self.open_submissions.update(|count| count + 1);
+            self.withhold(|it| _ = it.insert(number));
             let submission = self.rehearsal.client().submit(&message).await;
+            self.withhold(|it| _ = it.remove(&number));
             self.open_submissions.update(|count| count - 1);
             self.disturb();
             let Submission::Rejected { reason, status } = submission? else {
                 return Ok(None);
             };
+            if let Some(status) = status.filter(|it| is_refusal(*it))
+                && (self.is_race || self.is_repeating.get())
+            {
+                // An API may answer 409 while the first request with the same key is in progress.
+                if self.is_race || status >= 500 {
+                    self.refusals.borrow_mut().insert(number, status);
+                }
+                return Ok(None);
+            }
+            self.wait_for_servers().await?;
             let limit = self.manifest().limits.idle;
             let deadline = *deadline.get_or_insert_with(|| now() + limit);
             let cause = self.rehearsal.observer().rejection_cause(&message, status);
@@ -216,8 +301,24 @@ impl Deployment {
             if status.is_none() {
                 self.uncertain_submission.get_or_init(|| reason);
             }
+            self.has_repeated.set(true);
             sleep(RETRY_DELAY).await;
         }
+    }
+
+    /// Waits until the processes are ready, because a slow start says nothing about the system.
+    async fn wait_for_servers(&self) -> Result<(), RehearsalError> {
+        // The engine reports an error if a process misses its `ready_within`.
+        while is_starting(&self.rehearsal.pending_work().await?)
+            && self.calls().most_starts() <= MAX_STARTS
+        {
+            sleep(RETRY_DELAY).await;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn has_repeated_submission(&self) -> bool {
+        self.has_repeated.get()
     }
 
     pub(crate) fn is_submitting(&self) -> bool {

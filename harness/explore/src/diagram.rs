@@ -1,5 +1,5 @@
-//! Draws a test and the fault-free run as sequence diagrams. They leave out reads and polls, because
-//! only the order of the durable changes explains a finding.
+//! Draws a test and the fault-free run as sequence diagrams. They leave out polls, and show reads
+//! only in a race.
 
 use std::ops::Range;
 
@@ -96,7 +96,7 @@ fn without_fault(flow: &Flow, example: &Outcome) -> Vec<Row> {
         if target.is_some_and(|target| std::ptr::eq(target, it)) {
             fault = rows.len();
         }
-        if it.kind != CallKind::Read {
+        if it.kind != CallKind::Read || example.test.fault == FaultKind::Race {
             let earlier = flow.calls[..at].iter();
             let earlier =
                 earlier.filter(|other| other.process == it.process && other.call == it.call);
@@ -158,12 +158,19 @@ fn describe(test: &TestCase) -> String {
     match test.fault {
         FaultKind::Kill => "killed".to_owned(),
         FaultKind::Terminate => "gets SIGTERM".to_owned(),
-        FaultKind::LostRequest | FaultKind::Rejected | FaultKind::Unavailable => {
+        FaultKind::KillChild => "a child is killed".to_owned(),
+        FaultKind::CancelConsumer => "the consumer is canceled".to_owned(),
+        FaultKind::Hang => format!("{call} gets no reply"),
+        FaultKind::BadMessage => format!("gets a message {}", test.location),
+        FaultKind::LostRequest
+        | FaultKind::Rejected
+        | FaultKind::Unavailable
+        | FaultKind::PermanentError => {
             format!("{call} fails")
         }
         FaultKind::LostReply | FaultKind::Unanswered => "the reply is lost".to_owned(),
         FaultKind::Duplicated => format!("{call} arrives twice"),
-        FaultKind::Redelivered | FaultKind::Delayed | FaultKind::Paused => {
+        FaultKind::Redelivered | FaultKind::Race | FaultKind::Paused => {
             format!("held before {call}")
         }
         FaultKind::Restart => format!("{} restarts", test.site.dependency()),

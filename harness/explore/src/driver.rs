@@ -11,18 +11,21 @@ use rehearsal_engine::rehearsal::{Environment, RehearsalError};
 use rehearsal_run::{Interrupt, Keep, Scheduler, Slot};
 use tokio::sync::watch;
 
-use crate::baseline::Baseline;
+use crate::baseline::{Baseline, Workload};
 use crate::clock::now;
+use crate::compare::DifferenceKind;
 use crate::control::run_controls;
 use crate::deployment::Context;
 use crate::error::ExploreError;
+use crate::fault_kind::FaultKind;
 use crate::flow::Flow;
 use crate::mark::Mark;
-use crate::outcome::Outcome;
+use crate::outcome::{MarkReason, Outcome, ReasonId};
 use crate::plan::{
-    Scope, TestPlan, Traces, order_pairs, second_faults, substitute, trace_coverage,
+    Scope, TestPlan, Traces, combine, kinds, merge_kinds, order_pairs, priority, second_faults,
+    substitute, trace_coverage,
 };
-use crate::point::{Phase, Site, TestCase, select};
+use crate::point::{Load, Phase, Site, TestCase, select};
 use crate::request::Request;
 use crate::results::{OutcomeLog, Outcomes};
 use crate::trace::Trace;
@@ -46,6 +49,8 @@ pub enum Progress<'a> {
         done: usize,
         /// The duration of the control runs.
         duration: Duration,
+        /// The estimated duration of the tests.
+        estimate: Duration,
     },
     /// A test has finished.
     Tested {
@@ -103,6 +108,10 @@ pub fn explore(
         selected: singles.len(),
         done: singles.iter().filter_map(|it| done.get(&it.key())).count(),
         duration: control_time,
+        // A test starts the system, works and watches it, just as the control runs have done.
+        estimate: control_time.saturating_mul(
+            u32::try_from(singles.len().div_ceil(request.jobs.get())).unwrap_or(u32::MAX),
+        ),
     });
     let mut run = Run {
         explorer: &explorer,
@@ -179,6 +188,9 @@ impl Run<'_> {
                 None => pending.push((index, test.clone())),
             }
         }
+        // Pairs have an order of their own.
+        let priority = |it: &TestCase| priority(it, explorer.flow_of(it.kind.as_ref()));
+        pending.sort_by_key(|(_, it)| it.then.is_none().then(|| priority(it)));
         let deadline = request.until.map(|until| self.started + until);
         for (index, outcome) in explorer.run_tests(pending, deadline, None) {
             let outcome = outcome.unwrap_or_else(|error| Outcome::error(&tests[index], &error));
@@ -205,8 +217,8 @@ impl Run<'_> {
 struct Explorer {
     context: Context,
     baseline: Arc<Baseline>,
-    traces: Arc<BTreeMap<u32, Traces>>,
-    flow: Arc<Flow>,
+    traces: Arc<BTreeMap<Load, Traces>>,
+    flows: Arc<Vec<Flow>>,
     interrupt: Interrupt,
 }
 
@@ -231,32 +243,33 @@ impl Explorer {
             baseline: Arc::new(Baseline::new(&context, controls)?),
             context,
             traces: Arc::default(),
-            flow: Arc::default(),
+            flows: Arc::default(),
             interrupt: interrupt.clone(),
         };
+        let mut flows = explorer.find_flows();
+        let equivalent_kinds = merge_kinds(environment.manifest(), &mut flows);
+        explorer.flows = Arc::new(flows.clone());
         explorer.traces = Arc::new(explorer.find_points()?);
-        explorer.flow = Arc::new(explorer.find_flow());
         let (routine, baseline) = (explorer.context.routine(), &explorer.baseline);
         let scope = Scope {
             manifest: environment.manifest(),
             request,
             routine: &routine,
         };
-        let (_, traces) = explorer
-            .traces
-            .first_key_value()
-            .expect("there is a workload");
-        let mut coverage = trace_coverage(
-            scope,
-            traces,
-            |dependency| baseline.has_keys_in(dependency),
-            |dependency| environment.has_stable_address(dependency),
-        );
+        let coverages = flows.iter().map(|flow| {
+            trace_coverage(
+                scope,
+                explorer.first_traces(flow.kind.as_ref()),
+                |dependency| baseline.has_keys_in(dependency),
+                |dependency| environment.has_stable_address(dependency),
+            )
+        });
+        let mut coverage = coverages
+            .reduce(combine)
+            .expect("there is a kind of message");
+        coverage.equivalent_kinds = equivalent_kinds;
         baseline.record_comparison(scope.manifest, &mut coverage);
-        let plan = TestPlan {
-            flow: Flow::clone(&explorer.flow),
-            ..TestPlan::new(scope, &explorer.traces, coverage)
-        };
+        let plan = TestPlan::new(scope, &explorer.traces, flows, coverage);
         if plan.tests.is_empty() {
             return Err(ExploreError::NoPoints(plan.coverage.gaps));
         }
@@ -265,48 +278,88 @@ impl Explorer {
 
     /// Returns the crash points of each workload. Several messages make other calls if they arrive
     /// at once, so they take two more fault-free runs.
-    fn find_points(&self) -> Result<BTreeMap<u32, Traces>, ExploreError> {
-        let routine = self.context.routine();
+    fn find_points(&self) -> Result<BTreeMap<Load, Traces>, ExploreError> {
         let mut all = BTreeMap::new();
-        for (messages, workload) in &self.baseline.workloads {
-            let trace = |run: usize| {
-                let (calls, generated) =
-                    (&workload.runs[run].calls, &self.baseline.generated_names);
-                Trace::new(calls, &routine, generated, (Phase::Work, None), 1)
-            };
-            let first_message = trace(0).intersect(&trace(1));
-            let all_messages = match messages {
+        for (load, workload) in &self.baseline.workloads {
+            if self.flows.iter().all(|it| it.kind != load.kind) {
+                continue;
+            }
+            let first_message = self.trace_first_message(workload);
+            let all_messages = match load.messages {
                 1 => first_message.clone(),
-                _ => self.trace_concurrent(*messages)?,
+                _ => self.trace_concurrent(load)?,
             };
             let traces = Traces {
                 first_message,
                 all_messages,
                 has_files: workload.runs[0].state.has_files(),
             };
-            all.insert(*messages, traces);
+            all.insert(load.clone(), traces);
         }
         Ok(all)
     }
 
-    /// Returns the flow of the first message, which is the same in every workload.
-    fn find_flow(&self) -> Flow {
-        let mut workloads = self.traces.values().zip(self.baseline.workloads.values());
-        let (traces, workload) = workloads.next().expect("there is a workload");
-        let (trace, calls) = (&traces.first_message, &workload.runs[0].calls);
-        Flow::new(
-            self.context.manifest(),
-            trace,
-            calls,
-            &self.baseline.libraries,
-        )
+    fn trace_first_message(&self, workload: &Workload) -> Trace {
+        let (routine, generated) = (self.context.routine(), &self.baseline.generated_names);
+        let trace = |run: usize| {
+            Trace::new(
+                &workload.runs[run].calls,
+                &routine,
+                generated,
+                (Phase::Work, None),
+                1,
+            )
+        };
+        trace(0).intersect(&trace(1))
     }
 
-    fn trace_concurrent(&self, messages: u32) -> Result<Trace, ExploreError> {
+    /// Returns the crash points of the smallest workload of `kind`.
+    fn first_traces(&self, kind: Option<&String>) -> &Traces {
+        let first = self
+            .traces
+            .iter()
+            .find(|(load, _)| load.kind.as_ref() == kind);
+        first.expect("each kind has a workload").1
+    }
+
+    /// Returns the flow of each kind of message, which is the same in all workloads of that kind.
+    fn find_flows(&self) -> Vec<Flow> {
+        let (manifest, baseline) = (self.context.manifest(), &self.baseline);
+        let flows = kinds(manifest).into_iter().filter_map(|kind| {
+            let workload = baseline
+                .workloads
+                .values()
+                .find(|it| it.load.kind == kind)?;
+            let (trace, calls) = (self.trace_first_message(workload), &workload.runs[0].calls);
+            Some(Flow::new(
+                manifest,
+                kind,
+                &trace,
+                calls,
+                &baseline.libraries,
+            ))
+        });
+        flows.collect()
+    }
+
+    fn trace_concurrent(&self, load: &Load) -> Result<Trace, ExploreError> {
+        let (messages, kind) = (
+            load.messages,
+            kinds(self.context.manifest())
+                .iter()
+                .position(|it| *it == load.kind),
+        );
         let jobs = [1, 2].map(|number| {
-            let explorer = self.clone();
-            let name = format!("fault-free-{messages}-at-once-{number}");
-            move |slot: &Slot| explorer.trial(messages, None, name).run(slot)
+            let (explorer, load) = (self.clone(), load.clone());
+            let name = format!(
+                "fault-free-{messages}-at-once-{}",
+                2 * kind.unwrap_or_default() + number
+            );
+            move |slot: &Slot| {
+                explorer
+                    .trial(&explorer.baseline.workloads[&load], None, name)
+                    .run(slot)
+            }
         });
         let mut traces = Vec::new();
         for result in run_jobs(&self.context, jobs.into(), &self.interrupt)? {
@@ -332,12 +385,23 @@ impl Explorer {
         Ok(traces.remove(0).intersect(&traces[0]))
     }
 
-    fn trial<'a>(&'a self, messages: u32, test: Option<&'a TestCase>, name: String) -> Trial<'a> {
+    fn flow_of(&self, kind: Option<&String>) -> &Flow {
+        let flow = self.flows.iter().find(|it| it.kind.as_ref() == kind);
+        flow.expect("each kind that is tested has a flow")
+    }
+
+    fn trial<'a>(
+        &'a self,
+        workload: &'a Workload,
+        test: Option<&'a TestCase>,
+        name: String,
+    ) -> Trial<'a> {
         Trial {
             context: &self.context,
             baseline: &self.baseline,
-            flow: &self.flow,
-            messages,
+            flow: self.flow_of(workload.load.kind.as_ref()),
+            workload,
+            forces_follow_up: false,
             test,
             name,
             inspect: None,
@@ -401,18 +465,39 @@ impl Explorer {
         slot: &Slot,
     ) -> Result<Outcome, RehearsalError> {
         let (started, request) = (now(), &self.context.request);
-        let planned = &self.traces[&test.messages].all_messages;
-        let mut attempted = test.clone();
+        let workload = match self.baseline.workload(&test.load(), &self.context, slot) {
+            Ok(workload) => workload,
+            Err(error) => return Ok(without_controls(test, error)),
+        };
+        let planned = &self.traces_of(test).all_messages;
+        let (mut attempted, mut forces_follow_up) = (test.clone(), false);
         for attempt in 1.. {
             let name = format!("{}-{attempt}", test.id());
-            let mut trial = self.trial(test.messages, Some(&attempted), name.clone());
+            let mut trial = self.trial(workload, Some(&attempted), name.clone());
+            trial.forces_follow_up = forces_follow_up;
             trial.inspect = inspect.map(|sender| (sender.clone(), self.interrupt.clone()));
             let result = trial.run(slot)?;
             let mark = result.assessment.mark();
             let is_missed = mark == Mark::Unreached && !result.is_reached;
+            // By chance, the held process may have prefetched the second message or timed out.
+            let mut reasons = result.assessment.reasons().iter();
+            let is_unopposed = test.fault == FaultKind::Race
+                && !mark.is_failure()
+                && reasons.any(|it| it.id == ReasonId::FaultIncomplete);
+            // A key that a killed process leaves behind can be a lock that turns later work away.
+            let needs_follow_up = !forces_follow_up
+                && mark == Mark::Survived
+                && test.fault.stops_process()
+                && !test.every
+                && result
+                    .comparison
+                    .notes
+                    .iter()
+                    .any(|it| it.kind == DifferenceKind::Unexpected);
+            forces_follow_up |= needs_follow_up;
             // A second fault often lies on a path that recovery takes only sometimes.
             let is_last = attempt == MAX_ATTEMPTS || inspect.is_some() || test.then.is_some();
-            if !is_missed || is_last {
+            if !(is_missed || is_unopposed || needs_follow_up) || is_last {
                 let mut outcome = self.outcome(test, result);
                 (outcome.attempts, outcome.duration) = (attempt, now() - started);
                 // With one message, every run must make the same calls.
@@ -426,7 +511,7 @@ impl Explorer {
                 }));
                 return Ok(outcome);
             }
-            if let Some(point) = substitute(test, planned, &result.trace) {
+            if let Some(point) = substitute(test, planned, &result.trace).filter(|_| is_missed) {
                 attempted.site = Site::Call(point.clone());
             }
             if request.keep != Keep::All {
@@ -436,16 +521,25 @@ impl Explorer {
         unreachable!("the last attempt returns")
     }
 
+    fn traces_of(&self, test: &TestCase) -> &Traces {
+        // A race is planned from the calls of its first message.
+        self.traces
+            .get(&test.load())
+            .unwrap_or_else(|| self.first_traces(test.kind.as_ref()))
+    }
+
     fn outcome(&self, test: &TestCase, result: TrialResult) -> Outcome {
         let mark = result.assessment.mark();
         let has_pairs = self.context.request.pairs.is_some()
             && mark == Mark::Survived
             && test.then.is_none()
+            && test.fault != FaultKind::Race
+            && !test.fault.dooms_job()
             && test
                 .site
                 .crash_point()
                 .is_some_and(|it| it.phase == Phase::Work);
-        let traces = &self.traces[&test.messages];
+        let traces = self.traces_of(test);
         Outcome {
             test: test.clone(),
             mark,
@@ -469,6 +563,20 @@ impl Explorer {
                 Vec::new()
             },
         }
+    }
+}
+
+/// Returns the outcome of a race test whose serial runs ended with `error`.
+fn without_controls(test: &TestCase, error: &ExploreError) -> Outcome {
+    let outcome = Outcome::error(test, error);
+    if error.is_harness_error() {
+        return outcome;
+    }
+    let reason = format!("a control run with a second message did not pass: {error}");
+    Outcome {
+        mark: Mark::Inconclusive,
+        reasons: vec![MarkReason::new(ReasonId::NotReached, reason)],
+        ..outcome
     }
 }
 

@@ -29,7 +29,7 @@ pub enum ExploreError {
         history: PathBuf,
     },
     /// The fault-free runs did not write the same records, so there is no expected state.
-    #[error("the fault-free runs ended in different states; only one of them has:\n{}", .0.iter().take(10).map(|it| format!("{}: {}", it.store, it.record)).collect::<Vec<_>>().join("\n"))]
+    #[error("the system is unstable even without faults; only one of the fault-free runs has:\n{}", .0.iter().take(10).map(|it| format!("{}: {}", it.store, it.record)).collect::<Vec<_>>().join("\n"))]
     Unstable(Vec<Difference>),
     /// `explore.ignore` contains an unknown name.
     #[error("`explore.ignore` contains `{name}`, which is not a known table, column, key, queue or service{}", .nearest.as_ref().map(|nearest| format!("; did you mean `{nearest}`?")).unwrap_or_default())]

@@ -28,17 +28,27 @@ pub enum FaultKind {
     Duplicated,
     /// The queue redelivers the message while the process is still working on it.
     Redelivered,
-    /// The call is delayed while another instance processes the message.
-    Delayed,
+    /// The call is held while other jobs and requests run.
+    Race,
     /// The process is suspended while another instance processes the message.
     Paused,
     /// The dependency crashes and restarts.
     Restart,
+    /// A service never answers the call.
+    Hang,
+    /// The dependency rejects the call and every retry with an error that will not go away.
+    PermanentError,
+    /// The message lacks a field, or the field has the wrong type.
+    BadMessage,
+    /// Only the child process that makes the call is killed.
+    KillChild,
+    /// The broker cancels its consumers before the message is submitted.
+    CancelConsumer,
 }
 
 impl FaultKind {
     /// All kinds, in the order in which reports list them.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 17] = [
         Self::Kill,
         Self::Terminate,
         Self::LostRequest,
@@ -48,10 +58,31 @@ impl FaultKind {
         Self::Unanswered,
         Self::Duplicated,
         Self::Redelivered,
-        Self::Delayed,
+        Self::Race,
         Self::Paused,
         Self::Restart,
+        Self::Hang,
+        Self::PermanentError,
+        Self::BadMessage,
+        Self::KillChild,
+        Self::CancelConsumer,
     ];
+
+    /// The faults that cause most of the bugs that teams report.
+    pub const DEFAULT: [Self; 5] = [
+        Self::Kill,
+        Self::LostReply,
+        Self::Rejected,
+        Self::Redelivered,
+        Self::Race,
+    ];
+
+    /// Returns the default faults. `every` is whether each is to be injected on every attempt.
+    pub fn defaults(every: bool) -> impl Iterator<Item = Self> {
+        Self::DEFAULT
+            .into_iter()
+            .filter(move |it| !every || it.can_follow())
+    }
 
     /// Returns the name used on the command line.
     pub fn name(self) -> &'static str {
@@ -66,7 +97,12 @@ impl FaultKind {
             Self::Restart => "restart",
             Self::Duplicated => "duplicated",
             Self::Redelivered => "redelivered",
-            Self::Delayed => "delayed",
+            Self::Race => "race",
+            Self::Hang => "hang",
+            Self::PermanentError => "permanent-error",
+            Self::BadMessage => "bad-message",
+            Self::KillChild => "kill-child",
+            Self::CancelConsumer => "cancel-consumer",
             Self::Paused => "paused",
         }
     }
@@ -77,25 +113,46 @@ impl FaultKind {
         matches!(self, Self::Kill | Self::Terminate)
     }
 
+    /// Returns whether the fault stops the process, or the child process that makes the call.
+    pub fn kills(self) -> bool {
+        self.stops_process() || self == Self::KillChild
+    }
+
     /// Returns whether the caller sees its call fail, and keeps running.
     pub fn fails_call(self) -> bool {
-        self.hits_retries() || matches!(self, Self::LostRequest | Self::LostReply | Self::Rejected)
+        self.hits_retries()
+            || matches!(
+                self,
+                Self::LostRequest | Self::LostReply | Self::Rejected | Self::Hang
+            )
     }
 
     /// Returns whether the fault holds one instance while another one gets its message.
     pub fn overlaps(self) -> bool {
-        matches!(self, Self::Redelivered | Self::Delayed | Self::Paused)
+        matches!(self, Self::Redelivered | Self::Paused)
     }
 
     /// Returns whether the fault also hits every retry of its call.
     pub fn hits_retries(self) -> bool {
-        matches!(self, Self::Unavailable | Self::Unanswered)
+        matches!(
+            self,
+            Self::Unavailable | Self::Unanswered | Self::PermanentError
+        )
+    }
+
+    /// Returns whether the fault makes it impossible for the job to succeed.
+    pub fn dooms_job(self) -> bool {
+        matches!(self, Self::PermanentError | Self::BadMessage)
     }
 
     /// Returns whether the fault is over at once. Only such a fault can be repeated every time, or
     /// be the second of a pair.
     pub fn can_follow(self) -> bool {
-        !self.overlaps() && !self.hits_retries() && self != Self::Restart
+        self.stops_process()
+            || matches!(
+                self,
+                Self::LostRequest | Self::LostReply | Self::Rejected | Self::Duplicated
+            )
     }
 }
 

@@ -10,6 +10,7 @@ use rehearsal_manifest::presets::Shape;
 
 use crate::compare::{Difference, looks_like_bookkeeping};
 use crate::damage::{DamageKey, Window, damage, windows};
+use crate::fault_kind::FaultKind::{Race, Redelivered};
 use crate::flow::Flow;
 use crate::mark::Mark;
 use crate::outcome::Outcome;
@@ -58,7 +59,20 @@ struct Member<'a> {
 
 /// Returns the findings in `outcomes`, which are in plan order. Those of the application come first.
 pub fn findings(plan: &TestPlan, outcomes: &[Outcome]) -> Vec<Finding> {
-    let flow = &plan.flow;
+    let flows = plan.flows.iter();
+    let mut findings: Vec<_> = flows.flat_map(|flow| findings_of(flow, outcomes)).collect();
+    findings.sort_by_key(|(rank, it)| (it.is_inconclusive(), it.owner.clone(), *rank));
+    let mut joined: Vec<Finding> = Vec::new();
+    for (_, finding) in findings {
+        match joined.iter_mut().find(|it| it.is_same_bug(&finding)) {
+            Some(earlier) => earlier.absorb(finding),
+            None => joined.push(finding),
+        }
+    }
+    joined
+}
+
+fn findings_of(flow: &Flow, outcomes: &[Outcome]) -> Vec<(Rank, Finding)> {
     let members = windows(flow, outcomes).into_iter().map(|window| Member {
         diagnosis: Diagnosis::new(flow, &window),
         rank: Rank::of(flow, &window),
@@ -85,12 +99,10 @@ pub fn findings(plan: &TestPlan, outcomes: &[Outcome]) -> Vec<Finding> {
             None => groups.push(vec![member]),
         }
     }
-    let mut findings: Vec<_> = groups
+    groups
         .iter()
         .map(|it| (it[0].rank, join(flow, it)))
-        .collect();
-    findings.sort_by_key(|(rank, it)| (it.is_inconclusive(), it.owner.clone(), *rank));
-    findings.into_iter().map(|(_, finding)| finding).collect()
+        .collect()
 }
 
 impl Rank {
@@ -190,6 +202,56 @@ fn join(flow: &Flow, group: &[Member<'_>]) -> Finding {
 }
 
 impl Finding {
+    /// Returns whether `other` is this bug again, seen from another actor or kind of message. A race
+    /// shows whichever side is held, and a library's window is open for every kind.
+    fn is_same_bug(&self, other: &Self) -> bool {
+        let (one, two) = (&self.tests[0], &other.tests[0]);
+        if self.is_inconclusive() != other.is_inconclusive() {
+            return false;
+        }
+        let is_shared = |key: &DamageKey| other.damage.iter().any(|it| it.state == key.state);
+        let shares_state = self
+            .damage
+            .iter()
+            .any(|it| !it.is_reason() && is_shared(it));
+        let pair = |it: &TestCase| {
+            BTreeSet::from([it.kind.clone(), it.against.clone().or(it.kind.clone())])
+        };
+        match (one.fault, two.fault) {
+            // Between two kinds, the side that is held decides which record is damaged.
+            (Race, Race) => {
+                pair(one) == pair(two)
+                    && (shares_state || one.against.is_some() && self.shape == other.shape)
+            }
+            (Race, Redelivered) | (Redelivered, Race) => {
+                self.damage[0] == other.damage[0] && pair(one) == pair(two)
+            }
+            _ => {
+                matches!(self.owner, Owner::Library { .. })
+                    && self.owner == other.owner
+                    && one.kind != two.kind
+            }
+        }
+    }
+
+    fn absorb(&mut self, mut other: Self) {
+        // The pattern of a race says more than the shape of a second delivery.
+        if other.shape.is_some()
+            && (self.shape.is_none()
+                || self.tests[0].fault == Redelivered && other.tests[0].fault == Race)
+        {
+            std::mem::swap(self, &mut other);
+        }
+        other.tests.retain(|it| !self.tests.contains(it));
+        other.damage.retain(|it| !self.damage.contains(it));
+        let is_shown =
+            |new: &Difference| self.differences.iter().any(|it| it.address == new.address);
+        other.differences.retain(|it| !is_shown(it));
+        self.tests.append(&mut other.tests);
+        self.damage.append(&mut other.damage);
+        self.differences.append(&mut other.differences);
+    }
+
     /// Returns whether the tests could not tell if the system does any damage.
     pub fn is_inconclusive(&self) -> bool {
         self.damage[0].kind == Mark::Inconclusive
@@ -209,7 +271,7 @@ mod tests {
     /// Lists each finding with its owner, its damaged state and its number of tests.
     fn describe(calls: &str, outcomes: &[Outcome]) -> Vec<String> {
         let plan = TestPlan {
-            flow: flow(calls),
+            flows: vec![flow(calls)],
             ..TestPlan::default()
         };
         let describe = |it: Finding| {
@@ -247,6 +309,38 @@ mod tests {
             ),
             ["application: partner/c b audit_log in 4"]
         );
+    }
+
+    #[test]
+    fn race_is_one_finding_whichever_side_is_held() {
+        let kind = |name: &str| Some(name.to_owned());
+        let race = |held, against, damage| {
+            let test = TestCase {
+                kind: kind(held),
+                against: kind(against),
+                ..test(Race, "update a")
+            };
+            failed(test, &[(damage, "a")])
+        };
+        let flow = |name| Flow {
+            kind: kind(name),
+            ..flow("receive, select from a, update a")
+        };
+        let plan = TestPlan {
+            flows: vec![flow("ship"), flow("cancel")],
+            ..TestPlan::default()
+        };
+        let count = |against| {
+            findings(
+                &plan,
+                &[
+                    race("ship", "cancel", Duplicate),
+                    race("cancel", against, Missing),
+                ],
+            )
+            .len()
+        };
+        assert_eq!([count("ship"), count("cancel")], [1, 2]);
     }
 
     #[test]

@@ -17,7 +17,7 @@ use crate::compare::{Comparison, DifferenceKind, Direction, Filter};
 pub(crate) const TICK: Duration = Duration::from_millis(20);
 /// After this many starts of one instance, another start no longer extends the time limit.
 /// Otherwise a process that exits again and again would keep its test running forever.
-const MAX_STARTS: u32 = 5;
+pub(crate) const MAX_STARTS: u32 = 5;
 /// A system that keeps making progress gets this multiple of the time limit. That is enough for a
 /// busy machine, and it still ends a system that produces new work forever.
 const MAX_LIMITS: u32 = 3;

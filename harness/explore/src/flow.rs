@@ -2,6 +2,7 @@
 //! use it to name the place of a fault, and to recognize the shape of a bug.
 
 use std::collections::BTreeSet;
+use std::time::Instant;
 
 use rehearsal_core::call::ReplyKind;
 use rehearsal_core::ids::{DependencyName, Incarnation, RoleName};
@@ -62,12 +63,16 @@ pub(crate) struct UsedLibrary {
     pub(crate) name: String,
     pub(crate) dependency: DependencyName,
     pub(crate) windows: Vec<KnownWindow>,
+    /// The addresses of the library's own state.
+    pub(crate) bookkeeping: Vec<String>,
 }
 
 /// The calls that one message causes, and the facts about the system that explain them. It is saved
 /// with the plan, so that `rehearse merge` needs no manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Flow {
+    /// See [`TestCase::kind`].
+    pub(crate) kind: Option<String>,
     pub(crate) calls: Vec<FlowCall>,
     /// The processes that answer requests.
     pub(crate) servers: BTreeSet<RoleName>,
@@ -159,6 +164,15 @@ impl FlowCall {
     }
 }
 
+/// Returns when a call took effect. A broker can deliver a message before it answers the sender.
+fn time_of(answered: &AnsweredCall) -> Instant {
+    if answered.sent > 0 && answered.received == 0 {
+        answered.call.began
+    } else {
+        answered.answered
+    }
+}
+
 /// Returns the name of a call in a sentence, such as `insert into orders` or `DeleteMessage`.
 pub(crate) fn short_name(call: &NormalizedCall) -> String {
     let text = call.to_string();
@@ -173,18 +187,23 @@ impl Flow {
     /// Describes the calls of `trace`. `calls` are those of the run from which it was made.
     pub(crate) fn new(
         manifest: &Manifest,
+        kind: Option<String>,
         trace: &Trace,
         calls: &[AnsweredCall],
         libraries: &[(DependencyName, Library)],
     ) -> Self {
         let calls = trace.steps.iter().filter_map(|step| {
-            Some(FlowCall {
+            let answered = calls.iter().find(|it| it.call.id == step.id)?;
+            let call = FlowCall {
                 reply: step.point.reply?,
-                kind: CallKind::of(calls.iter().find(|it| it.call.id == step.id)?, manifest),
+                kind: CallKind::of(answered, manifest),
                 process: step.point.process.clone(),
                 call: step.point.call.clone(),
-            })
+            };
+            Some((time_of(answered), call))
         });
+        let mut calls: Vec<_> = calls.collect();
+        calls.sort_by_key(|(at, _)| *at);
         let servers = manifest.processes.iter().filter(|(_, it)| it.listens);
         let databases = manifest.dependencies.iter();
         let databases = databases.filter(|(_, it)| it.protocol.is_database());
@@ -192,9 +211,11 @@ impl Flow {
             name: library.preset.library.clone(),
             dependency: dependency.clone(),
             windows: library.windows().to_vec(),
+            bookkeeping: library.bookkeeping().into_iter().collect(),
         });
         Self {
-            calls: calls.collect(),
+            kind,
+            calls: calls.into_iter().map(|(_, call)| call).collect(),
             servers: servers.map(|(name, _)| name.clone()).collect(),
             databases: databases.map(|(name, _)| name.clone()).collect(),
             libraries: libraries.collect(),
@@ -206,6 +227,31 @@ impl Flow {
         calls.filter(move |it| it.process.as_str() == process)
     }
 
+    /// Returns whether `call` uses only the keys or functions of a worker library.
+    pub(crate) fn is_library_call(&self, call: &FlowCall) -> bool {
+        let mut libraries = self.libraries.iter();
+        let Some(library) = libraries.find(|it| it.dependency == call.call.dependency) else {
+            return false;
+        };
+        let is_own = |name: &str| {
+            let mut prefixes = library
+                .bookkeeping
+                .iter()
+                .filter_map(|it| it.split('*').next());
+            let first_word = name.split(|c: char| !c.is_alphanumeric()).next();
+            first_word.is_some_and(|it| library.name.eq_ignore_ascii_case(it))
+                || prefixes.any(|it| !it.is_empty() && name.starts_with(it))
+        };
+        match &call.call.signature {
+            // A script names no keys, and may be the application's.
+            Signature::Commands(commands) => commands
+                .iter()
+                .all(|it| !it.starts_with("EVAL") && it.split(' ').skip(1).all(is_own)),
+            Signature::Statements(sql) => sql.strip_prefix("select ").is_some_and(is_own),
+            _ => false,
+        }
+    }
+
     /// Returns the calls of `process` whose effect outlives a crash.
     pub(crate) fn effects(&self, process: &str) -> Vec<&FlowCall> {
         let calls = self.calls_of(process);
@@ -213,7 +259,7 @@ impl Flow {
     }
 
     /// Returns the call of `point` and the calls of its process before it.
-    fn up_to(&self, point: &CrashPoint) -> Option<Vec<&FlowCall>> {
+    pub(crate) fn up_to(&self, point: &CrashPoint) -> Option<Vec<&FlowCall>> {
         if point.phase != Phase::Work {
             return None;
         }
@@ -273,11 +319,13 @@ impl Flow {
     }
 
     /// Returns the work and the faults of a test in order. `hits` has the first hit of each fault.
+    /// Reads matter only in a race.
     pub(crate) fn sequence(
         &self,
         (manifest, routine): (&Manifest, &Routine),
         calls: &[AnsweredCall],
         hits: &[Option<Hit>],
+        with_reads: bool,
     ) -> Vec<Event> {
         let calls = calls.iter().filter_map(|answered| {
             let (by, call) = (&answered.call.incarnation, &*answered.call.normalized);
@@ -285,11 +333,12 @@ impl Flow {
             let mut own = self.calls_of(by.role.as_str());
             let is_shown = match own.position(|it| it.call.covers(call)) {
                 // The first call shows that the work has started again, even if it is a read.
-                Some(at) if at == 0 || kind != CallKind::Read => {
+                Some(at) if at == 0 || with_reads || kind != CallKind::Read => {
                     !routine.is_idle_reply(answered)
                         || kind != CallKind::Read && answered.kind != ReplyKind::Empty
                 }
                 Some(_) => false,
+                None if with_reads => !routine.is_idle_reply(answered),
                 None => {
                     kind != CallKind::Read
                         && routine.is_work(answered)
@@ -297,7 +346,7 @@ impl Flow {
                 }
             };
             let (by, call) = is_shown.then(|| (by.clone(), call.clone()))?;
-            Some((answered.answered, Event::Call { by, call, kind }))
+            Some((time_of(answered), Event::Call { by, call, kind }))
         });
         let faults = hits.iter().enumerate().filter_map(|(part, hit)| {
             let hit = hit.as_ref()?;

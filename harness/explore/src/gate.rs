@@ -39,6 +39,9 @@ struct Entry {
     damage: Mark,
     state: String,
     process: String,
+    /// The kind of message, if the manifest has several.
+    #[serde(default)]
+    kind: Option<String>,
     faults: Faults,
     /// Why the team accepts the finding. Only people write and read it.
     #[serde(default)]
@@ -49,6 +52,7 @@ impl Entry {
     fn key(&self) -> DamageKey {
         DamageKey {
             process: self.process.clone(),
+            action: self.kind.clone(),
             state: self.state.clone(),
             kind: self.damage,
         }
@@ -168,7 +172,7 @@ impl GateResult {
 impl AcceptedFindings {
     /// Compares the findings of `run` with the accepted ones.
     pub fn check(&self, run: &GatedRun<'_>) -> GateResult {
-        let found = extents(&run.plan.flow, run.outcomes);
+        let found = extents(&run.plan.flows, run.outcomes);
         let mut gone = self.gone(run, &found);
         let judged = found.iter().map(|(key, faults)| {
             let status = if let Some(entry) = self.find(key) {
@@ -251,7 +255,10 @@ impl AcceptedFindings {
                 let name = format!("`{trigger}` in `{process}`");
                 if !run.selects(process, *trigger) {
                     skipped.push(name);
-                } else if !tested.get(process).is_some_and(|it| it.contains(trigger)) {
+                } else if trigger.fault != FaultKind::Race
+                    // A fix such as an atomic update leaves no calls that could race.
+                    && !tested.get(process).is_some_and(|it| it.contains(trigger))
+                {
                     lines.push((
                         Status::Unchecked,
                         format!("{name}, which has no test anymore"),
@@ -271,7 +278,7 @@ impl AcceptedFindings {
 
     /// Accepts the findings of `run`. Keeps the reasons, and whatever `run` did not test.
     pub fn accept(&mut self, run: &GatedRun<'_>) {
-        let found = extents(&run.plan.flow, run.outcomes);
+        let found = extents(&run.plan.flows, run.outcomes);
         let mut gone = self.gone(run, &found);
         let mut entries: BTreeMap<DamageKey, Entry> = BTreeMap::new();
         for entry in &self.findings {
@@ -287,6 +294,7 @@ impl AcceptedFindings {
                 damage: key.kind,
                 state: key.state.clone(),
                 process: key.process.clone(),
+                kind: key.action.clone(),
                 faults: BTreeMap::new(),
             });
             for (trigger, new) in faults {
@@ -370,11 +378,18 @@ impl AcceptedFile for AcceptedFindings {
         let entries = self.findings.iter().map(|entry| {
             let damage = serde_json::json!(entry.damage);
             let mut text = format!(
-                "  - state: {}\n    damage: {}\n    process: {}\n    faults:\n",
+                "  - state: {}\n    damage: {}\n    process: {}\n",
                 scalar(&entry.state),
                 damage.as_str().unwrap_or_default(),
                 scalar(&entry.process)
             );
+            text.extend(
+                entry
+                    .kind
+                    .iter()
+                    .map(|it| format!("    kind: {}\n", scalar(it))),
+            );
+            text += "    faults:\n";
             for (trigger, extent) in &entry.faults {
                 let (amount, windows) = (extent.amount, extent.windows);
                 let bounds: Vec<String> = extent.bounds.iter().map(|it| scalar(it)).collect();
@@ -437,6 +452,7 @@ mod tests {
             let (plan, outcomes) = (
                 TestPlan {
                     tests,
+                    flows: vec![crate::flow::Flow::default()],
                     ..TestPlan::default()
                 },
                 outcomes.to_vec(),
@@ -535,7 +551,7 @@ mod tests {
                 )
             };
             let mut explored = Explored::new(&calls.split(", ").map(kill).collect::<Vec<_>>());
-            explored.plan.flow = flow(calls);
+            explored.plan.flows = vec![flow(calls)];
             explored
         };
         let before = explored("receive, POST /mail, insert sent, ack", &["POST /mail"]);

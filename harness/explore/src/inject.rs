@@ -3,22 +3,24 @@
 //! The engine injects a fault that affects a single call. A longer fault holds the call, and this
 //! module then acts while the process waits.
 
-use std::time::Instant;
+use std::cell::Cell;
+use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use rehearsal_core::ids::{FaultId, Incarnation};
 use rehearsal_engine::fault::{Effect, Fault, MessageFilter, Point, Times, shutdown_hold};
-use rehearsal_engine::rehearsal::{ExpectedExit, Hit, Plan, Reason, RehearsalError};
-use rehearsal_manifest::{Manifest, Submit};
+use rehearsal_engine::rehearsal::{DeliveryOrder, ExpectedExit, Hit, Plan, Reason, RehearsalError};
+use rehearsal_manifest::{Manifest, Process, Submit};
 use rehearsal_run::Slot;
+use serde_json::Value;
 
-use crate::activity::BLOCKED;
+use crate::activity::{BLOCKED, Others};
 use crate::classify::Rejection;
 use crate::clock::{now, sleep, wait_until};
-use crate::deployment::Deployment;
+use crate::deployment::{Deployment, message};
 use crate::fault_kind::FaultKind;
 use crate::finish::{MIN_PAUSE, Pace, TICK};
-use crate::point::{Phase, Site, TestCase};
+use crate::point::{BadField, Phase, Site, TestCase};
 use crate::routine::Routine;
 
 /// The ID of the first fault that is armed.
@@ -41,6 +43,11 @@ pub(crate) struct Injected {
     pub(crate) shortfall: Option<String>,
     /// Facts about the faults that limit what a pass means.
     pub(crate) notes: Vec<String>,
+    /// Whether a process was still waiting for a call that is never answered at the time limit.
+    pub(crate) has_no_timeout: bool,
+    /// Whether a process stopped waiting for a call that a race test held. That is an error for the
+    /// process, so any damage need not come from the race.
+    pub(crate) has_timed_out: bool,
 }
 
 /// Adds to `plan` what a test needs before its deployment starts.
@@ -49,12 +56,37 @@ pub(crate) fn prepare(test: &TestCase, manifest: &Manifest, plan: &mut Plan) {
         let prepared = plan.prepare_restart(manifest, test.site.dependency());
         prepared.expect("only possible restarts are planned");
     }
+    if let (Site::Field(field), Submit::Queue(submit)) = (
+        &test.site,
+        manifest.messages.submit_of(test.kind.as_deref()),
+    ) {
+        plan.replace_body(message(1), damage_field(submit.body.clone(), field));
+    }
+    // Any other overlap of two jobs would be blamed on the fault.
+    if test.messages == 1 && !test.fault.overlaps() && test.fault != FaultKind::Race {
+        plan.set_delivery_order(DeliveryOrder::Spaced);
+    }
+    if test.fault == FaultKind::Race {
+        // The client must not give up on a request because the harness holds it.
+        plan.set_client_timeout(manifest.limits.step.max(3 * manifest.limits.idle));
+    }
     let Some(point) = test.site.crash_point() else {
         return;
     };
     let role = point.process.clone();
-    if test.fault.overlaps() {
-        plan.set_instances(role.clone(), manifest.processes[&role].instances.max(2));
+    // A server runs requests in parallel by itself, and a relay or a scheduler is often a singleton.
+    let is_scalable = |it: &&Process| {
+        test.fault.overlaps()
+            || test.fault == FaultKind::Race
+                && !it.consumes.is_empty()
+                && !it.is_singleton
+                && it.fixed_port.is_none()
+    };
+    if let Some(process) = manifest.processes.get(&role).filter(is_scalable) {
+        plan.set_instances(role.clone(), process.instances.max(2));
+        if test.fault == FaultKind::Race {
+            plan.set_delivery_order(DeliveryOrder::Spread);
+        }
     }
     if let Some(fault) = engine_fault(test, manifest, &Routine::default(), None)
         .filter(|_| point.phase == Phase::Startup)
@@ -63,6 +95,21 @@ pub(crate) fn prepare(test: &TestCase, manifest: &Manifest, plan: &mut Plan) {
         let instance = None;
         plan.expect_exit(ExpectedExit { role, instance });
     }
+}
+
+/// Removes `field` from `body`, or gives it a value of another type.
+fn damage_field(mut body: Value, field: &BadField) -> Value {
+    if let Some(fields) = body.as_object_mut()
+        && let Some(value) = fields.remove(&field.name).filter(|_| !field.is_missing)
+    {
+        let other = if value.is_string() {
+            7.into()
+        } else {
+            "seven".into()
+        };
+        fields.insert(field.name.clone(), other);
+    }
+    body
 }
 
 /// Returns the engine's fault for one part of a test, if its site is a call.
@@ -82,10 +129,20 @@ fn engine_fault(
             let protocol = manifest.protocol_of(&point.call.dependency);
             Effect::ErrorReply(protocol.terms().transient_error.to_owned())
         }
+        FaultKind::PermanentError => Effect::ErrorReply(
+            manifest
+                .protocol_of(&point.call.dependency)
+                .permanent_error()?
+                .to_owned(),
+        ),
         FaultKind::Duplicated => Effect::Duplicate,
-        FaultKind::Redelivered | FaultKind::Delayed | FaultKind::Paused | FaultKind::Restart => {
-            Effect::Hold(None)
-        }
+        FaultKind::KillChild => Effect::KillChild,
+        FaultKind::BadMessage | FaultKind::CancelConsumer => return None,
+        FaultKind::Redelivered
+        | FaultKind::Race
+        | FaultKind::Hang
+        | FaultKind::Paused
+        | FaultKind::Restart => Effect::Hold(None),
     };
     let times = match point.nth {
         _ if part.every => Times::Every,
@@ -131,10 +188,21 @@ impl FaultPhase<'_> {
         messages: u32,
     ) -> Result<Injected, RehearsalError> {
         let mut injected = Injected::default();
-        let Some(test) = test else {
+        let Some(test) = test.filter(|it| it.fault != FaultKind::BadMessage) else {
             injected.rejection = self.submit(1, messages).await?;
             return Ok(injected);
         };
+        if test.fault == FaultKind::CancelConsumer {
+            let count = self
+                .deployment
+                .rehearsal()
+                .cancel_consumers(test.site.dependency())
+                .await;
+            injected.shortfall =
+                (count == 0).then(|| "no process had subscribed to a queue".to_owned());
+            injected.rejection = self.submit(1, messages).await?;
+            return Ok(injected);
+        }
         let Site::Call(point) = &test.site else {
             injected.rejection = self.restart_around_workload(test).await?;
             return Ok(injected);
@@ -157,6 +225,15 @@ impl FaultPhase<'_> {
             let mut shortfall = None;
             for (part, fault) in parts.iter().zip(&injected.faults) {
                 if let Some(hit) = self.wait_for_hit(*fault).await? {
+                    if part.fault == FaultKind::Race || part.fault.overlaps() {
+                        self.deployment.release_deliveries();
+                    }
+                    if part.fault == FaultKind::Hang {
+                        injected.has_no_timeout = !self.wait_for_timeout(*fault, &hit).await;
+                    }
+                    if part.fault == FaultKind::Race {
+                        (shortfall, injected.has_timed_out) = self.race(part, *fault, &hit).await?;
+                    }
                     let notes = &mut injected.notes;
                     shortfall =
                         shortfall.or(self.complete_fault(part, *fault, &hit, notes).await?);
@@ -165,21 +242,26 @@ impl FaultPhase<'_> {
             }
             Ok::<_, RehearsalError>(shortfall)
         };
-        let is_direct = matches!(rehearsal.manifest().messages.submit, Submit::Queue(_));
+        let submit = rehearsal
+            .manifest()
+            .messages
+            .submit_of(test.kind.as_deref());
+        let is_direct = matches!(submit, Submit::Queue(_));
+        let holds_first = test.fault.overlaps() || test.fault == FaultKind::Race;
         (injected.rejection, injected.shortfall) = if test.fault == FaultKind::Restart && is_direct
         {
             // A broker can deliver a message before it has stored and confirmed it.
             (self.submit(1, messages).await?, completion.await?)
         } else if point.phase == Phase::Work {
             // The other messages of an overlap are submitted while the first one is held.
-            let last = if test.fault.overlaps() { 1 } else { messages };
+            let last = if holds_first { 1 } else { messages };
             tokio::try_join!(self.submit(1, last), completion)?
         } else {
             let shortfall = completion.await?;
             (self.submit(1, messages).await?, shortfall)
         };
         let is_held = !rehearsal.hits(injected.faults[0]).is_empty();
-        if test.fault.overlaps() && !is_held {
+        if holds_first && !is_held {
             // The state is still compared with that of all messages.
             self.submit(2, messages).await?;
         }
@@ -289,6 +371,90 @@ impl FaultPhase<'_> {
         result
     }
 
+    /// Returns whether the caller stops waiting for a held call within the time limit.
+    async fn wait_for_timeout(&self, fault: FaultId, hit: &Hit) -> bool {
+        self.slot.release();
+        let has_ended = || !self.deployment.activity(|it| it.is_open(hit.call));
+        let has_ended = wait_until(self.deployment.manifest().limits.idle, has_ended).await;
+        self.deployment.rehearsal().disarm(fault);
+        has_ended
+    }
+
+    /// Lets the other jobs of the first message and then the second message run while a call is
+    /// held, and releases that call. Returns the reason if no other actor ran, and whether the held
+    /// caller timed out.
+    async fn race(
+        &self,
+        test: &TestCase,
+        fault: FaultId,
+        hit: &Hit,
+    ) -> Result<(Option<String>, bool), RehearsalError> {
+        let (deployment, rehearsal) = (self.deployment, self.deployment.rehearsal());
+        let limits = &deployment.manifest().limits;
+        rehearsal.set_held(Some(hit.incarnation.clone()));
+        let is_done = |others| others != Others::Working;
+        self.wait_for_others(hit, hit.at, limits.idle, is_done)
+            .await?;
+        let is_submitted = Cell::new(false);
+        let second = async {
+            let rejection = if test.races_its_repeat() {
+                deployment.repeat().await
+            } else {
+                deployment.submit(2).await
+            };
+            is_submitted.set(true);
+            rejection
+        };
+        // A server with one thread cannot answer while it is held. A command can load for longer.
+        let patience = match rehearsal.observer().submit_of(&message(test.messages)) {
+            Submit::Request(it) if it.role == hit.incarnation.role => limits.observe,
+            _ => limits.idle,
+        };
+        let release = async {
+            let has_ended = |others| is_submitted.get() || others == Others::Blocked;
+            if self
+                .wait_for_others(hit, now(), patience, has_ended)
+                .await?
+                != Others::Blocked
+            {
+                self.wait_for_others(hit, now(), limits.idle, is_done)
+                    .await?;
+            }
+            let has_run = deployment.activity(|it| it.has_other_actor_run(hit.call, hit.at));
+            let has_timed_out = !deployment.activity(|it| it.is_open(hit.call));
+            rehearsal.disarm(fault);
+            rehearsal.set_held(None);
+            Ok((has_run, has_timed_out))
+        };
+        let (rejection, (has_run, has_timed_out)) = tokio::try_join!(second, release)?;
+        let unopposed =
+            (!has_run).then(|| "no other job or request ran while the call was held".to_owned());
+        Ok((rejection.map(|it| it.reason).or(unopposed), has_timed_out))
+    }
+
+    /// Waits up to `timeout` until `is_done` accepts what the other actors have done after `since`.
+    async fn wait_for_others(
+        &self,
+        hit: &Hit,
+        since: Instant,
+        timeout: Duration,
+        is_done: impl Fn(Others) -> bool,
+    ) -> Result<Others, RehearsalError> {
+        let (deadline, pause) = (now() + timeout, self.pace.job_pause());
+        loop {
+            let others = if self.deployment.rehearsal().has_lock_waits().await? {
+                Others::Blocked
+            } else {
+                let held = (&hit.incarnation, hit.call);
+                self.deployment.activity(|it| it.others(held, since, pause))
+            };
+            if is_done(others) || now() >= deadline {
+                return Ok(others);
+            }
+            sleep(TICK).await;
+        }
+    }
+
     /// Waits until the caller stops retrying: it exits, settles or receives a message, or falls
     /// silent. Returns `false` if it keeps retrying.
     async fn wait_until_given_up(&self, part: &TestCase, fault: FaultId, first: &Hit) -> bool {
@@ -365,5 +531,28 @@ impl FaultPhase<'_> {
         let pause = self.pace.job_pause();
         self.deployment
             .activity(|it| it.are_others_done(held, since, pause))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn bad_field_is_removed_or_gets_another_type() {
+        let damaged = |name: &str, is_missing| {
+            let field = BadField {
+                process: "worker".into(),
+                dependency: "queue".into(),
+                name: name.to_owned(),
+                is_missing,
+            };
+            damage_field(json!({"a": "x", "b": 1}), &field)
+        };
+        assert_eq!(damaged("a", true), json!({"b": 1}));
+        assert_eq!(damaged("a", false), json!({"a": 7, "b": 1}));
+        assert_eq!(damaged("b", false), json!({"a": "x", "b": "seven"}));
     }
 }

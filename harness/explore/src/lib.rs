@@ -1,4 +1,4 @@
-//! Crash-tests a system without stages, scenarios or message IDs.
+//! Tests a system under races, errors and crashes, without stages, scenarios or message IDs.
 //!
 //! An exploration submits one known workload to a fresh deployment, so everything that differs from
 //! an idle deployment was caused by that workload.
@@ -18,7 +18,7 @@
 //! | Layer | Modules | Rule |
 //! |---|---|---|
 //! | data | `request`, `point`, `fault_kind`, `mark`, `outcome`, `coverage`, `error` | Text for people is derived from these types, and never read back. |
-//! | decisions | `routine`, `activity`, `finish`, `trace`, `plan`, `compare`, `classify`, `flow`, `damage`, `shape`, `finding` | They do no I/O and receive the time as a value, so their tests need no server. |
+//! | decisions | `routine`, `activity`, `finish`, `trace`, `plan`, `race`, `compare`, `classify`, `flow`, `damage`, `shape`, `finding` | They do no I/O and receive the time as a value, so their tests need no server. |
 //! | effects | `deployment`, `control`, `baseline`, `inject`, `trial`, `driver` | They start rehearsals and ask the decisions what to do. Only `clock` reads the time. |
 //!
 //! `results` saves the outcomes and `gate` checks them. `wording`, `diagram` and `summary` present them.
@@ -52,6 +52,7 @@ mod mark;
 mod outcome;
 mod plan;
 mod point;
+mod race;
 mod request;
 mod results;
 mod routine;
@@ -71,7 +72,7 @@ pub use finding::{Finding, findings};
 pub use mark::Mark;
 pub use outcome::{FollowUp, MarkReason, Outcome, ReasonId};
 pub use plan::TestPlan;
-pub use point::{CrashPoint, Phase, Site, TestCase, TestKey};
+pub use point::{BadField, CrashPoint, Phase, Site, TestCase, TestKey};
 pub use request::Request;
 pub use results::{Outcomes, merge, resume};
 pub use shape::Owner;

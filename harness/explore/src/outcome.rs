@@ -89,11 +89,15 @@ pub enum ReasonId {
     FaultIncomplete,
     /// The harness could not run the test, or a control run that the test needs.
     RehearsalFailed,
+    /// A process never stopped waiting for a reply.
+    NoTimeout,
+    /// The database aborted a statement to end a deadlock.
+    Deadlock,
 }
 
 impl ReasonId {
     /// The variants that do not come from the checker.
-    const OWN: [Self; 9] = [
+    const OWN: [Self; 11] = [
         Self::UnfinishedWork,
         Self::TimeLimit,
         Self::CannotStart,
@@ -103,6 +107,8 @@ impl ReasonId {
         Self::NotReached,
         Self::FaultIncomplete,
         Self::RehearsalFailed,
+        Self::NoTimeout,
+        Self::Deadlock,
     ];
 
     /// Returns the stable ID, such as `message-lost`.
@@ -119,6 +125,8 @@ impl ReasonId {
             Self::NotReached => "not-reached",
             Self::FaultIncomplete => "fault-incomplete",
             Self::RehearsalFailed => "rehearsal-failed",
+            Self::NoTimeout => "no-timeout",
+            Self::Deadlock => "deadlock",
         }
     }
 

@@ -9,14 +9,16 @@ use rehearsal_core::call::ReplyKind;
 use rehearsal_core::ids::{DependencyName, RoleName};
 use rehearsal_core::normalized::Signature;
 use rehearsal_engine::rehearsal::Plan;
-use rehearsal_manifest::Manifest;
+use rehearsal_manifest::protocol::ReceiveMode;
+use rehearsal_manifest::{Manifest, OPERATOR, Submit};
 use rehearsal_run::Shard;
 use serde::{Deserialize, Serialize};
 
 use crate::coverage::{Coverage, Gap, Obstacle};
 use crate::fault_kind::FaultKind;
-use crate::flow::Flow;
-use crate::point::{CrashPoint, Phase, Site, TestCase, TestKey};
+use crate::flow::{CallKind, Flow};
+use crate::point::{BadField, CrashPoint, Load, Phase, Site, TestCase, TestKey};
+use crate::race::{is_hold, is_work, unstable_calls};
 use crate::request::Request;
 use crate::routine::Routine;
 use crate::trace::{Merge, Step, Trace};
@@ -30,7 +32,8 @@ pub struct TestPlan {
     pub pairs: usize,
     /// What the tests compare, and what they leave out.
     pub coverage: Coverage,
-    pub(crate) flow: Flow,
+    /// The flow of each kind of message that is tested.
+    pub(crate) flows: Vec<Flow>,
 }
 
 /// The system and the options from which tests are planned.
@@ -52,43 +55,68 @@ pub(crate) struct Traces {
 }
 
 impl TestPlan {
-    /// Builds the plan from the crash points of each workload.
+    /// Builds the plan from the crash points of each workload, for the kinds that have a flow.
     pub(crate) fn new(
         scope: Scope<'_>,
-        traces: &BTreeMap<u32, Traces>,
+        traces: &BTreeMap<Load, Traces>,
+        flows: Vec<Flow>,
         mut coverage: Coverage,
     ) -> Self {
         let (manifest, request) = (scope.manifest, scope.request);
-        let all = traces.values();
-        let all = all.flat_map(|it| [it.all_messages.points(), it.first_message.points()]);
-        let mut known: Vec<CrashPoint> = all.flatten().collect();
-        let idle = idle_points(scope);
-        known.extend(idle.iter().cloned());
-        let mut tests = Vec::new();
-        for fault in &request.fault_kinds {
-            let messages = request.messages_for(*fault);
-            let planner = Planner {
-                scope,
-                fault: *fault,
-                messages,
-                known: &known,
-            };
-            let found = planner.tests(&traces[&messages], &idle, &mut coverage.gaps);
-            tests.extend(found);
+        let (mut idle, mut tests) = (idle_points(scope), Vec::new());
+        for flow in &flows {
+            let own = traces.iter().filter(|(load, _)| load.kind == flow.kind);
+            let all = own.flat_map(|(_, it)| [it.all_messages.points(), it.first_message.points()]);
+            let known: Vec<CrashPoint> = all.flatten().chain(idle.iter().cloned()).collect();
+            let mut found = Vec::new();
+            for fault in &request.fault_kinds {
+                let load = Load {
+                    kind: flow.kind.clone(),
+                    messages: request.messages_for(*fault),
+                    ..Load::default()
+                };
+                let planner = Planner {
+                    scope,
+                    fault: *fault,
+                    load: &load,
+                    known: &known,
+                };
+                found.extend(match fault {
+                    FaultKind::Race if !request.every => {
+                        planner.races(&traces[&load], (flow, &flows), &mut coverage.gaps)
+                    }
+                    _ => planner.tests(&traces[&load], &idle, &mut coverage.gaps),
+                });
+            }
+            found.sort_by_cached_key(|test| {
+                let point = test.site.crash_point();
+                let role = point.and_then(|point| manifest.processes.get_index_of(&point.process));
+                let index = known.iter().position(|it| Some(it) == point);
+                (role.is_none(), role, point.map(|point| point.phase), index)
+            });
+            tests.append(&mut found);
+            // These points do not depend on the message, so one kind is enough for them.
+            idle.clear();
         }
-        let position = |test: &TestCase| {
-            let point = test.site.crash_point();
-            let role = point.and_then(|point| manifest.processes.get_index_of(&point.process));
-            let index = known.iter().position(|it| Some(it) == point);
-            (role.is_none(), role, point.map(|point| point.phase), index)
-        };
-        tests.sort_by_cached_key(position);
+        let mut seen = Vec::new();
+        coverage.gaps.retain(|gap| {
+            let is_applicable = tests.iter().any(|it| *gap == Gap::NotApplicable(it.fault));
+            let is_new = !seen.contains(gap);
+            seen.push(gap.clone());
+            is_new && !is_applicable
+        });
         Self {
             tests,
             pairs: 0,
             coverage,
-            flow: Flow::default(),
+            flows,
         }
+    }
+
+    /// Returns the flow of the kind of message that `test` submits.
+    pub(crate) fn flow_of(&self, test: &TestCase) -> &Flow {
+        let flow = self.flows.iter().find(|it| it.kind == test.kind);
+        flow.expect("each test is planned from a flow")
     }
 
     /// Returns the number of crash points, counted once for each fault that applies to them.
@@ -110,6 +138,75 @@ impl TestPlan {
             .collect();
         let tests = self.tests.iter();
         tests.filter(|test| own.contains(&test.key())).collect()
+    }
+}
+
+/// Returns the kinds of message to test. A manifest with one kind has `None`, so that no output
+/// names it.
+pub(crate) fn kinds(manifest: &Manifest) -> Vec<Option<String>> {
+    // A kind that crashes its process has no fault-free run.
+    let kinds = manifest
+        .messages
+        .kinds
+        .iter()
+        .filter(|(_, it)| it.kills.is_none());
+    let kinds: Vec<_> = kinds.map(|(name, _)| Some(name.clone())).collect();
+    if kinds.len() > 1 { kinds } else { vec![None] }
+}
+
+/// Removes the flows of the kinds that differ from an earlier kind only in their content, and cause
+/// the same calls. Returns their names.
+pub(crate) fn merge_kinds(manifest: &Manifest, flows: &mut Vec<Flow>) -> Vec<String> {
+    let has_content = |flow: &Flow| {
+        let kind = flow.kind.as_ref().map(|it| &manifest.messages.kinds[it]);
+        kind.is_some_and(|it| it.submit.is_none() && it.content.is_some())
+    };
+    let (mut kept, mut merged): (Vec<Flow>, Vec<String>) = Default::default();
+    for flow in flows.drain(..) {
+        if has_content(&flow)
+            && kept
+                .iter()
+                .any(|it| has_content(it) && it.calls == flow.calls)
+        {
+            merged.extend(flow.kind);
+        } else {
+            kept.push(flow);
+        }
+    }
+    *flows = kept;
+    merged
+}
+
+/// Combines the [`trace_coverage`] of two kinds of message. A process needs to work for only one.
+pub(crate) fn combine(mut one: Coverage, other: Coverage) -> Coverage {
+    let idle_role = |gap: &Gap| match gap {
+        Gap::NoCalls(role) | Gap::NoEffect(role) => Some(role.clone()),
+        _ => None,
+    };
+    one.gaps.retain(|gap| {
+        idle_role(gap).is_none() || other.gaps.iter().any(|it| idle_role(it) == idle_role(gap))
+    });
+    one.gaps
+        .extend(other.gaps.into_iter().filter(|it| idle_role(it).is_none()));
+    one.idle_writes.extend(other.idle_writes);
+    one
+}
+
+/// Returns the order in which to run tests, so that the likeliest findings come first. It follows
+/// how often each cause occurs in public bug reports.
+pub(crate) fn priority(test: &TestCase, flow: &Flow) -> u8 {
+    let earlier = test.site.crash_point().and_then(|it| flow.up_to(it));
+    let has_enqueued = earlier
+        .iter()
+        .flatten()
+        .any(|it| it.kind == CallKind::Enqueue);
+    match test.fault {
+        // A write that follows the enqueue of its own job is nearly always a finding.
+        FaultKind::Race if has_enqueued => 0,
+        FaultKind::Race => 1,
+        FaultKind::Rejected => 2,
+        FaultKind::Kill => 3,
+        _ => 4,
     }
 }
 
@@ -179,6 +276,10 @@ pub(crate) fn trace_coverage(
     if !calls.is_empty() {
         coverage.gaps.push(Gap::Irregular(calls));
     }
+    let unstable = unstable_calls(trace);
+    if !unstable.is_empty() {
+        coverage.gaps.push(Gap::Unstable(unstable));
+    }
     coverage
 }
 
@@ -203,7 +304,7 @@ pub(crate) fn second_faults(
     recovery: &Trace,
     fault_free: &Traces,
 ) -> Vec<(bool, TestCase)> {
-    let known = recovery.points();
+    let (known, load) = (recovery.points(), first.load());
     let usual = |point: &CrashPoint| {
         let mut steps = fault_free.all_messages.steps.iter();
         steps.any(|it| it.point.call == point.call && it.point.reply == point.reply)
@@ -218,7 +319,7 @@ pub(crate) fn second_faults(
         let planner = Planner {
             scope,
             fault: *fault,
-            messages: first.messages,
+            load: &load,
             known: &known,
         };
         let roles = planner.roles().into_iter();
@@ -272,7 +373,7 @@ fn idle_points(scope: Scope<'_>) -> Vec<CrashPoint> {
 struct Planner<'a> {
     scope: Scope<'a>,
     fault: FaultKind,
-    messages: u32,
+    load: &'a Load,
     /// All crash points, from which each location must be told apart.
     known: &'a [CrashPoint],
 }
@@ -315,6 +416,16 @@ impl Planner<'_> {
             });
             tests.extend(idle.map(|point| self.at_call(&[point])));
         }
+        if fault == FaultKind::BadMessage {
+            tests.extend(self.bad_fields());
+        }
+        if fault == FaultKind::CancelConsumer {
+            let brokers = self.manifest().dependencies.iter();
+            let brokers =
+                brokers.filter(|(_, it)| it.protocol.receive_mode() == Some(ReceiveMode::Pushed));
+            let site = |(name, _): (&DependencyName, _)| Site::BeforeWorkload(name.clone());
+            tests.extend(brokers.map(|it| self.at(site(it), "before the workload".to_owned())));
+        }
         if fault == FaultKind::Restart {
             self.add_restarts(&mut tests, &mut reasons);
         }
@@ -325,6 +436,111 @@ impl Planner<'_> {
         tests
     }
 
+    /// Returns the tests in which an actor of `flow` is held while each kind of message runs. If no
+    /// calls conflict, there is nothing to test, and that is not a gap.
+    fn races(
+        &self,
+        traces: &Traces,
+        (flow, flows): (&Flow, &[Flow]),
+        gaps: &mut Vec<Gap>,
+    ) -> Vec<TestCase> {
+        let (request, roles) = (self.scope.request, self.roles());
+        let points = traces.first_message.steps.iter().map(|it| &it.point);
+        // A submit command is the system's own code, such as a sweeper or a call of its library.
+        let points = points.filter(|it| {
+            roles.contains(&&it.process)
+                || it.process.as_str() == OPERATOR && request.processes.is_empty()
+        });
+        let at = |point: &CrashPoint, other: &Flow| {
+            let against = other.kind.clone().filter(|_| other.kind != flow.kind);
+            let suffix = against.as_ref().map(|it| format!(", against {it}"));
+            let location = point.location(self.known) + &suffix.unwrap_or_default();
+            TestCase {
+                messages: 2,
+                against,
+                ..self.at(Site::Call(point.clone()), location)
+            }
+        };
+        // No proxy sees which files a job uses, so any of its calls may separate two that conflict.
+        let is_in_doubt =
+            |it: &CrashPoint| (traces.has_files || request.unmerged) && is_work(flow, it);
+        let mut tests = Vec::new();
+        for other in flows {
+            let holds = points
+                .clone()
+                .filter(|it| is_in_doubt(it) || is_hold(flow, it, other));
+            tests.extend(holds.map(|it| at(it, other)));
+        }
+        // A client that has timed out repeats its request while the first one is still running.
+        let submit = self.manifest().messages.submit_of(flow.kind.as_deref());
+        if let Some(api) = submit
+            .role()
+            .filter(|_| submit.is_idempotent() && self.load.messages == 1)
+        {
+            let holds = points
+                .clone()
+                .filter(|it| it.process == *api && is_hold(flow, it, flow));
+            tests.extend(holds.map(|point| {
+                let location = point.location(self.known) + ", against its repeat";
+                self.at(Site::Call(point.clone()), location)
+            }));
+        }
+        // A run that tests nothing cannot pass, so check the conclusion that nothing conflicts.
+        if tests.is_empty() && request.fault_kinds == [FaultKind::Race] {
+            tests.extend(
+                points
+                    .clone()
+                    .rfind(|it| is_work(flow, it))
+                    .map(|it| at(it, flow)),
+            );
+        }
+        for (role, process) in &self.manifest().processes {
+            let is_held = tests.iter().any(|it| it.site.owner() == role.as_str());
+            if is_held && process.is_singleton && !process.consumes.is_empty() {
+                gaps.push(Gap::Impossible {
+                    fault: self.fault,
+                    process: role.clone(),
+                    obstacle: Obstacle::Singleton,
+                });
+            }
+        }
+        tests
+    }
+
+    /// Returns two tests for each top-level field of a queue message, except for those that identify
+    /// the message. Without its ID, a system could not record what it has rejected.
+    fn bad_fields(&self) -> Vec<TestCase> {
+        let Submit::Queue(submit) = self.manifest().messages.submit_of(self.load.kind_of(1)) else {
+            return Vec::new();
+        };
+        let queue = (submit.dependency.clone(), submit.queue.clone());
+        let mut roles = self.roles().into_iter();
+        let Some(process) =
+            roles.find(|it| self.manifest().processes[*it].consumes.contains(&queue))
+        else {
+            return Vec::new();
+        };
+        let fields = submit.body.as_object().into_iter().flatten();
+        let is_id = |text: String| {
+            ["key", "uuid", "name"]
+                .iter()
+                .any(|it| text.contains(&format!("${{message.{it}}}")))
+        };
+        let names = fields.filter(|(_, value)| !is_id(value.to_string()));
+        let tests = names.flat_map(|(name, _)| {
+            [(true, "without"), (false, "with a mistyped")].map(|(is_missing, words)| {
+                let field = BadField {
+                    process: process.clone(),
+                    dependency: submit.dependency.clone(),
+                    name: name.clone(),
+                    is_missing,
+                };
+                self.at(Site::Field(field), format!("{words} \"{name}\""))
+            })
+        });
+        tests.collect()
+    }
+
     /// Returns the roles into whose calls the fault is injected.
     fn roles(&self) -> Vec<&RoleName> {
         let (manifest, request) = (self.manifest(), self.scope.request);
@@ -332,12 +548,13 @@ impl Planner<'_> {
             let consumes = !process.consumes.is_empty();
             // An API that fails on every attempt accepts no message, so it cannot lose one. It has
             // no lease either.
-            let only_accepts = manifest.messages.submit.role() == Some(role) && !consumes;
+            let only_accepts = manifest.messages.are_submitted_to(role.as_str()) && !consumes;
             let is_pointless = only_accepts
-                && (request.every || self.fault.overlaps())
+                && (request.every || self.fault.overlaps() || self.fault.dooms_job())
                 && request.processes.is_empty()
                 && manifest.processes.len() > 1;
-            request.selects(role) && process.instances > 0 && !is_pointless
+            let gets_no_messages = self.fault == FaultKind::Redelivered && !consumes;
+            request.selects(role) && process.instances > 0 && !is_pointless && !gets_no_messages
         });
         roles.map(|(role, _)| role).collect()
     }
@@ -351,6 +568,8 @@ impl Planner<'_> {
         });
         if self.fault.overlaps() && process.fixed_port.is_some() {
             Some(Obstacle::FixedPort)
+        } else if self.fault.overlaps() && process.is_singleton && !process.consumes.is_empty() {
+            Some(Obstacle::Singleton)
         } else if self.fault.overlaps() && process.consumes.is_empty() && process.instances < 2 {
             Some(Obstacle::SingleInstance)
         } else if self.fault == FaultKind::Redelivered && !can_expire {
@@ -368,16 +587,25 @@ impl Planner<'_> {
     }
 
     fn at_calls(&self, role: &RoleName, trace: &Trace, has_files: bool) -> Vec<TestCase> {
-        if self.fault.stops_process() {
+        if self.fault.kills() {
             let merge = match self.fault {
                 _ if self.scope.request.unmerged => Merge::Never,
                 // The process keeps running, and its reaction depends on the call in flight.
                 FaultKind::Terminate => Merge::Never,
+                // The calls on both sides of a point can come from different processes.
+                FaultKind::KillChild => Merge::WithinCalls,
                 _ if has_files || self.has_scratch(role) => Merge::WithinCalls,
                 _ if self.manifest().processes[role].listens => Merge::ExceptLast,
                 _ => Merge::Fully,
             };
+            let is_child = |point: &CrashPoint| {
+                trace
+                    .steps
+                    .iter()
+                    .any(|it| it.point == *point && it.is_from_child)
+            };
             let groups = trace.groups(role, merge).into_iter();
+            let groups = groups.filter(|it| self.fault != FaultKind::KillChild || is_child(it[0]));
             // A fault that fires every time cannot single out a later occurrence.
             let groups = groups.filter(|group| !self.scope.request.every || group[0].nth == 1);
             return groups.map(|group| self.at_call(&group)).collect();
@@ -387,8 +615,26 @@ impl Planner<'_> {
                 && self.fits(&step.point, step.is_durable)
                 && (self.fault != FaultKind::Redelivered || step.holds_message)
         };
-        let steps = trace.steps.iter().filter(applies);
-        steps.map(|step| self.at_call(&[&step.point])).collect()
+        let may_merge =
+            self.fault.can_follow() && self.fault.fails_call() && !self.scope.request.unmerged;
+        let mut groups: Vec<Vec<&CrashPoint>> = Vec::new();
+        let mut is_open = false;
+        for step in trace.steps.iter().filter(applies) {
+            // An error at any statement aborts the whole transaction, unless it has a savepoint.
+            // The last statement is tested, because only its error can go unnoticed at the commit.
+            let is_inside = may_merge
+                && step.is_in_transaction
+                && !step.is_durable
+                && !step.point.call.to_string().contains("savepoint");
+            match groups.last_mut().filter(|_| is_open && is_inside) {
+                Some(group) if group[0].call.dependency == step.point.call.dependency => {
+                    group.insert(0, &step.point);
+                }
+                _ => groups.push(vec![&step.point]),
+            }
+            is_open = is_inside;
+        }
+        groups.iter().map(|group| self.at_call(group)).collect()
     }
 
     /// Returns whether a fault that does not stop the process can be injected at `point`.
@@ -406,6 +652,16 @@ impl Planner<'_> {
             FaultKind::Duplicated => {
                 point.reply.is_none() && is_durable && protocol.check_duplication(action).is_ok()
             }
+            // A connection to a database or a broker is rarely given a timeout, and needs none
+            // while its server is healthy.
+            FaultKind::Hang => point.reply.is_none() && protocol.is_service(),
+            // The statement that records the failure is often the job's own `update`.
+            FaultKind::PermanentError => {
+                point.reply.is_none()
+                    && protocol.permanent_error().is_some()
+                    && (protocol.is_service() || point.call.to_string().starts_with("insert"))
+            }
+            FaultKind::BadMessage | FaultKind::CancelConsumer => false,
             _ => point.reply.is_none(),
         }
     }
@@ -446,7 +702,9 @@ impl Planner<'_> {
             location,
             merged: Vec::new(),
             equivalents: Vec::new(),
-            messages: self.messages,
+            kind: self.load.kind.clone(),
+            against: None,
+            messages: self.load.messages,
             every: self.scope.request.every,
             then: None,
         }
@@ -512,7 +770,16 @@ mod tests {
             routine,
         };
         let coverage = trace_coverage(scope, &traces, |_| false, |_| true);
-        TestPlan::new(scope, &[(1, traces)].into(), coverage)
+        let load = Load {
+            messages: 1,
+            ..Load::default()
+        };
+        TestPlan::new(
+            scope,
+            &[(load, traces)].into(),
+            vec![Flow::default()],
+            coverage,
+        )
     }
 
     fn plan(request: &Request) -> TestPlan {
@@ -541,6 +808,41 @@ mod tests {
         ] {
             assert_eq!(sites(&plan(&request(&[fault])).tests), expected, "{fault}");
         }
+    }
+
+    #[test]
+    fn errors_in_one_transaction_are_tested_at_its_last_statement() {
+        let tested = |names: &[&str]| {
+            let calls = (300..)
+                .step_by(2)
+                .zip(names)
+                .map(|(at, name)| AnsweredCall {
+                    is_in_transaction: *name != "COMMIT",
+                    ..call(name, at)
+                });
+            let traces = traces(&calls.collect::<Vec<_>>());
+            sites(&plan_with(&request(&[FaultKind::Rejected]), "", &routine(), traces).tests)
+        };
+        assert_eq!(
+            tested(&["begin", "a", "b", "COMMIT", "c", "d"]),
+            "b COMMIT d"
+        );
+        assert_eq!(
+            tested(&["a", "savepoint", "b", "release savepoint", "c"]),
+            "a savepoint b release savepoint c"
+        );
+    }
+
+    #[test]
+    fn process_needs_to_work_for_only_one_kind() {
+        let silent = |roles: &[&str]| Coverage {
+            gaps: roles.iter().map(|it| Gap::NoCalls((*it).into())).collect(),
+            ..Coverage::default()
+        };
+        assert_eq!(
+            combine(silent(&["a", "b"]), silent(&["b", "c"])),
+            silent(&["b"])
+        );
     }
 
     #[test]

@@ -47,6 +47,38 @@ pub enum Site {
     BeforeWorkload(DependencyName),
     /// A dependency, after all work is done.
     AfterWorkload(DependencyName),
+    /// A field of the first message's body.
+    Field(BadField),
+}
+
+/// A top-level field of a queue message that is missing or has the wrong type.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct BadField {
+    /// The process that consumes the message.
+    pub process: RoleName,
+    pub dependency: DependencyName,
+    pub name: String,
+    pub is_missing: bool,
+}
+
+/// The messages that a rehearsal submits.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct Load {
+    /// See [`TestCase::kind`].
+    pub(crate) kind: Option<String>,
+    pub(crate) messages: u32,
+    /// See [`TestCase::against`].
+    pub(crate) against: Option<String>,
+    /// Whether the messages race, so that the system may refuse one of them.
+    pub(crate) is_race: bool,
+}
+
+impl Load {
+    /// Returns the kind of the message with this number.
+    pub(crate) fn kind_of(&self, number: u32) -> Option<&str> {
+        let second = self.against.as_ref().filter(|_| number == 2);
+        second.or(self.kind.as_ref()).map(String::as_str)
+    }
 }
 
 /// One test: a fault to inject at one site.
@@ -56,6 +88,12 @@ pub struct TestCase {
     pub fault: FaultKind,
     /// The place at which the fault is injected.
     pub site: Site,
+    /// The kind of message, if the manifest has several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kind: Option<String>,
+    /// In a race: the kind of the second message, if it is another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub against: Option<String>,
     /// The site as the user sees it, without its process, such as `after "DeleteMessage"`.
     pub location: String,
     /// The locations of the equivalent crash points that this test covers too.
@@ -77,7 +115,7 @@ pub struct TestCase {
 /// The identity of a test: the kind, site and frequency of each of its faults. Unlike the test's
 /// description, it does not depend on which other calls the system makes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct TestKey(Vec<(FaultKind, Site, bool)>);
+pub struct TestKey(Vec<(FaultKind, Site, bool)>, Load);
 
 impl CrashPoint {
     /// Describes the point as briefly as possible while telling it apart from all of `others`.
@@ -123,7 +161,7 @@ impl Site {
     pub fn crash_point(&self) -> Option<&CrashPoint> {
         match self {
             Self::Call(point) => Some(point),
-            Self::BeforeWorkload(_) | Self::AfterWorkload(_) => None,
+            Self::BeforeWorkload(_) | Self::AfterWorkload(_) | Self::Field(_) => None,
         }
     }
 
@@ -132,13 +170,18 @@ impl Site {
         match self {
             Self::Call(point) => &point.call.dependency,
             Self::BeforeWorkload(name) | Self::AfterWorkload(name) => name,
+            Self::Field(field) => &field.dependency,
         }
     }
 
-    /// Returns the name of the process, or of the dependency if the site is not a call.
+    /// Returns the name of the process, or of the dependency if that is restarted around the workload.
     pub fn owner(&self) -> &str {
-        let process = self.crash_point().map(|point| point.process.as_str());
-        process.unwrap_or(self.dependency().as_str())
+        match self {
+            Self::Call(CrashPoint { process, .. }) | Self::Field(BadField { process, .. }) => {
+                process.as_str()
+            }
+            Self::BeforeWorkload(name) | Self::AfterWorkload(name) => name.as_str(),
+        }
     }
 }
 
@@ -146,7 +189,27 @@ impl TestCase {
     /// Returns the value that identifies this test in saved results and across shards.
     pub fn key(&self) -> TestKey {
         let parts = self.parts().map(|it| (it.fault, it.site.clone(), it.every));
-        TestKey(parts.collect())
+        TestKey(parts.collect(), self.load())
+    }
+
+    pub(crate) fn load(&self) -> Load {
+        Load {
+            kind: self.kind.clone(),
+            messages: self.messages,
+            against: self.against.clone(),
+            is_race: self.fault == FaultKind::Race && !self.races_its_repeat(),
+        }
+    }
+
+    /// Returns whether a submission races with a second submission of the same message.
+    pub(crate) fn races_its_repeat(&self) -> bool {
+        self.fault == FaultKind::Race && self.messages == 1
+    }
+
+    /// Returns the owner of the site, followed by the kind of message if there are several.
+    pub fn subject(&self) -> String {
+        let kind = self.kind.iter().map(|kind| format!(" ({kind})"));
+        kind.fold(self.site.owner().to_owned(), |text, kind| text + &kind)
     }
 
     /// Returns a short form of [`Self::key`] for `--point`: eight hexadecimal digits for each fault,
@@ -167,7 +230,14 @@ impl TestCase {
                     it.phase,
                 )
             });
-            digest(&(part.fault, outline, part.every)) + &digest(&part.site)
+            digest(&(
+                part.fault,
+                outline,
+                part.every,
+                &part.kind,
+                &part.against,
+                part.races_its_repeat(),
+            )) + &digest(&part.site)
         });
         ids.collect::<Vec<_>>().join("-")
     }
@@ -184,7 +254,7 @@ impl TestCase {
 
     /// Returns whether the system may respond to the fault by giving up on a message.
     pub(crate) fn is_persistent(&self) -> bool {
-        self.every || self.fault.hits_retries()
+        self.every || self.fault.hits_retries() || self.fault.dooms_job()
     }
 }
 
@@ -213,7 +283,7 @@ pub(crate) fn select(tests: Vec<TestCase>, id: &str) -> Option<TestCase> {
 
 impl fmt::Display for TestCase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {} {}", self.fault, self.site.owner(), self.location)?;
+        write!(f, "{}: {} {}", self.fault, self.subject(), self.location)?;
         if self.every {
             f.write_str(", every time")?;
         }

@@ -55,7 +55,7 @@ impl Request {
             run,
             messages: None,
             processes: Vec::new(),
-            fault_kinds: vec![FaultKind::Kill],
+            fault_kinds: FaultKind::DEFAULT.into(),
             unmerged: false,
             idle_points: false,
             every: false,

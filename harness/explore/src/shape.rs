@@ -9,7 +9,8 @@ use crate::damage::Window;
 use crate::fault_kind::FaultKind;
 use crate::flow::{CallKind, Event, Flow, FlowCall};
 use crate::mark::Mark;
-use crate::outcome::{FollowUp, Outcome};
+use crate::outcome::{FollowUp, Outcome, ReasonId};
+use crate::race::pattern;
 
 /// Who can remove a finding. Findings are listed in this order.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,7 +59,7 @@ impl<'a> Diagnosis<'a> {
         // A library's setting protects against a crash. It does not retry a job that has failed.
         if let Some(target) = flow.target(&window.example().test)
             && window.trigger.fault.fails_call()
-            && cause.is_some_and(|(_, call)| owner.is_some() && call != target)
+            && cause.is_some_and(|(_, call)| owner.is_some() && !is_next_call(flow, call, target))
         {
             (cause, owner) = (Some((Shape::ErrorNotRetried, target)), None);
         }
@@ -72,6 +73,21 @@ impl<'a> Diagnosis<'a> {
     pub(crate) fn shape(&self) -> Option<Shape> {
         self.cause.map(|(shape, _)| shape)
     }
+}
+
+/// Returns whether `target` is `delivery`, or the call with which a library records that delivery.
+fn is_next_call(flow: &Flow, delivery: &FlowCall, target: &FlowCall) -> bool {
+    let own = flow.calls_of(delivery.process.as_str());
+    let next = own.skip_while(|it| !std::ptr::eq(*it, delivery)).nth(1);
+    let has_library = flow
+        .libraries
+        .iter()
+        .any(|it| it.dependency == target.call.dependency);
+    target == delivery
+        || delivery.kind == CallKind::Receive
+            && next == Some(target)
+            && has_library
+            && target.call.dependency == delivery.call.dependency
 }
 
 fn library_owner(flow: &Flow, shape: Shape, blamed: &FlowCall) -> Option<Owner> {
@@ -140,10 +156,24 @@ impl<'a, 'w> Suspects<'a, 'w> {
 
     fn cause(&self) -> Option<(Shape, &'a FlowCall)> {
         let (example, difference) = (self.window.example(), self.window.difference());
+        let has_reason = |id| example.reasons.iter().any(|it| it.id == id);
+        if has_reason(ReasonId::NoTimeout) {
+            return Some((Shape::NoTimeout, self.flow.target(&example.test)?));
+        }
+        if has_reason(ReasonId::Deadlock) {
+            return Some((Shape::Deadlock, self.flow.target(&example.test)?));
+        }
+        if example.test.fault == FaultKind::Race {
+            return pattern(self.flow, example.test.site.crash_point()?, difference?);
+        }
+        // A retry cannot save such a job, so the advice of the other shapes does not apply.
+        if example.test.fault.dooms_job() && self.window.key.kind != Mark::Duplicated {
+            return None;
+        }
         if self.window.key.kind == Mark::Duplicated {
             return Some((Shape::NotIdempotent, self.repeated_write()?));
         }
-        // Any other damage from two instances at once is a race, which none of the shapes explains.
+        // Any other damage from two deliveries at once has too many possible causes.
         if self.window.trigger.fault.overlaps() {
             return None;
         }
@@ -189,7 +219,7 @@ impl<'a, 'w> Suspects<'a, 'w> {
         let is_claim = match opening.kind {
             CallKind::Receive => {
                 example.mark == Mark::Stuck
-                    && self.window.trigger.fault.stops_process()
+                    && self.window.trigger.fault.kills()
                     && !self.is_repeated(opening)
             }
             // A key that the fault-free runs leave too is a marker, and not a lock.
@@ -244,8 +274,9 @@ impl<'a, 'w> Suspects<'a, 'w> {
         let last = done.rfind(|it| it.kind.is_delivery() || it.kind == CallKind::Acknowledge)?;
         // A library can pop a message first, and only then record it as in flight. The window
         // then closes with its next call.
-        let is_unrecorded = self.window.trigger.fault.stops_process()
-            || self.flow.target(&self.window.example().test) == Some(last);
+        let target = self.flow.target(&self.window.example().test);
+        let is_unrecorded = self.window.trigger.fault.kills()
+            || target.is_some_and(|it| is_next_call(self.flow, last, it));
         (last.kind != CallKind::Receive || is_unrecorded && self.done.last() == Some(&last))
             .then_some(last)
     }
@@ -300,7 +331,7 @@ mod tests {
     use super::*;
     use crate::compare::DifferenceKind::{Duplicate, Missing, MissingExpiry, Unexpected};
     use crate::damage::windows;
-    use crate::fault_kind::FaultKind::{Delayed, Kill, Rejected, Restart};
+    use crate::fault_kind::FaultKind::{Kill, Paused, Rejected, Restart};
     use crate::flow::UsedLibrary;
     use crate::for_tests::{after, failed, flow, status, test, then_calls};
 
@@ -405,8 +436,8 @@ mod tests {
     }
 
     #[test]
-    fn gives_no_advice_for_a_race_or_a_restart() {
-        for test in [test(Delayed, "insert a"), after(Restart, "insert b")] {
+    fn gives_no_advice_for_an_overlap_or_a_restart() {
+        for test in [test(Paused, "insert a"), after(Restart, "insert b")] {
             let calls = flow("receive, insert b, insert a, ack");
             assert_eq!(
                 diagnose(&calls, failed(test, &[(Missing, "a")])),
@@ -439,6 +470,7 @@ mod tests {
         calls.libraries.push(UsedLibrary {
             name: "Courier".to_owned(),
             dependency: "queue".into(),
+            bookkeeping: Vec::new(),
             windows: vec![KnownWindow {
                 shape: Shape::AcknowledgedTooEarly,
                 after: vec!["ack".to_owned()],
@@ -458,6 +490,12 @@ mod tests {
         assert_eq!(
             lost(test(Rejected, "insert a")),
             "error-not-retried insert a (application)"
+        );
+        // The library's own record of a delivery fails before any of the application's code runs.
+        calls.libraries[0].windows[0].after = vec!["receive".to_owned()];
+        assert_eq!(
+            diagnose(&calls, failed(test(Rejected, "ack"), &[(Missing, "a")])),
+            "acknowledged-too-early receive (library)"
         );
     }
 }

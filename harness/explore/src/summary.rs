@@ -18,6 +18,7 @@ use rehearsal_run::finding::{Fact, FindingReport};
 use rehearsal_run::{Exit, Shard, command_line, explain_hints};
 
 use crate::compare::{describe_all, ignore_hint};
+use crate::coverage::Gap;
 use crate::damage::Trigger;
 use crate::diagram::diagrams;
 use crate::driver::Exploration;
@@ -79,9 +80,13 @@ impl Rerun {
             }
         };
         let faults: BTreeSet<FaultKind> = test.parts().map(|part| part.fault).collect();
-        let faults: Vec<&str> = faults.into_iter().map(FaultKind::name).collect();
         let mut arguments = vec!["--point".to_owned(), test.id()];
-        if faults != [FaultKind::Kill.name()] {
+        // Without conflicting calls, only `--fault race` plans a race test.
+        if !faults
+            .iter()
+            .all(|it| FaultKind::DEFAULT.contains(it) && *it != FaultKind::Race)
+        {
+            let faults: Vec<&str> = faults.into_iter().map(FaultKind::name).collect();
             arguments.extend(["--fault".to_owned(), faults.join(",")]);
         }
         arguments.extend(options.iter().cloned());
@@ -96,6 +101,15 @@ impl Summary<'_> {
         let (finished, planned) = (self.singles().count(), self.plan.for_shard(shard).len());
         if finished < planned {
             return Some(format!("only {finished} of {planned} tests ran"));
+        }
+        if let Some(gap) = self
+            .plan
+            .coverage
+            .gaps
+            .iter()
+            .find(|it| matches!(it, Gap::Unstable(_)))
+        {
+            return Some(gap.to_string());
         }
         let is_empty = shard.is_none() && self.singles().all(|it| it.mark == Mark::Unreached);
         is_empty.then(|| "no test reached its crash point".to_owned())
@@ -145,15 +159,15 @@ impl Summary<'_> {
     pub fn tables(&self, sql: SqlDetail) -> String {
         let marks = self.singles().map(|it| (it.test.key(), it.mark));
         let marks: BTreeMap<TestKey, Mark> = marks.collect();
-        let owners = self.plan.tests.iter().map(|test| test.site.owner());
+        let owners = self.plan.tests.iter().map(TestCase::subject);
         let mut text = String::new();
         for owner in owners.collect::<indexmap::IndexSet<_>>() {
-            let tests = || self.plan.tests.iter().filter(|it| it.site.owner() == owner);
+            let tests = || self.plan.tests.iter().filter(|it| it.subject() == owner);
             let faults: BTreeSet<FaultKind> = tests().map(|test| test.fault).collect();
             let mut table = Table::new();
             table.load_style(UTF8_FULL_CONDENSED);
             let heading = faults.iter().map(|fault| fault.name());
-            table.set_header(std::iter::once(owner).chain(heading));
+            table.set_header(std::iter::once(owner.as_str()).chain(heading));
             let locations = tests().map(|test| &test.location);
             for location in locations.collect::<indexmap::IndexSet<_>>() {
                 let cells = faults.iter().map(|fault| {
@@ -220,7 +234,7 @@ impl Summary<'_> {
         if let Some((gate, status)) = self.gate.zip(status) {
             details.extend(describe_status(finding, gate, status));
         }
-        let [with_fault, without_fault] = diagrams(&self.plan.flow, example);
+        let [with_fault, without_fault] = diagrams(self.plan.flow_of(&example.test), example);
         FindingReport {
             title: finding.title.clone(),
             verdict: match is_known {

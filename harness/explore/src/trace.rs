@@ -35,6 +35,10 @@ pub(crate) struct Step {
     pub(crate) id: CallId,
     /// Whether the point's call made a durable change.
     pub(crate) is_durable: bool,
+    /// Whether the point's call leaves a transaction open.
+    pub(crate) is_in_transaction: bool,
+    /// Whether a child of the process made the call.
+    pub(crate) is_from_child: bool,
     /// Whether the process had a queue message that it had not deleted or released.
     pub(crate) holds_message: bool,
     /// Whether the reply also occurs at every start of the process.
@@ -256,6 +260,8 @@ impl Progress {
             point,
             id: answered.call.id,
             is_durable,
+            is_in_transaction: answered.is_in_transaction,
+            is_from_child: answered.is_from_child,
             holds_message: self.held_messages > 0,
             is_startup_reply: routine.is_startup_reply(answered),
             follows,

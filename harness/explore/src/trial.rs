@@ -5,17 +5,19 @@ use std::collections::BTreeSet;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
-use rehearsal_checker::history::Event;
+use rehearsal_checker::history::{Event, ExitCause};
 use rehearsal_checker::timeline;
 use rehearsal_core::ids::{CallId, FaultId};
 use rehearsal_core::text::short_list;
-use rehearsal_engine::rehearsal::{AnsweredCall, Hit, Reason, RehearsalError};
+use rehearsal_engine::rehearsal::{AnsweredCall, Conflict, Hit, Reason, RehearsalError};
 use rehearsal_run::{Interrupt, Slot};
 
 use crate::baseline::{Baseline, Workload};
-use crate::classify::{Assessment, Observation, drop_repeats, keep_only_duplicates};
+use crate::classify::{
+    Assessment, Observation, drop_doomed_work, drop_repeats, keep_only_duplicates,
+};
 use crate::clock::{now, sleep};
-use crate::compare::{Comparison, Difference, State};
+use crate::compare::{Comparison, Difference, Expected, State};
 use crate::deployment::{Context, Deployment, Ended};
 use crate::error::ExploreError;
 use crate::fault_kind::FaultKind;
@@ -48,7 +50,9 @@ pub(crate) struct Trial<'a> {
     pub(crate) context: &'a Context,
     pub(crate) baseline: &'a Baseline,
     pub(crate) flow: &'a Flow,
-    pub(crate) messages: u32,
+    pub(crate) workload: &'a Workload,
+    /// Whether to submit the follow-up message even if the fault stops its process.
+    pub(crate) forces_follow_up: bool,
     /// The test, or `None` for a run without faults.
     pub(crate) test: Option<&'a TestCase>,
     /// The name of the rehearsal's directory.
@@ -95,6 +99,7 @@ struct Observed<'a> {
     submitted: Instant,
     injected: Injected,
     uncertain_submission: Option<String>,
+    has_repeated_submission: bool,
     hits: Vec<Option<Hit>>,
     recovered: Settled<'a>,
     /// When the follow-up message was submitted, and the state after it.
@@ -127,12 +132,24 @@ struct Settled<'a> {
     excuse: Option<String>,
     /// The requests that may be repeated, each once.
     repeats: Vec<&'a FlowCall>,
+    /// The fault, if it keeps the job from succeeding.
+    doom: Option<FaultKind>,
+    /// The state after two whole submissions, if that is correct too.
+    twice: Option<&'a Expected>,
 }
 
 impl Settled<'_> {
     fn compare(&self) -> Comparison {
         let mut comparison = self.workload.compare(&self.state);
+        if let Some(twice) = self.twice.map(|it| it.compare(&self.state))
+            && twice.differences.is_empty()
+        {
+            return twice;
+        }
         drop_repeats(&mut comparison, &self.repeats);
+        if let Some(fault) = self.doom {
+            drop_doomed_work(&mut comparison, fault);
+        }
         if self.excuse.is_some() {
             keep_only_duplicates(&mut comparison);
         }
@@ -145,15 +162,11 @@ impl Settled<'_> {
 }
 
 impl<'a> Trial<'a> {
-    fn workload(&self) -> &'a Workload {
-        &self.baseline.workloads[&self.messages]
-    }
-
     pub(crate) fn run(&self, slot: &Slot) -> Result<TrialResult, RehearsalError> {
         let filter = &self.baseline.filter;
         let with_follow_up = self
             .needs_follow_up()
-            .then(|| self.workload().with_follow_up(self.context, filter, slot));
+            .then(|| self.workload.with_follow_up(self.context, filter, slot));
         let rehearsed = slot.block_on(self.rehearse(slot, with_follow_up.and_then(Result::ok)));
         let (observed, ended) = rehearsed.map_err(RehearsalError::Thread)??;
         let mut result = TrialResult {
@@ -169,7 +182,8 @@ impl<'a> Trial<'a> {
         };
         let mut fault_time = None;
         match observed {
-            Ok(observed) => {
+            Ok(mut observed) => {
+                self.allow_two_submissions(&mut observed, slot, &mut result);
                 let mut refine = |settled: &Settled<'_>| {
                     if result.assessment.is_empty()
                         && settled.workload.could_explain(&settled.compare())
@@ -194,12 +208,24 @@ impl<'a> Trial<'a> {
                 let is_tested = |it: &AnsweredCall| followed_up.is_none_or(|at| it.answered < at);
                 let calls = &ended.calls[..ended.calls.partition_point(is_tested)];
                 let generated = &self.baseline.generated_names;
-                result.trace = Trace::new(calls, &routine, generated, phase, self.messages);
+                result.trace = Trace::new(
+                    calls,
+                    &routine,
+                    generated,
+                    phase,
+                    self.workload.load.messages,
+                );
                 self.assess(&observed, &mut result);
                 result.notes.extend(self.late_kill(&observed, calls));
+                note_incidents(&ended, self.workload.load.is_race, &mut result);
                 let work = &calls[calls.partition_point(|it| it.answered < observed.submitted)..];
                 let system = (&**self.context.manifest(), &**routine);
-                result.sequence = self.flow.sequence(system, work, &observed.hits);
+                result.sequence = self.flow.sequence(
+                    system,
+                    work,
+                    &observed.hits,
+                    self.test.is_some_and(|it| it.fault == FaultKind::Race),
+                );
             }
             Err(error) => result.assessment.add_error(&error, self.test),
         }
@@ -217,21 +243,56 @@ impl<'a> Trial<'a> {
         Ok(result)
     }
 
+    /// Accepts the state of two whole submissions if the client had to repeat one. Repeating it is
+    /// the client's choice, unless the manifest says that doing so is harmless.
+    fn allow_two_submissions(
+        &self,
+        observed: &mut Observed<'a>,
+        slot: &Slot,
+        result: &mut TrialResult,
+    ) {
+        let (load, recovered) = (&self.workload.load, &mut observed.recovered);
+        if observed.has_repeated_submission
+            && load.messages == 1
+            && !self
+                .context
+                .manifest()
+                .messages
+                .submit_of(load.kind_of(1))
+                .is_idempotent()
+            && !recovered.compare().differences.is_empty()
+        {
+            recovered.twice =
+                self.workload
+                    .submitted_twice(self.context, &self.baseline.filter, slot);
+            if recovered.compare().differences.is_empty() {
+                let note = "the client repeated its submission, and both took effect; if that is \
+                    wrong, set `idempotent: true` under `submit`";
+                result.notes.push(note.to_owned());
+                // The follow-up message was compared with the result of one submission.
+                observed.follow_up = None;
+            }
+        }
+    }
+
     async fn rehearse(
         &self,
         slot: &Slot,
         with_follow_up: Option<&'a Workload>,
     ) -> Result<(Result<Observed<'a>, RehearsalError>, Ended), RehearsalError> {
-        let manifest = self.context.manifest();
+        let (manifest, load) = (self.context.manifest(), &self.workload.load);
         // The additional message is the follow-up message.
-        let mut plan = self.context.plan(self.messages + 1, 0);
+        let mut plan = self.context.plan(load, load.messages + 1, 0);
         if let Some(test) = self.test {
             prepare(test, manifest, &mut plan);
         }
         let title = self
             .test
             .map_or_else(|| format!("control run {}", self.name), TestCase::to_string);
-        let deployment = self.context.start(&self.name, &title, &plan).await?;
+        let deployment = self
+            .context
+            .start(&self.name, &title, (&plan, load))
+            .await?;
         let observed = self.observe(&deployment, slot, with_follow_up).await;
         let (mut assessment, mut differences) = (Assessment::default(), Vec::new());
         match &observed {
@@ -275,15 +336,16 @@ impl<'a> Trial<'a> {
         let injector = FaultPhase {
             deployment,
             slot,
-            pace: self.workload().pace,
+            pace: self.workload.pace,
         };
+        deployment.set_up().await?;
         let initial = deployment.state().await?;
         let submitted = now();
-        let mut injected = injector.run(self.test, self.messages).await?;
+        let mut injected = injector.run(self.test, self.workload.load.messages).await?;
         let start = (&initial, injected.faults.clone());
         let is_forgotten = || self.is_forgotten(deployment, &injected);
         let recovered = self
-            .settle(deployment, slot, self.workload(), &start, is_forgotten)
+            .settle(deployment, slot, self.workload, &start, is_forgotten)
             .await?;
         let hits = injected.faults.iter();
         let hits: Vec<_> = hits
@@ -291,12 +353,17 @@ impl<'a> Trial<'a> {
             .collect();
         let may_pass = recovered.is_idle()
             && hits.iter().all(Option::is_some)
-            && (self.workload().could_explain(&recovered.compare())
+            && (self.workload.could_explain(&recovered.compare())
                 || recovered.compare().differences.is_empty());
         let mut follow_up = None;
         if let Some(workload) = with_follow_up.filter(|_| may_pass) {
+            if recovered.doom.is_some() {
+                injected.faults.iter().for_each(|it| rehearsal.disarm(*it));
+            }
             let followed_up = now();
-            let rejection = deployment.submit_after_restart(workload.messages).await?;
+            let rejection = deployment
+                .submit_after_restart(workload.load.messages)
+                .await?;
             injected.rejection = injected.rejection.or(rejection);
             let settled = self.settle(deployment, slot, workload, &start, || true);
             follow_up = Some((followed_up, settled.await?));
@@ -312,6 +379,7 @@ impl<'a> Trial<'a> {
             submitted,
             injected,
             uncertain_submission: deployment.uncertain_submission(),
+            has_repeated_submission: deployment.has_repeated_submission(),
             hits,
             recovered,
             follow_up,
@@ -321,8 +389,13 @@ impl<'a> Trial<'a> {
     /// Returns whether a process outlives the fault, so that it may be left unable to work
     /// (`dead-thread`).
     fn needs_follow_up(&self) -> bool {
-        let test = self.test.filter(|test| !test.every);
-        test.is_some_and(|test| test.parts().any(|it| !it.fault.stops_process()))
+        // A race has a second message already.
+        let test = self
+            .test
+            .filter(|it| !it.every && it.fault != FaultKind::Race);
+        test.is_some_and(|test| {
+            self.forces_follow_up || test.parts().any(|it| !it.fault.stops_process())
+        })
     }
 
     /// Returns the requests that `delivery: at-least-once` allows the system to repeat, once for
@@ -352,6 +425,7 @@ impl<'a> Trial<'a> {
         is_forgotten: impl Fn() -> bool,
     ) -> Result<Settled<'a>, RehearsalError> {
         let mut final_state = None;
+        let doom = self.test.map(|it| it.fault).filter(|it| it.dooms_job());
         let is_final = async |pending: &[Reason], quiet: Duration| {
             if quiet > WAITING {
                 slot.release();
@@ -368,6 +442,9 @@ impl<'a> Trial<'a> {
             let state = deployment.state().await?.since(initial);
             let mut comparison = workload.compare(&state);
             drop_repeats(&mut comparison, &self.allowed_repeats(deployment, faults));
+            if let Some(fault) = doom {
+                drop_doomed_work(&mut comparison, fault);
+            }
             if !comparison.differences.is_empty() && self.excuse(deployment).await?.is_some() {
                 keep_only_duplicates(&mut comparison);
             }
@@ -376,7 +453,7 @@ impl<'a> Trial<'a> {
                 is_forgotten: !state.has_files() && is_forgotten(),
                 are_all_restarted: deployment.activity(|it| it.are_all_restarted()),
                 // With several messages, the order of the times varies even without a fault.
-                may_act_on_order: workload.messages == 1 && deployment.routine().has_timers(),
+                may_act_on_order: workload.load.messages == 1 && deployment.routine().has_timers(),
             };
             let wait = workload.pace.remaining_wait(&comparison, memory);
             final_state = wait.is_some_and(|wait| quiet >= wait).then_some(state);
@@ -397,13 +474,18 @@ impl<'a> Trial<'a> {
             unfinished,
             excuse: self.excuse(deployment).await?,
             repeats: self.allowed_repeats(deployment, faults),
+            doom,
+            twice: None,
         })
     }
 
     /// Returns whether no process can have a late effect of the fault in its memory. A process that
     /// outlives its fault always can.
     fn is_forgotten(&self, deployment: &Deployment, injected: &Injected) -> bool {
-        let Some(test) = self.test else { return true };
+        // In a race, no call fails, so no process has a reason to retry later.
+        let Some(test) = self.test.filter(|it| it.fault != FaultKind::Race) else {
+            return true;
+        };
         let first = injected.faults.iter().take(1);
         let hit = first.flat_map(|it| deployment.rehearsal().hits(*it)).next();
         test.then.is_none()
@@ -414,7 +496,7 @@ impl<'a> Trial<'a> {
     }
 
     fn is_work(&self, reason: &Reason) -> bool {
-        let leaves_delayed = self.workload().runs[0].leaves_delayed;
+        let leaves_delayed = self.workload.runs[0].leaves_delayed;
         is_unusual_work(reason, leaves_delayed, &self.baseline.filter)
     }
 
@@ -453,7 +535,9 @@ impl<'a> Trial<'a> {
         let observation = Observation {
             comparison: &comparison,
             unfinished: settled.unfinished.as_ref(),
-            follow_up: observed.after_follow_up().map(|it| it.workload.messages),
+            follow_up: observed
+                .after_follow_up()
+                .map(|it| it.workload.load.messages),
             rejection: observed.injected.rejection.as_ref(),
             uncertain_submission: observed.uncertain_submission.as_deref(),
             is_reached: result.is_reached,
@@ -463,6 +547,22 @@ impl<'a> Trial<'a> {
         result.follow_up = result
             .assessment
             .add_observation(&observation, self.test, manifest);
+        if observed.injected.has_timed_out && result.assessment.mark().is_failure() {
+            let text = "the process timed out while its call was held; lower `--jobs`, or increase \
+                the timeout of its client";
+            result
+                .assessment
+                .add(Mark::Inconclusive, ReasonId::FaultIncomplete, text);
+        }
+        if observed.injected.has_no_timeout {
+            let text = format!(
+                "the process still waited for the reply after {:?}",
+                manifest.limits.idle
+            );
+            result
+                .assessment
+                .add(Mark::Stuck, ReasonId::NoTimeout, text);
+        }
         let keys: BTreeSet<&String> = comparison.notes.iter().map(|it| &it.address).collect();
         if !keys.is_empty() {
             let keys = short_list(keys);
@@ -530,6 +630,44 @@ impl<'a> Trial<'a> {
         let cited: Vec<u64> = cited.map(|entry| entry.seq).collect();
         timeline::failure_excerpt(&ended.entries, &cited)
     }
+}
+
+/// Reports conflicts, and the exits that the harness did not cause. A system may recover from both.
+fn note_incidents(ended: &Ended, is_race: bool, result: &mut TrialResult) {
+    let has = |conflict| ended.calls.iter().any(|it| it.conflict == Some(conflict));
+    // After other faults, a unique key is how a retry finds out that its work is done.
+    if is_race && has(Conflict::UniqueViolation) {
+        result
+            .notes
+            .push("a statement violated a unique constraint".to_owned());
+    }
+    if has(Conflict::Deadlock) {
+        let text = "the database aborted a statement to end a deadlock";
+        if result.assessment.mark().is_failure() {
+            result
+                .assessment
+                .add(Mark::WrongState, ReasonId::Deadlock, text);
+        } else {
+            result.notes.push(text.to_owned());
+        }
+    }
+    let exits = ended.entries.iter().filter_map(|entry| match &entry.event {
+        Event::Exited {
+            incarnation,
+            code,
+            signal,
+            cause: ExitCause::Unexpected,
+            ..
+        } => {
+            let status = code.map(|it| format!("code {it}")).or(signal.clone());
+            Some(format!(
+                "`{}` exited by itself with {}",
+                incarnation.role, status?
+            ))
+        }
+        _ => None,
+    });
+    result.notes.extend(exits.collect::<BTreeSet<_>>());
 }
 
 /// Makes the messages that running processes have abandoned visible again. A real queue does the

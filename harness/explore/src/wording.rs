@@ -3,9 +3,10 @@
 use rehearsal_checker::check::Rule;
 use rehearsal_core::normalized::Signature;
 use rehearsal_core::state::StoreKind;
+use rehearsal_manifest::OPERATOR;
 use rehearsal_manifest::presets::Shape;
 
-use crate::compare::{Difference, DifferenceKind};
+use crate::compare::{Difference, DifferenceKind, REPLIES};
 use crate::damage::Window;
 use crate::fault_kind::FaultKind;
 use crate::flow::{Flow, FlowCall, short_name};
@@ -26,6 +27,8 @@ pub(crate) fn title(flow: &Flow, window: &Window<'_>) -> String {
         }
         _ => describe_reasons(example.reasons.iter().map(|it| it.id)),
     };
+    let kind = example.test.kind.iter().map(|it| format!("in `{it}`, "));
+    let kind = kind.collect::<Vec<_>>().concat();
     let later = match example.follow_up {
         Some(FollowUp::Failed) => "for the next message, ",
         _ => "",
@@ -44,7 +47,7 @@ pub(crate) fn title(flow: &Flow, window: &Window<'_>) -> String {
         ""
     };
     format!(
-        "{later}{damage} if {}{every}",
+        "{kind}{later}{damage} if {}{every}",
         conditions.join(", and then ")
     )
 }
@@ -52,6 +55,9 @@ pub(crate) fn title(flow: &Flow, window: &Window<'_>) -> String {
 fn describe_damage(flow: &Flow, window: &Window<'_>, difference: &Difference) -> String {
     use DifferenceKind::{Changed, Duplicate, Missing, MissingExpiry, Unexpected};
     let (state, kind) = (&window.key.state, difference.kind);
+    if difference.store == REPLIES {
+        return "a request gets the wrong reply".to_owned();
+    }
     if difference.store_kind == StoreKind::Requests {
         let call = flow.calls.iter().find(|it| it.writes(difference));
         let request = match call.map(|it| &it.call.signature) {
@@ -102,6 +108,7 @@ fn describe_reasons(mut reasons: impl Iterator<Item = ReasonId>) -> String {
     let text = reasons.find_map(|id| {
         Some(match id {
             ReasonId::UnfinishedWork => "the job is stuck".to_owned(),
+            ReasonId::NoTimeout => "the job is blocked".to_owned(),
             ReasonId::CannotStart => "the process cannot start again".to_owned(),
             ReasonId::NotAccepted => "the message is never accepted".to_owned(),
             ReasonId::Rule(Rule::MessageLost) => "the message is lost".to_owned(),
@@ -114,8 +121,8 @@ fn describe_reasons(mut reasons: impl Iterator<Item = ReasonId>) -> String {
 
 fn describe_window(flow: &Flow, window: &Window<'_>) -> String {
     let test = &window.example().test;
-    if !test.fault.stops_process() {
-        let more = if window.tests.len() > 1 {
+    if !test.fault.kills() {
+        let more = if window.tests.len() > 1 && test.fault != FaultKind::Race {
             " or a later call"
         } else {
             ""
@@ -141,6 +148,7 @@ fn describe_window(flow: &Flow, window: &Window<'_>) -> String {
 fn describe_stop(fault: FaultKind) -> &'static str {
     match fault {
         FaultKind::Terminate => "gets SIGTERM",
+        FaultKind::KillChild => "loses a child process",
         _ => "dies",
     }
 }
@@ -149,13 +157,11 @@ fn describe_stop(fault: FaultKind) -> &'static str {
 fn describe_fault(flow: &Flow, test: &TestCase, more: &str) -> String {
     let (process, dependency) = (test.site.owner(), test.site.dependency());
     let location = test.location.replace('"', "`");
-    let Some(point) = test.site.crash_point() else {
-        return format!("`{dependency}` restarts {location}");
-    };
     let name = flow.target(test).map(|it| flow.quote(it));
-    let call = name.unwrap_or_else(|| format!("`{}`", short_name(&point.call))) + more;
+    let name = name.or_else(|| Some(format!("`{}`", short_name(&test.site.crash_point()?.call))));
+    let call = name.clone().unwrap_or_default() + more;
     match test.fault {
-        FaultKind::Kill | FaultKind::Terminate => {
+        FaultKind::Kill | FaultKind::Terminate | FaultKind::KillChild => {
             format!("`{process}` {} {location}", describe_stop(test.fault))
         }
         FaultKind::LostRequest => format!("`{process}` loses its connection before {call}"),
@@ -167,8 +173,29 @@ fn describe_fault(flow: &Flow, test: &TestCase, more: &str) -> String {
         FaultKind::Redelivered => {
             format!("the message is delivered again while `{process}` is at {call}")
         }
-        FaultKind::Delayed => format!("another instance runs while `{process}` waits for {call}"),
+        FaultKind::Race => {
+            let other = test.against.as_ref().map(|it| format!("`{it}`"));
+            let is_job = flow.calls_of(process).any(|it| it.kind.is_delivery());
+            let usual = if test.races_its_repeat() {
+                "a repeat of the request"
+            } else if is_job {
+                "another job"
+            } else {
+                "a job or request"
+            };
+            let other = other.unwrap_or_else(|| usual.to_owned());
+            let held = match process {
+                OPERATOR => "the submit command".to_owned(),
+                process => format!("`{process}`"),
+            };
+            format!("{other} runs while {held} is about to send {call}")
+        }
+        FaultKind::CancelConsumer => format!("`{dependency}` cancels its consumers"),
+        FaultKind::Hang => format!("`{process}` never gets a reply to {call}"),
+        FaultKind::PermanentError => format!("`{process}` gets a permanent error from {call}"),
+        FaultKind::BadMessage => format!("`{process}` gets a message {location}"),
         FaultKind::Paused => format!("another instance runs while `{process}` is paused at {call}"),
+        FaultKind::Restart if name.is_none() => format!("`{dependency}` restarts {location}"),
         FaultKind::Restart => format!("`{dependency}` restarts after {call} of `{process}`"),
     }
 }
@@ -181,6 +208,9 @@ pub(crate) fn cause(
 ) -> String {
     let (call, [_, closing]) = (flow.quote(blamed), window.bounds(flow));
     let next = closing.map_or_else(|| "the rest of the work".to_owned(), |it| flow.quote(it));
+    let held = flow
+        .target(&window.example().test)
+        .map_or_else(|| next.clone(), |it| flow.quote(it));
     match shape {
         Shape::AcknowledgedTooEarly => {
             format!("acknowledged too early: {call} takes the message off its queue before {next}")
@@ -200,6 +230,23 @@ pub(crate) fn cause(
         Shape::ClaimNotReleased => {
             format!("a claim or lock is never released: what {call} took stays taken")
         }
+        Shape::NoTimeout => format!("no timeout: {call} waits for its reply without a limit"),
+        Shape::LostUpdate => {
+            format!("lost update: {held} writes back a value from {call}, which has changed since")
+        }
+        Shape::CheckThenAct => {
+            format!("check-then-act: the result of {call} is out of date at {held}")
+        }
+        Shape::WriteSkew => {
+            format!("write skew: {call} cannot see the other job's write before {held}")
+        }
+        Shape::EnqueueBeforeCommit => {
+            format!("enqueue before commit: the job from {call} can run before {held}")
+        }
+        Shape::StaleOverwrite => {
+            format!("stale overwrite: {held} replaces a newer value with one from {call}")
+        }
+        Shape::Deadlock => format!("deadlock: {call} waits for a job that is waiting for this one"),
         Shape::ErrorNotRetried => {
             format!("an error is not retried: after {call} fails, the work is not tried again")
         }
@@ -217,6 +264,21 @@ pub(crate) fn fix(shape: Shape) -> &'static str {
         }
         Shape::NotIdempotent => {
             "give the write a key that is the same on every attempt, or record that it is done"
+        }
+        Shape::NoTimeout => {
+            "give the call a timeout; if it has one, set `limits.idle` to a longer time"
+        }
+        Shape::LostUpdate => "change the value in one statement, or lock the row with `for update`",
+        Shape::CheckThenAct => {
+            "lock the row that is checked, or let the write itself check the condition"
+        }
+        Shape::WriteSkew => "lock a row that both jobs share before either of them reads",
+        Shape::EnqueueBeforeCommit => "enqueue the job after the commit, or through an outbox",
+        Shape::StaleOverwrite => {
+            "hold a lock from the read to the write, or let a version reject older writes"
+        }
+        Shape::Deadlock => {
+            "take the locks in the same order everywhere, and retry an aborted transaction"
         }
         Shape::ClaimNotReleased => "let the claim expire, so that another attempt can take over",
         Shape::ErrorNotRetried => {

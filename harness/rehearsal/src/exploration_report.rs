@@ -85,7 +85,7 @@ pub fn to_results(
         let info = ScenarioInfo {
             id: ScenarioId(rerun.len()),
             path: manifest.display().to_string(),
-            feature: test.site.owner().to_owned(),
+            feature: test.subject(),
             rule: None,
             name: test.to_string(),
             line: 1,

@@ -1,4 +1,4 @@
-//! A crash-testing and acceptance-test harness for queue workers.
+//! A test harness that finds races, lost messages and duplicates in background jobs.
 //!
 //! rehearsal starts the deployment that a `rehearsal.yaml` describes, proxies every connection,
 //! kills processes or fails calls at exact points, and checks that no message was lost, processed
@@ -52,7 +52,7 @@ pub use api::{Fault, Harness, HistoryEntry, Outage, Outcome, Rehearsal, Rule, Ve
 pub mod explore {
     pub use rehearsal_core::state::StoreKind;
     pub use rehearsal_explore::{
-        Change, Coverage, CrashPoint, DamageKey, Difference, DifferenceKind, Direction,
+        BadField, Change, Coverage, CrashPoint, DamageKey, Difference, DifferenceKind, Direction,
         Expectation, FaultKind, Finding, FollowUp, Gap, Mark, MarkReason, Obstacle,
         Outcome as TestOutcome, Owner, Phase, ReasonId, Site, TestCase,
     };

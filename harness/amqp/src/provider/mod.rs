@@ -203,6 +203,10 @@ impl Queues for Broker {
         })
     }
 
+    fn cancel_consumers(&self) -> BoxFuture<'_, usize> {
+        Box::pin(self.view.cancel_consumers())
+    }
+
     fn observed_waiting(&self, _: &str) -> i64 {
         saturating_i64(self.in_transit())
     }

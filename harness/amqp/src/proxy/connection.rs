@@ -227,6 +227,7 @@ impl AmqpConnection {
             self.disconnector.revoked.clone(),
         );
         let (mut closing, mut revoked) = (pin!(tokens.0.cancelled()), pin!(tokens.1.cancelled()));
+        let mut cancellations = self.view.register_connection();
         loop {
             if self.hang.is_none() {
                 self.hang = self.context.proxy.hold_traffic();
@@ -264,11 +265,32 @@ impl AmqpConnection {
                 Some(()) = OptionFuture::from(self.hang.as_mut()) => self.hang = None,
                 () = &mut closing => return Err(CloseReason::Closing),
                 () = &mut revoked => return Err(CloseReason::Revoked),
+                Some(reply) = cancellations.recv() => {
+                    let _ = reply.send(self.cancel_consumers().await?);
+                }
                 () = black_holed(&*self.context.proxy.interceptor, held) => return Err(CloseReason::BlackHoled),
                 read = stream.read(buffer), if reads_client => self.client.socket.close_reason = close_reason(read),
                 read = self.broker.socket.fill(), if reads_broker => self.broker.socket.close_reason = close_reason(read),
             }
         }
+    }
+
+    /// Tells both sides that the consumers of the manifest's queues are canceled. Unlike deleting a
+    /// queue, that keeps its messages and bindings.
+    async fn cancel_consumers(&mut self) -> Result<usize, CloseReason> {
+        let mut frames = Vec::new();
+        for (number, channel) in &self.channels {
+            for (tag, source) in &channel.consumers {
+                if self.view.queues().manifest_name(&source.queue).is_some() {
+                    // The flag is `no-wait`, so neither side replies.
+                    frames.push(frame::method(*number, id::CANCEL, |it| it.name(tag).u8(1)));
+                }
+            }
+        }
+        self.forward(&frames.concat()).await?;
+        self.to_client
+            .extend(frames.iter().cloned().map(Outbound::Bytes));
+        Ok(frames.len())
     }
 
     /// Processes all buffered input. More input can arrive during a write to the broker, so this

@@ -17,6 +17,7 @@ use rehearsal_core::state::{Record, Store, text};
 use rehearsal_manifest::protocol::amqp::AmqpQueue;
 use rehearsal_proxy::call::{Item, QueueEffect};
 use rehearsal_proxy::intercept::Call;
+use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use self::table::{MessageState, MessageTable, QueuedMessage};
@@ -40,7 +41,12 @@ pub(crate) struct BrokerView {
     /// this `Arc` until its outcome is recorded.
     pub(super) in_transit: Arc<()>,
     queues: Mutex<QueueTracker>,
+    /// The channels on which the connections are asked to cancel their consumers.
+    connections: Mutex<Vec<mpsc::UnboundedSender<Cancellation>>>,
 }
+
+/// A request to cancel the consumers of a connection, which answers with their number.
+pub(super) type Cancellation = oneshot::Sender<usize>;
 
 impl BrokerView {
     pub(super) fn new(dependency: &str, vhost: &str, listed: IndexMap<String, AmqpQueue>) -> Self {
@@ -54,6 +60,34 @@ impl BrokerView {
             queues: Mutex::new(queues),
             ..Self::default()
         }
+    }
+
+    pub(super) fn register_connection(&self) -> mpsc::UnboundedReceiver<Cancellation> {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        let mut connections = self
+            .connections
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        connections.retain(|it| !it.is_closed());
+        connections.push(sender);
+        receiver
+    }
+
+    /// Cancels every consumer of the manifest's queues, and returns their number.
+    pub(crate) async fn cancel_consumers(&self) -> usize {
+        let connections = self
+            .connections
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
+        let mut count = 0;
+        for connection in connections {
+            let (request, reply) = oneshot::channel();
+            // A connection that has closed drops the request.
+            let _ = connection.send(request);
+            count += reply.await.unwrap_or_default();
+        }
+        count
     }
 
     pub(super) fn queues(&self) -> MutexGuard<'_, QueueTracker> {

@@ -90,8 +90,10 @@ fn describe_fix(worker: &Path, command: &str) -> String {
         let _ = writeln!(excerpt, "  {number} | {}", line.trim());
     }
     format!(
-        "\nThe demo found the bug. The worker deletes each message before it ships the order, so a\n\
-         crash between the two calls loses the order.\n\n\
+        "\nThe demo found the bug. It tried crashes, errors, lost replies and second deliveries, and\n\
+         looked for calls that could race.\n\n\
+         The worker deletes each message before it ships the order, so a crash or an error\n\
+         loses the order.\n\n\
          To fix it, swap these lines in {}:\n\n{excerpt}\n\
          Then run the tests again:\n\n  {command}\n",
         worker.display()

@@ -26,6 +26,13 @@ const SHAPES: &[Page] = pages!["shapes":
     "not-idempotent",
     "claim-not-released",
     "error-not-retried",
+    "no-timeout",
+    "lost-update",
+    "check-then-act",
+    "write-skew",
+    "enqueue-before-commit",
+    "stale-overwrite",
+    "deadlock",
 ];
 
 const RULES: &[Page] = pages!["rules":

@@ -46,8 +46,7 @@ use rehearsal_engine::rehearsal::Environment;
 use rehearsal_gherkin::{Evidence, RunEvent, RunInfo, StepError, with_shared};
 use rehearsal_run::Exit;
 
-/// Crash-test queue workers: inject faults into a running system and check for lost, duplicated or
-/// stuck messages
+/// Find races, lost messages and duplicates in background jobs
 #[derive(Debug, Parser)]
 #[command(
     name = "rehearse",
@@ -70,7 +69,7 @@ enum Command {
     /// Run scenarios (the default command)
     #[command(after_long_help = examples::RUN)]
     Run(run::RunArguments),
-    /// Find every crash point, inject a fault at each one and check the result
+    /// Inject races, errors and crashes at each call, and check the result
     #[command(after_long_help = examples::EXPLORE)]
     Explore(explore::ExploreArguments),
     /// Write a small Python worker that has a bug, and find the bug with `explore`

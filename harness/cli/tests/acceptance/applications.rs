@@ -153,7 +153,7 @@ fn explore_finds_bug_at_fixed_port() {
     let Some(system) = with_api(free_port().unwrap(), "broken") else {
         return;
     };
-    let printed = system.assert_exits(&["explore", "--process", "worker"], 1);
+    let printed = system.assert_exits(&["explore", "--fault", "kill", "--process", "worker"], 1);
     let failures = failures(&system.project());
     let marks: Vec<&str> = failures.iter().map(|(mark, _)| &**mark).collect();
     assert_eq!(marks, ["duplicated"], "{printed}");

@@ -148,7 +148,7 @@ fn suggests_ignoring_attempt_log() {
     let Some(design) = Design::new("attempt-log") else {
         return;
     };
-    let printed = design.expect_exit(1, "");
+    let printed = design.expect_exit(1, "--fault kill");
     let lines: Vec<&str> = printed.lines().map(str::trim).collect();
     let hint = ["explore:", "ignore: [attempt_log]"];
     assert!(lines.windows(2).any(|it| it == hint), "{printed}");
@@ -190,7 +190,7 @@ fn depth_two_finds_crash_during_recovery() {
     let Some(design) = Design::new("unsafe-recovery") else {
         return;
     };
-    let printed = design.expect_exit(1, "--depth 2 --pairs 8");
+    let printed = design.expect_exit(1, "--fault kill --depth 2 --pairs 8");
     let found = failures(&design.directory);
     for (mark, test) in &found {
         assert_eq!(mark, "lost", "{printed}");
@@ -209,11 +209,11 @@ fn idle_points_find_crash_during_startup() {
     let Some(design) = Design::new("unsafe-setup") else {
         return;
     };
-    let printed = design.expect_exit(1, "--idle-points");
+    let printed = design.expect_exit(1, "--fault kill --idle-points");
     for (_, test) in failures(&design.directory) {
         assert!(test.ends_with(" at startup"), "{printed}");
     }
     let phase = |it: &serde_json::Value| it["test"]["site"]["call"]["phase"] == "idle";
     assert!(outcomes(&design.directory).iter().any(phase), "{printed}");
-    design.expect_exit(0, "");
+    design.expect_exit(0, "--fault kill");
 }

@@ -96,7 +96,7 @@ fn assert_finds_bugs(fixture: &str, expected: &[(&str, &str)]) {
     let Some(system) = System::new(fixture, "broken") else {
         return;
     };
-    let output = system.rehearse(&["explore"]);
+    let output = system.rehearse(&["explore", "--fault", "kill"]);
     let printed = output_text(&output);
     assert_eq!(output.status.code(), Some(1), "{printed}");
     let failures = failures(&system.project());
@@ -122,7 +122,7 @@ fn assert_survives(fixture: &str) {
     let Some(system) = System::new(fixture, "fixed") else {
         return;
     };
-    let output = system.rehearse(&["explore"]);
+    let output = system.rehearse(&["explore", "--fault", "kill"]);
     let printed = output_text(&output);
     assert_eq!(output.status.code(), Some(0), "{printed}");
     assert!(outcomes(&system.project()).len() >= 4, "{printed}");
@@ -166,7 +166,7 @@ fn missing_read_without_an_equivalent_is_inconclusive() {
     let Some(system) = with_statement_in_controls(READ) else {
         return;
     };
-    system.expect(4, &["explore", "--unmerged"]);
+    system.expect(4, &["explore", "--fault", "kill", "--unmerged"]);
 }
 
 #[test]
@@ -174,7 +174,7 @@ fn missing_write_is_inconclusive() {
     let Some(system) = with_statement_in_controls(WRITE) else {
         return;
     };
-    system.expect(4, &["explore"]);
+    system.expect(4, &["explore", "--fault", "kill"]);
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn missing_read_is_replaced_by_an_equivalent_point() {
     };
     let write = format!("if number == 1: labels.execute(\"{WRITE}\")\n    if number");
     system.edit("worker.py", "if number", &write);
-    let printed = system.expect(0, &["explore"]);
+    let printed = system.expect(0, &["explore", "--fault", "kill"]);
     let outcomes = outcomes(&system.project());
     let retried = outcomes.iter().find(|it| it["attempts"] == 2);
     assert_eq!(retried.expect(&printed)["mark"], "survived");
@@ -221,7 +221,7 @@ fn finds_double_debit_despite_dead_letter() {
         let Some(system) = System::new("debits-twice", variant) else {
             return;
         };
-        let output = system.rehearse(&["explore", "--times", "every"]);
+        let output = system.rehearse(&["explore", "--fault", "kill", "--times", "every"]);
         assert_eq!(output.status.code(), Some(code), "{}", output_text(&output));
     }
 }
@@ -260,7 +260,15 @@ fn writes_the_reports_of_run() {
         return;
     };
     let job_summary = system.project().join("job.md");
-    let mut command = system.command(&["explore", "--keep", "none", "--report", "junit=out.xml"]);
+    let mut command = system.command(&[
+        "explore",
+        "--fault",
+        "kill",
+        "--keep",
+        "none",
+        "--report",
+        "junit=out.xml",
+    ]);
     command.env("GITHUB_ACTIONS", "true");
     let output = command.env("GITHUB_STEP_SUMMARY", &job_summary).output();
     let output = output.unwrap();
@@ -330,7 +338,7 @@ fn reports_a_failure_before_the_tests() {
         return;
     };
     fs::write(system.project().join("worker.py"), "raise SystemExit(7)").unwrap();
-    let output = system.rehearse(&["explore", "--report", "json=-"]);
+    let output = system.rehearse(&["explore", "--fault", "kill", "--report", "json=-"]);
     assert_eq!(output.status.code(), Some(3), "{}", output_text(&output));
     let summary: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(summary["evidence"][0]["verdict"], "error", "{summary}");
@@ -352,7 +360,7 @@ fn inspect_prints_usable_addresses() {
     let Some(system) = System::new("acknowledges-first", "broken") else {
         return;
     };
-    let printed = output_text(&system.rehearse(&["explore"]));
+    let printed = output_text(&system.rehearse(&["explore", "--fault", "kill"]));
     let arguments = [&["explore", "--inspect"], &rerun_arguments(&printed)[..]].concat();
     let mut command = system.command(&arguments);
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
@@ -385,6 +393,8 @@ fn merges_and_resumes_shards() {
     for shard in ["1/2", "2/2"] {
         let output = system.rehearse(&[
             "explore",
+            "--fault",
+            "kill",
             "--seed",
             "7",
             "--shard",
@@ -494,7 +504,7 @@ fn smtp_stub_finds_repeated_mail() {
     system.edit("rehearsal.yaml", "VARIANT: fixed", "VARIANT: broken");
     let printed = system.expect(1, &["run", "--name", "dies"]);
     assert!(printed.contains("duplicate-write"), "{printed}");
-    let printed = system.expect(1, &["explore"]);
+    let printed = system.expect(1, &["explore", "--fault", "kill"]);
     let failures = failures(&system.project());
     assert!(failures.iter().all(|it| it.0 == "duplicated"), "{printed}");
     assert!(failures.iter().any(|it| it.1.contains("MAIL")), "{printed}");
@@ -513,9 +523,9 @@ fn submit_command_is_retried_only_after_fault() {
     let Some(system) = System::new("needs-a-login", "fixed") else {
         return;
     };
-    system.expect(0, &["explore"]);
+    system.expect(0, &["explore", "--fault", "kill"]);
     system.edit("rehearsal.yaml", "VARIANT: fixed", "VARIANT: broken");
-    system.expect(1, &["explore"]);
+    system.expect(1, &["explore", "--fault", "kill"]);
     system.edit("order.py", "token=", "nothing=");
     for command in ["run", "explore"] {
         let printed = system.expect(3, &[command]);
@@ -553,9 +563,9 @@ sys.exit(before == 0 and count("starts") > 1)
     let start = "    labels.execute('insert into starts values (1)')\n    for receipt";
     system.edit("worker.py", "    for receipt", start);
     let queue = r#"queue: queue/orders, body: { id: "${message.key}" }"#;
-    let command = r#"command: [python3, submit.py, "${queue.orders.url}"], environment: { DATABASE_URL: "${database.url}" }"#;
+    let command = r#"command: [python3, submit.py, "${queue.orders.url}"], environment: { DATABASE_URL: "${database.url}" }, idempotent: true"#;
     system.edit("rehearsal.yaml", queue, command);
-    system.expect(4, &["explore"]);
+    system.expect(4, &["explore", "--fault", "kill"]);
     assert!(
         outcomes(&system.project())
             .iter()
@@ -580,7 +590,7 @@ Queue(sys.argv[1]).send({"id": sys.argv[2], "url": sys.argv[3]})
         let queue = r#"queue: queue/orders, body: { id: "${message.key}" }"#;
         let command = r#"command: [python3, submit.py, "${queue.orders.url}", "${message.key}", "${partner.url}"]"#;
         system.edit("rehearsal.yaml", queue, command);
-        let printed = system.expect(code, &["explore"]);
+        let printed = system.expect(code, &["explore", "--fault", "kill"]);
         assert!(has_full_coverage(&printed), "{printed}");
     }
 }

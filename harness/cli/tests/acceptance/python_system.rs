@@ -102,7 +102,15 @@ fn catches_all_protocol_mutants() {
 fn explore_without_stages_finds_set_aside_orders() {
     let Some(desk) = Desk::new() else { return };
     let manifest = "without-stages.yaml";
-    let output = desk.rehearse(&["explore", "--manifest", manifest, "--process", "packer"]);
+    let output = desk.rehearse(&[
+        "explore",
+        "--fault",
+        "kill",
+        "--manifest",
+        manifest,
+        "--process",
+        "packer",
+    ]);
     let printed = output_text(&output);
     assert_eq!(output.status.code(), Some(1), "{printed}");
     let failures = failures(desk.root.path());

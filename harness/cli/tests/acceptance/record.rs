@@ -107,13 +107,13 @@ fn record_only_adds_missing_keys() {
     assert!(!checked.contains("warning"), "{checked}");
     system.expect_exit(0, &["record", "--write"]);
     assert_eq!(system.text(), written);
-    let explored = system.expect_exit(0, &["explore"]);
+    let explored = system.expect_exit(0, &["explore", "--fault", "kill"]);
     assert!(has_full_coverage(&explored), "{explored}");
     // The manifest was recorded from the fixed variant of the worker. With the same manifest,
     // `explore` must find the bug in the broken variant.
     let broken = written.replace("VARIANT: fixed", "VARIANT: broken");
     fs::write(system.manifest(), broken).unwrap();
-    let found = system.expect_exit(1, &["explore"]);
+    let found = system.expect_exit(1, &["explore", "--fault", "kill"]);
     let lost = ("lost".to_owned(), r#"after "DeleteMessage""#.to_owned());
     let project = system.root.path().join("system");
     assert_eq!(failures(&project), [lost], "{found}");
@@ -145,7 +145,7 @@ fn init_infers_routes() {
     assert!(text.contains("on: POST /labels"), "{text}{printed}");
     assert!(text.contains("PARTNER: \"${partner.url}\""), "{text}");
     assert!(text.contains("ORDERS: \"${queue.orders.url}\""), "{text}");
-    let found = system.expect_exit(1, &["explore"]);
+    let found = system.expect_exit(1, &["explore", "--fault", "kill"]);
     assert!(found.contains("after \"POST /labels\""), "{found}");
     let rejected = system.expect_exit(2, &arguments);
     assert_mentions(&rejected, &["rehearsal.yaml", "--force"]);

@@ -348,7 +348,7 @@ fn explore_masks_secrets_in_differences() {
     }
     let Some(path) = FIXTURES.path() else { return };
     let project = Project::new("difference");
-    let mut explore = project.rehearse(&["explore", "--keep", "all"]);
+    let mut explore = project.rehearse(&["explore", "--fault", "kill", "--keep", "all"]);
     let output = explore.env("PATH", path).output().unwrap();
     let text = output_text(&output);
     assert_eq!(output.status.code(), Some(1), "{text}");

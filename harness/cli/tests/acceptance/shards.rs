@@ -119,13 +119,13 @@ fn assert_resumes(command: &str, variant: &str, code: i32) {
 
 #[test]
 fn explore_resumes_and_merges() {
-    assert_resumes("explore --unmerged", "broken", 1);
+    assert_resumes("explore --fault kill --unmerged", "broken", 1);
 }
 
 #[test]
 fn explore_resumes_after_a_kill_during_the_control_runs() {
     let project = Project::new("broken");
-    let mut child = project.command("explore");
+    let mut child = project.command("explore --fault kill");
     let mut child = child.stdout(Stdio::null()).spawn().unwrap();
     while !project.path("reports/latest/shard.json").exists() {
         assert_eq!(child.try_wait().unwrap(), None);

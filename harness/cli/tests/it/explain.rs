@@ -55,10 +55,14 @@ fn lists_every_id_with_a_summary() {
 
 #[test]
 fn unknown_id_suggests_the_nearest() {
-    for written in ["mesage-lost", "MESSAGE_LOST", "lost"] {
+    for (written, id) in [
+        ("mesage-lost", "message-lost"),
+        ("MESSAGE_LOST", "message-lost"),
+        ("skew", "write-skew"),
+    ] {
         let (code, page, error) = explain(Some(written));
         assert_eq!((code, page.as_str()), (Some(2), ""), "{written}");
-        assert!(error.contains("`message-lost`"), "{error}");
+        assert!(error.contains(&format!("`{id}`")), "{error}");
     }
 }
 

@@ -190,8 +190,8 @@ fn explorer_reads_the_time_in_one_place() {
 fn explorer_decisions_have_no_effects() {
     let imports = imports(&crates()["explore"]);
     for module in [
-        "routine", "activity", "finish", "trace", "plan", "compare", "classify", "flow", "damage",
-        "shape", "finding",
+        "routine", "activity", "finish", "trace", "plan", "race", "compare", "classify", "flow",
+        "damage", "shape", "finding",
     ] {
         for effect in ["clock", "deployment", "results"] {
             assert!(

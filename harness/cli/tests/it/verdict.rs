@@ -43,7 +43,9 @@ fn assert_verdict(project: &Sandbox, arguments: &str, exit: Exit) {
     let junit = project.report("junit.xml");
     let says_failed = match printed.lines().find_map(|it| it.strip_prefix("verdict: ")) {
         Some(verdict) => verdict.starts_with("failed"),
-        None => printed.contains("exit code 1:") || printed.contains("\nfailed  "),
+        None => {
+            printed.contains("exit code 1:") || printed.lines().any(|it| it.starts_with("failed  "))
+        }
     };
     for (output, agrees) in [
         (
@@ -97,8 +99,8 @@ fn all_outputs_agree() {
         ("run --check", Passed),
         // The results of a shard must not depend on the file with which it was checked.
         ("merge reports/latest", Failed),
-        ("explore --accept", Failed),
-        ("explore --check", Passed),
+        ("explore --fault kill --accept", Failed),
+        ("explore --fault kill --check", Passed),
     ] {
         assert_verdict(&project, arguments, exit);
     }

@@ -59,7 +59,7 @@ impl StableAddresses {
         for (name, declared) in &manifest.dependencies {
             // A submit command often shares a worker's environment without storing any address, so
             // it must not rule out containers.
-            let submit = manifest.messages.submit.command();
+            let submit = manifest.messages.commands();
             let submit = submit.filter(|_| driver != DriverKind::CONTAINERS);
             let mut commands = manifest.prepare.iter().chain(submit);
             let may_be_stored = commands.any(|it| manifest.passes_service_to(it, name));

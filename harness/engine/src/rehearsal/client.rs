@@ -1,6 +1,7 @@
 //! The client that submits messages to the system. Like the system's own calls, the client's
 //! requests go through a proxy.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -103,6 +104,10 @@ pub struct Client {
     commands: Commands,
     /// The reply timeout that the scenario has set, if any. It replaces the default timeout.
     timeout: Option<Duration>,
+    /// The placeholders that `messages.setup` has set, once it has run.
+    setup: tokio::sync::OnceCell<BTreeMap<String, String>>,
+    /// The bodies that replace those of `submit`.
+    bodies: BTreeMap<MessageName, Value>,
 }
 
 impl Client {
@@ -116,6 +121,8 @@ impl Client {
             observer,
             commands: Commands::new(resources),
             timeout: plan.client_timeout(),
+            setup: tokio::sync::OnceCell::new(),
+            bodies: plan.bodies().clone(),
         }
     }
 
@@ -123,11 +130,40 @@ impl Client {
         &self.commands
     }
 
+    /// Runs `messages.setup`, unless it has already run or the manifest has none.
+    ///
+    /// # Errors
+    /// Fails if the command does not exit with code 0.
+    pub async fn set_up(&self) -> Result<(), RehearsalError> {
+        let Some(command) = &self.manifest.messages.setup else {
+            return Ok(());
+        };
+        let run = || async {
+            let result = self
+                .commands
+                .run(command, Vec::new(), self.default_timeout())
+                .await?;
+            if result.outcome.is_success() {
+                return Ok(setup_values(&String::from_utf8_lossy(&result.output)));
+            }
+            Err(RehearsalError::Setup {
+                reason: format!(
+                    "`{}` {}\n{}",
+                    result.command,
+                    result.outcome,
+                    result.stderr.trim()
+                ),
+            })
+        };
+        self.setup.get_or_try_init(run).await.map(|_| ())
+    }
+
     /// Submits a message once.
     ///
     /// # Errors
     /// Fails if the process that accepts submissions is not running.
     pub async fn submit(&self, message: &MessageName) -> Result<Submission, RehearsalError> {
+        self.set_up().await?;
         self.coordinator.messages().record_submitting(message);
         let submission = self.try_submit(message).await;
         match &submission {
@@ -216,7 +252,8 @@ impl Client {
     }
 
     async fn send(&self, submission: &SubmissionRequest) -> Result<ClientResponse, RehearsalError> {
-        let submit = match &self.manifest.messages.submit {
+        self.set_up().await?;
+        let submit = match self.observer.submit_of(&submission.content) {
             Submit::Request(request) => request,
             Submit::Queue(put) => return self.send_to_queue(put, submission).await,
             Submit::Command(command) => return self.run_command(command, submission).await,
@@ -299,6 +336,7 @@ impl Client {
             "message.key" => Some(key_of(&submission.key)),
             "message.uuid" => Some(uuid_of(&submission.key)),
             "message.kind" => self.contents.kind(&submission.content),
+            _ if name.starts_with("setup.") => self.setup.get()?.get(name).cloned(),
             _ => self.dependencies.settings().get(name).cloned(),
         }
     }
@@ -310,7 +348,7 @@ impl Client {
         submission: &SubmissionRequest,
     ) -> Result<ClientResponse, RehearsalError> {
         let names = submit.command.placeholders();
-        let names = names.filter(|name| name.starts_with("message."));
+        let names = names.filter(|name| name.starts_with("message.") || name.starts_with("setup."));
         let values: Vec<(&str, String)> = names
             .filter_map(|name| Some((name, self.placeholder_value(submission, name)?)))
             .collect();
@@ -356,9 +394,8 @@ impl Client {
         put: &SubmitToQueue,
         submission: &SubmissionRequest,
     ) -> Result<ClientResponse, RehearsalError> {
-        let body = match render_json(&put.body, &|name: &str| {
-            self.placeholder_value(submission, name)
-        }) {
+        let body = self.bodies.get(&submission.content).unwrap_or(&put.body);
+        let body = match render_json(body, &|name: &str| self.placeholder_value(submission, name)) {
             Ok(body) if submission.reversed => reversed(&body),
             Ok(body) => body.to_string(),
             Err(error) => return Ok(ClientResponse::no_reply(error.to_string())),
@@ -440,6 +477,14 @@ fn default_job(message: &MessageName, submitted: &str) -> String {
     let (key, uuid) = (key_of(message), uuid_of(message));
     let is_uuid = submitted.contains(&uuid) && !submitted.contains(&key);
     if is_uuid { uuid } else { key }
+}
+
+/// Returns the placeholder and the value of each line `NAME=VALUE` in the output of `setup`.
+fn setup_values(output: &str) -> BTreeMap<String, String> {
+    let pairs = output.lines().filter_map(|line| line.split_once('='));
+    pairs
+        .map(|(name, value)| (format!("setup.{}", name.trim()), value.trim().to_owned()))
+        .collect()
 }
 
 fn encode_form(
@@ -552,6 +597,16 @@ mod tests {
         assert_eq!(default_job(&message, "/orders {}"), key);
         assert_eq!(default_job(&message, &format!("/orders/{uuid}")), uuid);
         assert_eq!(default_job(&message, &format!("{uuid} {key}")), key);
+    }
+
+    #[test]
+    fn setup_sets_a_placeholder_for_each_assignment() {
+        let values = setup_values("logged in\ntoken=YQ==\norder = 7\n");
+        assert_eq!(
+            [&values["setup.token"], &values["setup.order"]],
+            ["YQ==", "7"]
+        );
+        assert_eq!(values.len(), 2);
     }
 
     #[test]

@@ -378,6 +378,23 @@ impl Dependencies {
         Ok(())
     }
 
+    pub(super) async fn has_lock_waits(&self) -> Result<bool, DependencyError> {
+        for dependency in self.databases() {
+            let waits = self.database(dependency).has_lock_waits().await;
+            if waits.map_err(|failure| query_error(dependency, failure))? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    pub(super) async fn cancel_consumers(&self, dependency: &DependencyName) -> usize {
+        match self.try_queues(dependency) {
+            Some(queues) => queues.cancel_consumers().await,
+            None => 0,
+        }
+    }
+
     /// Runs a query that returns one number, or one number per label.
     pub(super) async fn query_counts(
         &self,

@@ -13,6 +13,9 @@ use super::process_error::ProcessError;
 /// An error that prevents a rehearsal from continuing.
 #[derive(Debug, thiserror::Error)]
 pub enum RehearsalError {
+    /// The command in `messages.setup` did not succeed.
+    #[error("the `messages.setup` command failed: {reason}")]
+    Setup { reason: String },
     /// The servers, database or queues could not be set up.
     #[error(transparent)]
     Environment(#[from] EnvironmentError),

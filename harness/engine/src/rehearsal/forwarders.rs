@@ -116,7 +116,7 @@ fn addressed_roles(manifest: &Manifest) -> BTreeSet<RoleName> {
             });
     let commands = processes.chain(operator).chain(backlogs);
     commands
-        .chain(manifest.messages.submit.command())
+        .chain(manifest.messages.commands())
         .flat_map(Command::placeholders)
         .filter_map(|name| {
             let role = name.strip_prefix("process.")?.split('.').next()?;

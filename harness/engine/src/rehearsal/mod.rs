@@ -79,8 +79,9 @@ pub use client::{Client, ClientResponse, Submission, SubmissionRequest};
 pub use commands::OperatorOutput;
 pub use consumption::ConsumptionMode;
 pub use error::{BacklogError, RehearsalError};
+pub use rehearsal_proxy::call::Conflict;
 
-pub use coordinator::{AnsweredCall, ExpireError, Hit, RecordedCall, SurveyedCall};
+pub use coordinator::{AnsweredCall, DeliveryOrder, ExpireError, Hit, RecordedCall, SurveyedCall};
 pub use correlation::search;
 pub use dependencies::DependencyError;
 pub use environment::{Environment, EnvironmentError, EnvironmentOptions, clean_cache};
@@ -340,6 +341,12 @@ impl Rehearsal {
         if plan.is_surveyed() {
             self.coordinator.call_survey().start();
         }
+        if plan.finds_children() {
+            self.coordinator.call_survey().find_children();
+        }
+        self.coordinator
+            .deliveries()
+            .set_order(plan.delivery_order());
         if plan.is_recorded() {
             self.coordinator.call_recording().start();
         }
@@ -364,6 +371,37 @@ impl Rehearsal {
     /// Registers a fault in the running deployment.
     pub fn arm(&self, fault: Fault) -> FaultId {
         self.coordinator.faults().arm(fault)
+    }
+
+    /// Makes each delivery to a consumer wait until this is called with `false`, but only for a
+    /// moment. A job then cannot overtake the request that has enqueued it.
+    pub fn withhold_deliveries(&self, withholds: bool) {
+        self.coordinator.deliveries().withhold(withholds);
+    }
+
+    /// Names the process whose call is held, for [`DeliveryOrder::Spread`].
+    pub fn set_held(&self, process: Option<Incarnation>) {
+        self.coordinator.deliveries().set_held(process);
+    }
+
+    /// Returns whether a statement waits for a lock in any of the databases.
+    ///
+    /// # Errors
+    /// Fails if a database does not answer.
+    pub async fn has_lock_waits(&self) -> Result<bool, RehearsalError> {
+        Ok(self.dependencies.has_lock_waits().await?)
+    }
+
+    /// Makes a broker cancel its consumers, as it does when the node of a queue fails. Returns how
+    /// many there were.
+    pub async fn cancel_consumers(&self, broker: &DependencyName) -> usize {
+        let count = self.dependencies.cancel_consumers(broker).await;
+        self.history().append(Event::Operator {
+            command: format!("cancel the consumers of `{broker}`"),
+            code: Some(0),
+            output: self.history().blob(count.to_string().as_bytes()).into(),
+        });
+        count
     }
 
     /// Runs a `select` on one of the manifest's databases, bypassing the proxies. Each row is a

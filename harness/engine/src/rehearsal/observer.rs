@@ -15,6 +15,7 @@ use rehearsal_manifest::{Manifest, StageTrigger};
 use rehearsal_process::Logs;
 
 use super::coordinator::Coordinator;
+use super::messages::Contents;
 use super::plan::Plan;
 use super::resources::Resources;
 
@@ -46,6 +47,7 @@ pub enum RejectionCause {
 pub struct Observer {
     manifest: Arc<Manifest>,
     coordinator: Coordinator,
+    contents: Arc<Contents>,
     directory: PathBuf,
     ledger: Mutex<Ledger>,
     stop_expected: bool,
@@ -56,6 +58,7 @@ impl Observer {
         Self {
             manifest: Arc::clone(&resources.manifest),
             coordinator: resources.coordinator.clone(),
+            contents: Arc::clone(&resources.contents),
             directory: resources.directory.clone(),
             ledger: Mutex::default(),
             stop_expected: plan.stop_expected(),
@@ -157,9 +160,17 @@ impl Observer {
         Some(messages.iter().map(count).collect())
     }
 
+    /// Returns the way in which `message` is submitted.
+    pub fn submit_of(&self, message: &MessageName) -> &rehearsal_manifest::Submit {
+        self.manifest
+            .messages
+            .submit_of(self.contents.kind(message).as_deref())
+    }
+
     /// Returns why the system gave no job ID when `message` was last submitted.
     pub fn rejection_cause(&self, message: &MessageName, status: Option<u16>) -> RejectionCause {
-        if self.manifest.messages.submit.command().is_some() && status.is_none() {
+        let submit = self.submit_of(message);
+        if submit.command().is_some() && status.is_none() {
             // A command does not say why it failed, so any earlier fault may be the cause.
             let history = self.coordinator.history();
             return if history.read(|entries| entries.iter().any(is_disturbance)) {
@@ -168,7 +179,7 @@ impl Observer {
                 RejectionCause::Command
             };
         }
-        let role = self.manifest.messages.submit.role();
+        let role = submit.role();
         let (call_affected, signaled, accepted) = self.coordinator.history().read(|entries| {
             let since = since_submitted(entries, message);
             (

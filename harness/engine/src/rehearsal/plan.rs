@@ -8,6 +8,7 @@ use rehearsal_core::ids::{DependencyName, MessageName, RoleName};
 use rehearsal_manifest::protocol::Capability;
 use rehearsal_manifest::{Manifest, Process, Provide};
 
+use super::coordinator::DeliveryOrder;
 use super::overrides::Overrides;
 use crate::fault::Fault;
 
@@ -40,6 +41,9 @@ pub struct Plan {
     /// Messages that the harness itself puts on a queue.
     enqueued: BTreeSet<MessageName>,
     client_timeout: Option<Duration>,
+    delivery_order: DeliveryOrder,
+    finds_children: bool,
+    bodies: BTreeMap<MessageName, serde_json::Value>,
     expected_exits: Vec<ExpectedExit>,
     overrides: Overrides,
     survey_offset: Option<i64>,
@@ -162,6 +166,15 @@ impl Plan {
         self.enqueued.insert(message.clone());
     }
 
+    /// Makes the client send `body` to the queue in place of the body in `submit`.
+    pub fn replace_body(&mut self, message: MessageName, body: serde_json::Value) {
+        self.bodies.insert(message, body);
+    }
+
+    pub(super) fn bodies(&self) -> &BTreeMap<MessageName, serde_json::Value> {
+        &self.bodies
+    }
+
     /// Sets how long the client waits for a reply.
     pub fn set_client_timeout(&mut self, client_timeout: Duration) {
         self.client_timeout = Some(client_timeout);
@@ -172,6 +185,23 @@ impl Plan {
     /// other small numbers.
     pub fn enable_survey(&mut self, offset: i64) {
         self.survey_offset = Some(offset);
+    }
+
+    /// Makes the survey record which calls come from a child process.
+    pub fn find_children(&mut self) {
+        self.finds_children = true;
+    }
+
+    pub(super) fn finds_children(&self) -> bool {
+        self.finds_children
+    }
+
+    pub fn set_delivery_order(&mut self, order: DeliveryOrder) {
+        self.delivery_order = order;
+    }
+
+    pub(super) fn delivery_order(&self) -> DeliveryOrder {
+        self.delivery_order
     }
 
     /// Makes the rehearsal store every call with its reply.

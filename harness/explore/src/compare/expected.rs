@@ -14,6 +14,8 @@ use super::pattern::{Bindings, Part, Pattern, bare_id, parse_time, words};
 
 /// A time that is further ahead than this many seconds is data rather than a timer.
 const MAX_TIMER: f64 = 86_400.0;
+/// The name of a state, such as `waiting_for_payment`, is shorter than this.
+const MAX_STATE_LEN: usize = 24;
 
 /// The end state of the fault-free runs.
 #[derive(Clone, Debug)]
@@ -95,7 +97,8 @@ impl Expected {
     /// after one more message.
     ///
     /// # Errors
-    /// Returns the differences if the runs did not write the same number of records.
+    /// Returns the differences if the runs did not write the same number of records, or if a state
+    /// or a count differs between them.
     pub(crate) fn new(
         filter: &Arc<Filter>,
         runs: &[&State],
@@ -188,7 +191,10 @@ impl Expected {
             is_reordered: matching.is_reordered(period),
             has_leftovers: !leftovers.is_empty(),
             is_untouched: !has_changed && extra_keys.is_empty(),
-            timer: leftovers.iter().find_map(|it| timer(it, period)).or(expiry),
+            timer: leftovers
+                .iter()
+                .find_map(|it| timer(it, period, &self.templates))
+                .or(expiry),
         }
     }
 
@@ -385,11 +391,13 @@ impl Template {
 
     fn describe(&self) -> String {
         let mut leaves: Vec<_> = self.patterns.iter().collect();
-        leaves.retain(|(_, pattern)| **pattern != Pattern::Exact(Value::Null));
+        leaves.retain(
+            |(_, pattern)| !matches!(pattern, Pattern::Exact(it) if self.example.is_blank(it)),
+        );
         leaves.sort_by_key(|(path, _)| !self.example.store.key.contains(path));
         let describe = |(path, pattern): (_, &Pattern)| format!("{path} = {}", pattern.describe());
         let leaves: Vec<String> = leaves.into_iter().map(describe).collect();
-        leaves.join(", ")
+        super::item::join_leaves(leaves)
     }
 }
 
@@ -504,6 +512,18 @@ fn derive(runs: &[(Vec<Item>, &Period)]) -> Result<Vec<Template>, Vec<Difference
     let first = &runs[0].0;
     let counterparts = runs.iter().map(|(items, _)| counterparts(first, items));
     let counterparts = counterparts.collect::<Result<Vec<_>, _>>()?;
+    for (index, example) in first.iter().enumerate() {
+        let mut others = counterparts.iter().map(|items| items[index]);
+        let is_unstable = |other: &&Item| {
+            let mut leaves = example.leaves.iter();
+            leaves.any(|(path, value)| is_outcome(path, [value, &other.leaves[path]]))
+        };
+        if let Some(other) = others.find(is_unstable) {
+            let whole =
+                |it: &Item| Difference::new(DifferenceKind::Unexpected, it, &it.describe(|_| true));
+            return Err(vec![whole(example), whole(other)]);
+        }
+    }
     let template = |(index, example): (usize, &Item)| {
         let patterns = example.leaves.keys().map(|path| {
             let samples = counterparts.iter().zip(runs);
@@ -516,6 +536,28 @@ fn derive(runs: &[(Vec<Item>, &Period)]) -> Result<Vec<Template>, Vec<Difference
         }
     };
     Ok(first.iter().enumerate().map(template).collect())
+}
+
+/// Returns whether two different `values` are results of the work, and not generated. Masking such a
+/// value would accept any result. A short random word or number looks like a state or a count, so
+/// the name of the leaf decides.
+fn is_outcome(path: &str, values: [&Value; 2]) -> bool {
+    const STATES: [&str; 6] = ["state", "status", "stage", "phase", "outcome", "result"];
+    const COUNTS: [&str; 5] = ["count", "total", "balance", "quantity", "stock"];
+    let name = path
+        .rsplit(['.', '_'])
+        .next()
+        .unwrap_or(path)
+        .to_lowercase();
+    let is_word =
+        |it: &&Value| it.is_null() || it.as_str().is_some_and(|it| !it.contains(char::is_numeric));
+    // OAuth calls a long random token `state`.
+    let is_short = |it: &&Value| text(it).len() < MAX_STATE_LEN;
+    values[0] != values[1]
+        && (values.iter().all(|it| it.is_boolean())
+            || STATES.contains(&&*name) && values.iter().all(|it| is_word(it) && is_short(it))
+            || [&STATES[..], &COUNTS].concat().contains(&&*name)
+                && values.iter().all(|it| it.is_i64()))
 }
 
 /// Returns the most similar item of `others` for each of `items`.
@@ -627,7 +669,7 @@ fn amount(initial: Option<&Value>, expected: Option<&Value>, actual: Option<&Val
 }
 
 /// Describes the first leaf of `item` that holds a time in the near future.
-fn timer(item: &Item, period: &Period) -> Option<String> {
+fn timer(item: &Item, period: &Period, templates: &[Template]) -> Option<String> {
     // The system cannot read a request back, so a time in it does not schedule anything.
     if item.store.kind == StoreKind::Requests {
         return None;
@@ -635,6 +677,11 @@ fn timer(item: &Item, period: &Period) -> Option<String> {
     let now = *period.end();
     item.leaves.iter().find_map(|(path, value)| {
         let remaining = parse_time(&text(value), now)? - now;
+        // A time that is the same in every run comes from `prepare`, and not from the job.
+        let is_fixture = |it: &Template| matches!(it.patterns.get(path), Some(Pattern::Exact(it)) if it == value);
+        if templates.iter().any(is_fixture) {
+            return None;
+        }
         let address = skeleton_address(&item.leaf_address(path), &item.store);
         (0.0..MAX_TIMER)
             .contains(&remaining)

@@ -228,14 +228,28 @@ impl Item {
     /// Formats the leaves that `is_shown` selects, as `name = value`.
     pub(super) fn describe(&self, is_shown: impl Fn(&String) -> bool) -> String {
         let mut leaves: Vec<_> = self.leaves.iter().collect();
-        leaves.retain(|(path, value)| is_shown(path) && !value.is_null());
+        leaves.retain(|(path, value)| is_shown(path) && !self.is_blank(value));
         leaves.sort_by_key(|(path, _)| !self.store.key.contains(path));
         let leaves = leaves.into_iter();
         let leaves: Vec<String> = leaves
             .map(|(path, value)| format!("{path} = {value}"))
             .collect();
-        leaves.join(", ")
+        join_leaves(leaves)
     }
+
+    /// Returns whether `value` is not worth showing. A mail has fields for parts that it lacks.
+    pub(super) fn is_blank(&self, value: &Value) -> bool {
+        let is_empty = value == "" || value.as_array().is_some_and(Vec::is_empty);
+        value.is_null() || is_empty && self.store.kind == StoreKind::Requests
+    }
+}
+
+/// Joins the descriptions of leaves. The result may be cut short, so a long value such as the HTML of
+/// a mail comes last, where it cannot push out the subject.
+pub(super) fn join_leaves(mut leaves: Vec<String>) -> String {
+    const LONG: usize = 100;
+    leaves.sort_by_key(|it| it.len() > LONG);
+    leaves.join(", ")
 }
 
 /// Returns the text of a leaf, without the quotes of a JSON string.

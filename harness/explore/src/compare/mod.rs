@@ -20,5 +20,8 @@ pub(crate) use self::expected::{Comparison, Expected};
 pub(crate) use self::filter::{Filter, covers};
 pub(crate) use self::item::State;
 
+/// The name of the store with the requests that the system has refused in a race.
+pub(crate) const REPLIES: &str = "(replies)";
+
 #[cfg(test)]
 mod tests;

@@ -403,3 +403,17 @@ fn names_a_key_that_has_lost_its_expiry() {
     assert!(differences[0].ignore.is_empty());
     assert_eq!(expected.compare(&keys("2", Some(3600))).differences, []);
 }
+
+#[test]
+fn state_or_count_that_varies_is_not_masked() {
+    let is_stable = |column: &str, values: Value| {
+        let runs = [0, 1].map(|run| state(&json!({"t": [{"id": 1, column: values[run]}]})));
+        let filter = Arc::new(Filter::new(&[], &[state(&json!({}))], &[], &runs[0]));
+        Expected::new(&filter, &[&runs[0], &runs[1]], None).is_ok()
+    };
+    assert!(!is_stable("state", json!(["new", "done"])));
+    assert!(!is_stable("sent_count", json!([1, 2])));
+    assert!(!is_stable("is_paid", json!([true, false])));
+    assert!(is_stable("code", json!(["qwzx", "plko"])));
+    assert!(is_stable("duration", json!([12, 15])));
+}

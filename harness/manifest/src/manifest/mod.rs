@@ -155,7 +155,7 @@ impl Manifest {
         let processes = self.processes.values().map(|it| &it.command);
         let operator = self.operator.values().map(|it| &it.command);
         let commands = processes.chain(operator).chain(&self.build);
-        let commands = commands.chain(self.messages.submit.command());
+        let commands = commands.chain(self.messages.commands());
         let default = |placeholder: &str| {
             let setting = self.settings.get(placeholder.strip_prefix("setting.")?);
             setting.map(|setting| setting.default.clone())

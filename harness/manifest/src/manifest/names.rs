@@ -74,6 +74,7 @@ pub(super) fn declared_names(file: &Node) -> DeclaredNames<'_> {
         totals,
         before_stages,
         terminals,
+        has_setup: false,
     }
 }
 

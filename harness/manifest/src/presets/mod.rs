@@ -130,11 +130,25 @@ pub enum Shape {
     ClaimNotReleased,
     /// A call fails, and neither it nor its job is tried again.
     ErrorNotRetried,
+    /// A call waits for its reply without a time limit.
+    NoTimeout,
+    /// Two actors read a value, and each writes back its own change.
+    LostUpdate,
+    /// An actor acts on a condition that another one has changed.
+    CheckThenAct,
+    /// Two actors each miss the other's uncommitted write.
+    WriteSkew,
+    /// A job can run before the data that it needs is committed.
+    EnqueueBeforeCommit,
+    /// A slow actor replaces a newer value with an older one.
+    StaleOverwrite,
+    /// Two actors wait for each other, and the one that is aborted does not recover.
+    Deadlock,
 }
 
 impl Shape {
     /// All shapes, in the order in which `rehearse explain` lists them.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 14] = [
         Self::AcknowledgedTooEarly,
         Self::MarkedTooEarly,
         Self::TwoWrites,
@@ -142,6 +156,13 @@ impl Shape {
         Self::NotIdempotent,
         Self::ClaimNotReleased,
         Self::ErrorNotRetried,
+        Self::NoTimeout,
+        Self::LostUpdate,
+        Self::CheckThenAct,
+        Self::WriteSkew,
+        Self::EnqueueBeforeCommit,
+        Self::StaleOverwrite,
+        Self::Deadlock,
     ];
 
     /// Returns the stable ID, such as `not-idempotent`.
@@ -154,6 +175,13 @@ impl Shape {
             Self::NotIdempotent => "not-idempotent",
             Self::ClaimNotReleased => "claim-not-released",
             Self::ErrorNotRetried => "error-not-retried",
+            Self::NoTimeout => "no-timeout",
+            Self::LostUpdate => "lost-update",
+            Self::CheckThenAct => "check-then-act",
+            Self::WriteSkew => "write-skew",
+            Self::EnqueueBeforeCommit => "enqueue-before-commit",
+            Self::StaleOverwrite => "stale-overwrite",
+            Self::Deadlock => "deadlock",
         }
     }
 }

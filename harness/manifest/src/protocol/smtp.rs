@@ -29,6 +29,10 @@ impl Protocol for Smtp {
         }
     }
 
+    fn permanent_error(&self) -> Option<&'static str> {
+        Some("550")
+    }
+
     fn syntax(&self) -> ManifestSyntax {
         ManifestSyntax {
             provide_values: &["stub"],

@@ -78,6 +78,12 @@ pub trait Protocol: Sync {
         None
     }
 
+    /// Returns the code of an error that no retry can get past, if the protocol has one that depends
+    /// on the data of a call.
+    fn permanent_error(&self) -> Option<&'static str> {
+        None
+    }
+
     /// Returns whether a dependency with this protocol is an external service. A write to an
     /// external service cannot be undone.
     fn is_service(&self) -> bool {

@@ -49,6 +49,8 @@ pub(crate) struct Context<'n> {
 /// invalid declaration also causes no extra "unknown name" errors.
 #[derive(Default)]
 pub(crate) struct DeclaredNames<'n> {
+    /// Whether `messages` has a `setup`. It is set when that section is read.
+    pub(crate) has_setup: bool,
     pub(crate) dependencies: IndexMap<&'n str, DependencyNames<'n>>,
     pub(crate) processes: IndexMap<&'n str, ProcessNames>,
     pub(crate) settings: Vec<&'n str>,

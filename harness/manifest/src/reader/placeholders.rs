@@ -74,14 +74,23 @@ impl Placeholders {
     /// Returns the placeholders for `submit`. `message.job` is not among them, because a message
     /// has no job ID until it is submitted.
     pub(crate) fn for_submit(names: &DeclaredNames<'_>) -> Self {
-        Self::default()
+        let mut placeholders = Self::default()
             .with(&[
                 "message.name",
                 "message.key",
                 "message.uuid",
                 "message.kind",
             ])
-            .settings(names)
+            .settings(names);
+        // Only the output of the command shows which names it sets.
+        placeholders
+            .open_prefixes
+            .extend(names.has_setup.then(|| "setup.".to_owned()));
+        placeholders
+    }
+
+    pub(crate) fn for_setup(names: &DeclaredNames<'_>) -> Self {
+        Self::for_backlog(names).dependencies(names, |_| true)
     }
 
     pub(crate) fn for_submit_command(names: &DeclaredNames<'_>) -> Self {

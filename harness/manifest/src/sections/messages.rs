@@ -58,6 +58,15 @@ impl Submit {
         }
     }
 
+    /// Returns whether submitting a message twice must have the effect of submitting it once.
+    pub fn is_idempotent(&self) -> bool {
+        match self {
+            Self::Request(request) => request.is_idempotent,
+            Self::Command(command) => command.is_idempotent,
+            Self::Queue(_) => true,
+        }
+    }
+
     /// Returns the command that submits a message, if there is one.
     pub fn command(&self) -> Option<&Command> {
         match self {
@@ -76,6 +85,7 @@ pub struct SubmitCommand {
     pub job: Option<Selector>,
     /// The first process whose address the command uses.
     pub role: Option<RoleName>,
+    pub is_idempotent: bool,
 }
 
 /// A submission that is sent directly to a queue. The system does not return a job ID in this case,
@@ -107,6 +117,7 @@ pub struct SubmitRequest {
     /// The stage at which the job is stored durably. The process must not return the job ID before
     /// it reaches this stage.
     pub durable: Option<StageName>,
+    pub is_idempotent: bool,
 }
 
 /// The rule for finding job IDs in the calls to one dependency.
@@ -126,14 +137,46 @@ pub enum CorrelationRule {
 /// The `messages` section.
 #[derive(Clone, Debug)]
 pub struct Messages {
+    /// The submission of a message whose kind has none of its own.
     pub submit: Submit,
+    /// The command that runs before the first message is submitted.
+    pub setup: Option<Command>,
     /// The rule for finding the job ID or message name in each dependency's calls.
     pub correlate: IndexMap<DependencyName, CorrelationRule>,
     /// The kinds of content that a message can have, by name. The first kind is the default.
     pub kinds: IndexMap<String, MessageKind>,
 }
 
-/// A kind of message content.
+impl Messages {
+    /// Returns the way to submit a message of this kind. `None` is the first kind.
+    pub fn submit_of(&self, kind: Option<&str>) -> &Submit {
+        let kind = kind.map_or_else(|| self.kinds.values().next(), |it| self.kinds.get(it));
+        kind.and_then(|it| it.submit.as_ref())
+            .unwrap_or(&self.submit)
+    }
+
+    /// Returns every way to submit a message.
+    pub fn submits(&self) -> impl Iterator<Item = &Submit> {
+        let own = self.kinds.values().filter_map(|it| it.submit.as_ref());
+        std::iter::once(&self.submit).chain(own)
+    }
+
+    /// Returns the commands that the client runs.
+    pub fn commands(&self) -> impl Iterator<Item = &Command> {
+        self.submits()
+            .filter_map(Submit::command)
+            .chain(&self.setup)
+    }
+
+    /// Returns whether the client submits any message to `role`.
+    pub fn are_submitted_to(&self, role: &str) -> bool {
+        self.submits()
+            .filter_map(Submit::role)
+            .any(|it| it.as_str() == role)
+    }
+}
+
+/// A kind of message.
 #[derive(Clone, Debug)]
 pub struct MessageKind {
     /// The path of the file that holds the content, relative to the manifest's directory. If unset,
@@ -142,13 +185,26 @@ pub struct MessageKind {
     pub media_type: String,
     /// The process that is expected to crash when it handles this content.
     pub kills: Option<RoleName>,
+    /// The submission of this kind, if it differs from `messages.submit`.
+    pub submit: Option<Submit>,
 }
 
 keys! {
     MessagesKeys: "messages", "Messages";
 
     /// Defines how rehearse submits a message. See `submit`.
-    SUBMIT("submit") { shape: Table(SubmitKeys::ALL), default: Required }
+    SUBMIT("submit") {
+        shape: Table(SubmitKeys::ALL),
+        default: Described("required unless every kind has a `submit`"),
+    }
+    /// A command that runs before the first message of each rehearsal, for example to log in or to
+    /// create the order that two kinds share. Each line `NAME=VALUE` of its output becomes the
+    /// placeholder `${setup.NAME}` for `submit`. `explore` injects no faults into it. See `command`.
+    SETUP("setup") {
+        shape: Table(CommandKeys::ALL),
+        default: Described("none"),
+        example: r#"{ command: [python3, login.py, "${process.api.address}"] }"#,
+    }
     /// Overrides where rehearse looks for the job ID in the calls to a dependency. Most manifests do
     /// not need it (docs/concepts/correlation.md). For PostgreSQL, list the bind values that hold
     /// the ID, or use `any-bind` to accept any bind value that equals a known ID. For other
@@ -164,7 +220,8 @@ keys! {
         default: Described("automatic"),
         example: "{ queue: [{ body: $.id }], database: any-bind }",
     }
-    /// The kinds of content that a message can have, by name. The first is the default. See `kind`.
+    /// The kinds of message, by name. The first is the default. `explore` tests each kind, and lets
+    /// each pair of kinds race. See `kind`.
     KINDS("kinds") {
         shape: Map(&Table(KindKeys::ALL)),
         default: Described("`plain`, whose content is the message's name"),
@@ -173,16 +230,28 @@ keys! {
 
 pub(crate) fn read_messages<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Messages> {
     let table = Table::read(cx, node, MessagesKeys::ALL, "`messages`")?;
-    let submit = table
-        .require(cx, MessagesKeys::SUBMIT)
-        .and_then(|node| read_submit(cx, node));
+    let setup = table.if_set(cx, MessagesKeys::SETUP, |cx, node, path| {
+        let table = Table::read(cx, node, CommandKeys::ALL, path.to_owned())?;
+        table.reject(cx, &[CommandKeys::INPUTS], "a command under `prepare`");
+        read_command(cx, &table, &Placeholders::for_setup(&cx.names))
+    });
+    cx.names.has_setup = table.get(MessagesKeys::SETUP).is_some();
+    let submit = table.if_set(cx, MessagesKeys::SUBMIT, read_submit);
     let correlate = table.optional(cx, MessagesKeys::CORRELATE, read_correlate);
     let kinds = match table.get(MessagesKeys::KINDS) {
         None => Some(IndexMap::from([(PLAIN.to_owned(), plain())])),
         Some(node) => read_kinds(cx, node),
     };
+    let submit = match (submit?, &kinds) {
+        (Some(submit), _) => submit,
+        (None, Some(kinds)) if kinds.values().any(|it| it.submit.is_none()) => {
+            return table.require(cx, MessagesKeys::SUBMIT).and(None);
+        }
+        (None, kinds) => kinds.as_ref()?[0].submit.clone()?,
+    };
     Some(Messages {
-        submit: submit?,
+        submit,
+        setup: setup?,
         correlate: correlate?,
         kinds: kinds?,
     })
@@ -196,6 +265,7 @@ fn plain() -> MessageKind {
         content: None,
         media_type: "text/plain".to_owned(),
         kills: None,
+        submit: None,
     }
 }
 
@@ -254,10 +324,17 @@ keys! {
     /// With `process`: the stage at which the job becomes durable. A scenario fails if the client
     /// receives the job ID before this stage.
     DURABLE("durable") { shape: Text, default: Described("not checked"), example: "submitted" }
+    /// With `process` or `command`: whether a repeated submission must have no further effect. If
+    /// not, `explore` accepts the result of two whole submissions after the client had to retry.
+    IDEMPOTENT("idempotent") {
+        shape: Flag,
+        default: Described("`true` if a header's name contains `Idempotency`"),
+        example: "true",
+    }
 }
 
-fn read_submit<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Submit> {
-    let table = Table::read(cx, node, SubmitKeys::ALL, "`messages.submit`")?;
+fn read_submit<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option<Submit> {
+    let table = Table::read(cx, node, SubmitKeys::ALL, title.to_owned())?;
     let ways = [SubmitKeys::PROCESS, SubmitKeys::QUEUE, SubmitKeys::COMMAND];
     let (key, node) = table.exactly_one(cx, &ways)?;
     if key != SubmitKeys::COMMAND {
@@ -276,7 +353,7 @@ fn read_submit<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Submit> {
     if key == SubmitKeys::QUEUE {
         table.reject(
             cx,
-            &[SubmitKeys::JOB],
+            &[SubmitKeys::JOB, SubmitKeys::IDEMPOTENT],
             "a `submit` with `process` or `command`",
         );
         return read_queue_submit(cx, &table, node, &table.key_path(key)).map(Submit::Queue);
@@ -304,6 +381,7 @@ fn read_command_submit<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Su
         command,
         job: job?,
         role,
+        is_idempotent: table.flag_or(cx, SubmitKeys::IDEMPOTENT, false)?,
     })
 }
 
@@ -369,6 +447,9 @@ fn read_request<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<SubmitReq
         table.exactly_one(cx, &[SubmitKeys::BODY, SubmitKeys::FORM])?;
         read_form(cx, node, path, &placeholders)
     });
+    let mut names = headers.iter().flat_map(BTreeMap::keys);
+    let has_key = names.any(|name| name.to_lowercase().contains("idempotency"));
+    let is_idempotent = table.flag_or(cx, SubmitKeys::IDEMPOTENT, has_key);
     let (method, path) = request?;
     Some(SubmitRequest {
         role: role?,
@@ -379,6 +460,7 @@ fn read_request<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<SubmitReq
         form: form?,
         job: job?,
         durable: durable?,
+        is_idempotent: is_idempotent?,
     })
 }
 
@@ -543,12 +625,15 @@ keys! {
     KindKeys: "kind", "Message kinds";
 
     /// The file that holds the content, relative to the manifest.
-    CONTENT("content") { shape: Text, default: Required, example: "orders/plain.txt" }
+    CONTENT("content") { shape: Text, default: Described("the message's name"), example: "orders/plain.txt" }
     /// The media type of the content.
-    TYPE("type") { shape: Text, default: Required, example: "text/plain" }
+    TYPE("type") { shape: Text, default: Described("required with `content`"), example: "text/plain" }
     /// A process that is expected to crash when it handles this content. The crash must actually
     /// happen.
     KILLS("kills") { shape: Text, default: Described("none"), example: "worker" }
+    /// Defines how rehearse submits this kind: as a queue message, an API request, or a command such
+    /// as a sweeper. See `submit`.
+    SUBMIT("submit") { shape: Table(SubmitKeys::ALL), default: Described("`messages.submit`") }
 }
 
 fn read_kind<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<MessageKind> {
@@ -558,6 +643,16 @@ fn read_kind<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<Mes
         KindKeys::ALL,
         child_path("`messages.kinds`", name),
     )?;
+    let submit = table.if_set(cx, KindKeys::SUBMIT, read_submit);
+    if [KindKeys::CONTENT, KindKeys::TYPE, KindKeys::KILLS]
+        .iter()
+        .all(|key| table.get(key).is_none())
+    {
+        return Some(MessageKind {
+            submit: submit?,
+            ..plain()
+        });
+    }
     let key_path = table.key_path(KindKeys::CONTENT);
     let content = table.require(cx, KindKeys::CONTENT).and_then(|node| {
         let written = text(cx, node, &key_path)?;
@@ -593,5 +688,6 @@ fn read_kind<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<Mes
         content: Some(content?),
         media_type: media_type?,
         kills: kills?,
+        submit: submit?,
     })
 }

@@ -28,6 +28,8 @@ pub struct Process {
     pub command: Command,
     /// The default number of instances.
     pub instances: u32,
+    /// Whether the manifest says `instances: 1`, so that no test may start a second instance.
+    pub is_singleton: bool,
     /// Whether the process listens on `${port}`. Clients connect to it through a proxy.
     pub listens: bool,
     /// The port that the process always listens on, if the harness cannot choose it.
@@ -118,7 +120,8 @@ keys! {
         default: Described("none"),
         example: r#"{ DATABASE_URL: "${database.url}" }"#,
     }
-    /// The number of instances to start, from 0 to 100. A scenario can override it.
+    /// The number of instances to start, from 0 to 100. A scenario can override it. `explore` starts a
+    /// second instance of a consumer for some faults, unless you write `instances: 1`.
     INSTANCES("instances") { shape: Integer, default: Literal("1"), example: "2" }
     /// Set this to `true` if the process serves HTTP on `${port}`. If its port is hard-coded, give
     /// the port instead. The process then has one instance, and rehearsals run one at a time.
@@ -197,6 +200,7 @@ fn read_process<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<
     let container = table.or_default(cx, ProcessKeys::CONTAINER, read_container);
     Some(Process {
         command: command?,
+        is_singleton: instances == Some(1) && table.get(ProcessKeys::INSTANCES).is_some(),
         instances: u32::try_from(instances?).ok()?,
         listens: listens?,
         fixed_port: port?,

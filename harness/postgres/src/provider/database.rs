@@ -265,6 +265,13 @@ impl SqlDatabase for Database {
         Box::pin(self.query_strings(wrap_as_json(query).1, job))
     }
 
+    fn has_lock_waits(&self) -> BoxFuture<'_, Result<bool, QueryFailure>> {
+        // `pg_stat_activity` hides what the sessions of other roles wait for, but `pg_locks` does not.
+        let query = "select pid::text from pg_locks join pg_stat_activity using (pid) \
+            where not granted and datname = current_database()";
+        Box::pin(async { Ok(!self.query_strings(query.to_owned(), None).await?.is_empty()) })
+    }
+
     fn advance_sequences(&self, amount: i64) -> BoxFuture<'_, Result<(), QueryFailure>> {
         Box::pin(async move {
             let query = ADVANCE_SEQUENCES_SQL.to_owned();

@@ -7,7 +7,9 @@ use rehearsal_core::call::Payload;
 use rehearsal_core::normalized;
 use rehearsal_core::redact::{Redactor, Source};
 use rehearsal_core::sql::{Lexer, Sql, StatementKind, Token};
-use rehearsal_proxy::call::{DurableStatement, ProtocolRequest, ProtocolResponse, QueueEffect};
+use rehearsal_proxy::call::{
+    Conflict, DurableStatement, ProtocolRequest, ProtocolResponse, QueueEffect,
+};
 use rehearsal_proxy::intercept::{Reply, Request};
 use rehearsal_proxy::protocol::{INJECTED_ERROR_TEXT, truncate_line};
 
@@ -347,6 +349,14 @@ impl ProtocolResponse for PgReply {
 
     fn is_success(&self) -> bool {
         self.error.is_none()
+    }
+
+    fn conflict(&self) -> Option<Conflict> {
+        match self.error.as_ref()?.code.as_str() {
+            "40P01" => Some(Conflict::Deadlock),
+            "23505" => Some(Conflict::UniqueViolation),
+            _ => None,
+        }
     }
 
     fn took_effect(&self) -> bool {

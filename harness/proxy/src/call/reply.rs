@@ -95,6 +95,11 @@ pub trait ProtocolResponse: Any + Debug + Send + Sync {
         false
     }
 
+    /// Returns the conflict with another transaction for which the server has rejected the call.
+    fn conflict(&self) -> Option<Conflict> {
+        None
+    }
+
     /// Returns whether a transaction is open after the call.
     fn is_in_transaction(&self) -> Option<bool> {
         None
@@ -139,4 +144,11 @@ pub trait DurableStatement {
 
     /// Returns the values that the database returned for the rows that the statement inserted.
     fn inserted_values(&self) -> Vec<String>;
+}
+
+/// The reason why a database rejects a statement that would succeed by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Conflict {
+    Deadlock,
+    UniqueViolation,
 }

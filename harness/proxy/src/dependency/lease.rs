@@ -131,6 +131,12 @@ pub trait Queues: Send + Sync {
         receipt: &'a str,
     ) -> BoxFuture<'a, Result<Expiry, QueueFailure>>;
 
+    /// Cancels the subscriptions to the queues, and returns their number. Consumers that poll have
+    /// none.
+    fn cancel_consumers(&self) -> BoxFuture<'_, usize> {
+        Box::pin(async { 0 })
+    }
+
     /// Returns the visibility timeout of a queue in seconds, if it has one.
     fn visibility_timeout(&self, _server_name: &str) -> Option<u64> {
         None
@@ -220,6 +226,9 @@ pub trait SqlDatabase: Send + Sync {
         query: &'a str,
         job: Option<&'a str>,
     ) -> BoxFuture<'a, Result<Vec<String>, QueryFailure>>;
+
+    /// Returns whether a session of this database waits for a lock that another one holds.
+    fn has_lock_waits(&self) -> BoxFuture<'_, Result<bool, QueryFailure>>;
 
     /// Advances every sequence by about `amount`, or by less if its range is small. Each sequence
     /// is advanced by a different amount, so that two tables do not generate the same IDs.

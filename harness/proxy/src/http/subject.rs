@@ -6,6 +6,7 @@ use rehearsal_core::timestamps::mask_timestamps;
 use rehearsal_core::url::match_path;
 use rehearsal_manifest::{
     CaptureSource, CorrelationRule, Dependency, Manifest, Pattern, Selector, Stage, Submit,
+    SubmitRequest,
 };
 
 use super::{HttpReply, HttpRequest, ReplyBody, Route, job_in_reply};
@@ -58,9 +59,9 @@ impl Correlate for HttpRequest {
     }
 
     fn is_submission(&self, manifest: &Manifest, dependency: &DependencyName) -> bool {
-        matches!(&manifest.messages.submit, Submit::Request(submit)
-            if dependency.as_str() == submit.role.as_str()
-                && self.method.eq_ignore_ascii_case(&submit.method))
+        submissions(manifest, dependency, &self.method)
+            .next()
+            .is_some()
     }
 
     fn submitted_job(
@@ -69,15 +70,14 @@ impl Correlate for HttpRequest {
         dependency: &DependencyName,
         reply: &Reply,
     ) -> Option<String> {
-        let Submit::Request(submit) = &manifest.messages.submit else {
-            return None;
-        };
         let reply = reply.get::<HttpReply>()?;
-        if !self.is_submission(manifest, dependency) || !(200..300).contains(&reply.status) {
+        if !(200..300).contains(&reply.status) {
             return None;
         }
-        let (path, headers) = (self.path.clone(), reply.headers.clone());
-        job_in_reply(submit.job.as_ref()?, path, headers, reply.body.clone())
+        submissions(manifest, dependency, &self.method).find_map(|submit| {
+            let (path, headers) = (self.path.clone(), reply.headers.clone());
+            job_in_reply(submit.job.as_ref()?, path, headers, reply.body.clone())
+        })
     }
 
     fn requested_job(&self, manifest: &Manifest, dependency: &DependencyName) -> Option<String> {
@@ -130,4 +130,24 @@ fn select(
     let routes = declared.map(Dependency::routes).unwrap_or_default();
     let paths = routes.iter().map(|route| route.path.as_str());
     lookup(selector, request, paths)
+}
+
+/// Returns the ways to submit a message that send a request with `method` to `dependency`.
+fn submissions<'m>(
+    manifest: &'m Manifest,
+    dependency: &DependencyName,
+    method: &str,
+) -> impl Iterator<Item = &'m SubmitRequest> {
+    manifest
+        .messages
+        .submits()
+        .filter_map(move |submit| match submit {
+            Submit::Request(it)
+                if dependency.as_str() == it.role.as_str()
+                    && method.eq_ignore_ascii_case(&it.method) =>
+            {
+                Some(it)
+            }
+            _ => None,
+        })
 }

@@ -36,7 +36,7 @@ pub struct ExploreOptions {
 }
 
 impl ExploreOptions {
-    /// Creates options that kill each process at each of its crash points.
+    /// Creates options that inject the faults in [`FaultKind::DEFAULT`].
     pub fn new() -> Self {
         Self::default()
     }
@@ -86,6 +86,7 @@ impl ExploreOptions {
 
     /// Adds these options to `request`. `point` is the ID of the only test to run.
     fn apply(&self, mut request: Request, point: Option<String>) -> Result<Request, &'static str> {
+        request.fault_kinds = FaultKind::defaults(self.every_time).collect();
         if let Some(faults) = &self.faults {
             let selected = FaultKind::ALL.into_iter().filter(|it| faults.contains(it));
             request.fault_kinds = selected.collect();
@@ -303,7 +304,7 @@ mod tests {
         let new = ExploreOptions::new;
         assert_eq!(
             request(&new(), None).unwrap().fault_kinds,
-            [FaultKind::Kill]
+            FaultKind::DEFAULT
         );
         for options in [new().faults([]), new().messages(0), new().jobs(0)] {
             assert!(request(&options, None).is_err(), "{options:?}");

@@ -142,7 +142,7 @@ fn submission_error(
     reason: &str,
     status: Option<u16>,
 ) -> StepError {
-    let submit = &rehearsal.manifest().messages.submit;
+    let submit = rehearsal.observer().submit_of(message);
     let role = submit.role().map_or("queue", RoleName::as_str);
     match rehearsal.observer().rejection_cause(message, status) {
         RejectionCause::System => {

@@ -1,6 +1,6 @@
 """Takes orders from an SQS queue and asks a warehouse to ship them.
 
-This worker has a bug: it loses an order if it crashes at the wrong moment.
+This worker has a bug: it loses an order if it crashes or gets an error at the wrong moment.
 """
 import json
 import os

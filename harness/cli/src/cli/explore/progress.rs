@@ -66,10 +66,12 @@ impl<'a> ProgressPrinter<'a> {
                 selected,
                 done,
                 duration,
+                estimate,
             } => {
                 self.plan = plan.clone();
                 self.update_bar(done, selected, String::new());
-                describe_plan(plan, selected, done, duration)
+                let text = describe_plan(plan, selected, done, duration);
+                format!("{text}, which will take about {} s\n", estimate.as_secs())
             }
             Progress::Tested {
                 outcome,
@@ -150,7 +152,7 @@ fn describe_plan(plan: &TestPlan, selected: usize, done: usize, duration: Durati
             ", {done} reused from the earlier run (not rerun, even if the system has changed)"
         );
     }
-    text + "\n"
+    text
 }
 
 /// Lists the differences and the addresses of a running deployment. The addresses include the

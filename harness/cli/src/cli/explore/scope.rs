@@ -15,17 +15,16 @@ use serde::{Deserialize, Serialize};
 use super::{CommandError, ExploreArguments};
 
 const FILE: &str = "options.json";
+const DEFAULT_FAULTS: &str = "default";
 
 #[derive(Clone, Debug, PartialEq, Eq, Args, Serialize, Deserialize)]
 pub(super) struct ScopeArguments {
-    /// Faults to inject, separated by commas: kill, terminate, lost-request, lost-reply, rejected,
-    /// unavailable, unanswered, duplicated, redelivered, delayed, paused, restart, or all
-    #[arg(
-        long,
-        value_name = "FAULT",
-        default_value = "kill",
-        value_delimiter = ','
-    )]
+    /// Faults to inject, separated by commas
+    ///
+    /// `default` is kill, lost-reply, rejected, redelivered and race. `all` adds terminate,
+    /// lost-request, unavailable, unanswered, duplicated, paused, restart, hang, permanent-error,
+    /// bad-message, kill-child and cancel-consumer.
+    #[arg(long, value_name = "FAULT", default_value = DEFAULT_FAULTS, value_delimiter = ',')]
     fault: Vec<String>,
     /// Test only this process (can be repeated)
     #[arg(long, value_name = "PROCESS")]
@@ -102,8 +101,8 @@ impl ScopeArguments {
 
     /// Returns the arguments that select the faults, unless they are the default.
     pub(super) fn to_fault_args(&self) -> Vec<String> {
-        let faults = (self.fault != [FaultKind::Kill.name()])
-            .then(|| format!("--fault={}", self.fault.join(",")));
+        let faults =
+            (self.fault != [DEFAULT_FAULTS]).then(|| format!("--fault={}", self.fault.join(",")));
         let pairs = [
             format!("--depth={}", self.depth),
             format!("--pairs={}", self.pairs),
@@ -124,6 +123,10 @@ impl ScopeArguments {
         for name in &self.fault {
             if name == "all" {
                 fault_kinds.extend(FaultKind::ALL);
+                continue;
+            }
+            if name == DEFAULT_FAULTS {
+                fault_kinds.extend(FaultKind::defaults(self.is_every_time()));
                 continue;
             }
             let fault: FaultKind = name.parse().map_err(|error| {

@@ -13,7 +13,7 @@ processes:
     listens: true
     ready_within: 60s
 messages:
-  submit: { command: [python3, order.py, "${process.api.address}", "${message.key}"], job: { body: $ } }
+  submit: { command: [python3, order.py, "${process.api.address}", "${message.key}"], job: { body: $ }, idempotent: true }
   correlate: { database: any-bind }
 background: { settle: 100ms }
 limits: { observe: 500ms }

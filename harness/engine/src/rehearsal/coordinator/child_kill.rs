@@ -52,7 +52,8 @@ impl ChildKiller {
         task.await.ok()?.then_some(first)
     }
 
-    async fn send_kill(&self, call: Call) -> Result<String, String> {
+    /// Returns the child that made `call`, and the process to which it belongs.
+    pub(super) async fn find(&self, call: &Call) -> Result<(Descendant, Incarnation), String> {
         let incarnation = call.caller.incarnation().cloned();
         let incarnation = incarnation.ok_or("the call came from the client, not from a process")?;
         let already_exited = || format!("the calling process in {incarnation} had already exited");
@@ -67,9 +68,18 @@ impl ChildKiller {
             .process(incarnation.clone())
             .await
             .ok_or_else(already_exited)?;
+        let found =
+            spawn_blocking(move || Descendant::find_by_connection(&parent, endpoints)).await;
+        match found.map_err(|error| error.to_string())? {
+            Ok(child) => Ok((child, incarnation)),
+            Err(error) => Err(format!("{incarnation}: {error}")),
+        }
+    }
+
+    async fn send_kill(&self, call: Call) -> Result<String, String> {
+        let (child, incarnation) = self.find(&call).await?;
         let shared = Arc::clone(&self.shared);
         let task = spawn_blocking(move || {
-            let child = Descendant::find_by_connection(&parent, endpoints)?;
             let (connections, gates) = shared.state().connections.child_connections(&child);
             for gate in gates {
                 gate.close_now();

@@ -117,6 +117,10 @@ impl FaultEffects {
         disposition
     }
 
+    pub(super) async fn is_from_child(&self, call: &Call) -> bool {
+        self.children.find(call).await.is_ok()
+    }
+
     /// Waits until a process with the given role is held at a stage.
     pub(crate) async fn wait_until_held(&self, role: &RoleName) {
         self.shared

@@ -12,6 +12,7 @@
 
 mod call_recorder;
 mod child_kill;
+mod delivery_order;
 mod fault_effects;
 mod fault_log;
 mod fault_schedule;
@@ -40,13 +41,14 @@ use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName, MessageName};
 use rehearsal_core::text::hex;
 use rehearsal_manifest::Manifest;
-use rehearsal_proxy::call::{IdCandidate, QueueEffect};
+use rehearsal_proxy::call::{ConfirmedEffect, IdCandidate, ProtocolResponse, QueueEffect};
 use rehearsal_proxy::checkpoint::unknown_stage;
 use rehearsal_proxy::intercept::{
     Call, CloseMode, Gate, Interceptor, Reply, ReplyAction, RequestAction,
 };
 
 use self::call_recorder::CallRecorder;
+use self::delivery_order::DeliveryGate;
 use self::fault_effects::{Disposition, FaultEffects};
 use self::fault_log::FaultLog;
 use self::fault_schedule::FaultSchedule;
@@ -67,6 +69,7 @@ use crate::fault::inject;
 use crate::rehearsal::tracking::QueueNames;
 use crate::stage;
 
+pub use self::delivery_order::DeliveryOrder;
 pub(crate) use self::pending_work::{CONSUMER_IDLE_AFTER, TIMER_IDLE_AFTER};
 pub use self::recording::RecordedCall;
 pub use self::redelivery::ExpireError;
@@ -95,6 +98,7 @@ struct CoordinatorInner {
     queue_events: QueueRecorder,
     calls: CallRecorder,
     pending_work: PendingWorkTracker,
+    deliveries: DeliveryGate,
 }
 
 impl Coordinator {
@@ -117,6 +121,7 @@ impl Coordinator {
             queue_events: QueueRecorder::new(&shared, messages.clone()),
             calls: CallRecorder::new(&shared, messages.clone()),
             pending_work: PendingWorkTracker::new(&shared),
+            deliveries: DeliveryGate::default(),
             call_survey,
             faults,
             messages,
@@ -157,6 +162,36 @@ impl Coordinator {
     /// Returns whether `caller` is a process that is being killed or has exited.
     pub(crate) fn is_exiting(&self, caller: &Caller) -> bool {
         self.0.shared.is_exiting(caller)
+    }
+
+    pub(crate) fn deliveries(&self) -> &DeliveryGate {
+        &self.0.deliveries
+    }
+
+    /// Waits if `reply` delivers a message that has to wait for its turn.
+    async fn pass_delivery_gate(&self, call: &Call, reply: &Reply) {
+        let gate = &self.0.deliveries;
+        let Some(process) = call.caller.incarnation().filter(|_| gate.is_active()) else {
+            return;
+        };
+        let effects = call.confirmed_effects(self.manifest(), reply);
+        if effects
+            .iter()
+            .any(|it| matches!(it, ConfirmedEffect::Delivered(..)))
+        {
+            // The message may have left its queue, so nothing else shows that work is pending.
+            let _held = HeldGuard::new(&self.0.shared, call, Side::After);
+            let in_flight = || {
+                let deliveries = self.0.shared.state().journal.in_flight(None);
+                deliveries.iter().map(|it| it.call).collect()
+            };
+            return gate.wait_to_deliver(process, call, in_flight).await;
+        }
+        let is_uncommitted = reply
+            .response()
+            .and_then(ProtocolResponse::has_uncommitted_writes);
+        let is_work = !effects.is_empty() || call.wrote(reply);
+        gate.record_reply(call.connection, is_work, is_uncommitted == Some(true));
     }
 
     pub(crate) fn log(&self) -> &FaultLog {
@@ -206,6 +241,22 @@ impl Coordinator {
     /// Decides what happens to a request. The faults that the request triggers are applied first.
     /// If those faults leave the request unchanged, the active outages are applied next.
     async fn decide_before(&self, call: &Call, messages: &BTreeSet<MessageName>) -> RequestAction {
+        if let Some(process) = call.caller.incarnation()
+            && self.0.deliveries.is_active()
+            && !self
+                .0
+                .shared
+                .state()
+                .activity
+                .polled_queues(call)
+                .is_empty()
+        {
+            self.0.deliveries.wait_to_poll(process).await;
+        }
+        if self.0.call_survey.lacks_origin(call) {
+            let is_child = self.0.effects.is_from_child(call).await;
+            self.0.call_survey.record_origin(call, is_child);
+        }
         if self.0.shared.is_exiting(&call.caller) {
             let description = "dropped because the caller is exiting";
             self.0.shared.record_injection(
@@ -266,6 +317,7 @@ impl Coordinator {
     /// Decides what happens to a reply. The faults that the reply triggers are applied first, and
     /// the active outages second.
     async fn decide_after(&self, call: &Call, reply: &Reply, deliverable: bool) -> ReplyAction {
+        self.pass_delivery_gate(call, reply).await;
         {
             let state = &mut *self.0.shared.state();
             state.terminal_stages.check_do_blocks(call, reply);
@@ -388,8 +440,9 @@ impl Interceptor for Coordinator {
     }
 
     fn needs_reply_bodies(&self, dependency: &DependencyName) -> bool {
-        let submit = self.0.shared.manifest().messages.submit.role();
-        submit.is_some_and(|role| role.as_str() == dependency.as_str())
+        self.manifest()
+            .messages
+            .are_submitted_to(dependency.as_str())
             || stage::reads_columns(self.0.shared.manifest(), dependency)
     }
 
@@ -405,6 +458,7 @@ impl Interceptor for Coordinator {
 
     fn on_disconnect(&self, connection: ConnectionId, reason: &str) {
         self.0.shared.state().connections.close(connection);
+        self.0.deliveries.record_close(connection);
         self.0.shared.history().append(Event::Disconnected {
             connection,
             reason: reason.to_owned(),

@@ -10,11 +10,11 @@ use std::time::Instant;
 
 use regex::Regex;
 use rehearsal_core::call::ReplyKind;
-use rehearsal_core::ids::{CallId, DependencyName, FaultId, Incarnation};
+use rehearsal_core::ids::{CallId, ConnectionId, DependencyName, FaultId, Incarnation};
 use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_core::timestamps::mask_timestamps;
 use rehearsal_manifest::Manifest;
-use rehearsal_proxy::call::{Announcement, ConfirmedEffect, ProtocolResponse};
+use rehearsal_proxy::call::{Announcement, ConfirmedEffect, Conflict, ProtocolResponse};
 use rehearsal_proxy::checkpoint;
 use rehearsal_proxy::intercept::{Call, Reply};
 use rustc_hash::FxBuildHasher;
@@ -37,6 +37,8 @@ struct Entries {
     answered: Vec<AnsweredCall>,
     unanswered: BTreeMap<CallId, SurveyedCall>,
     hits: Vec<Hit>,
+    /// For each connection, whether a child process uses it. It is `None` unless it was asked for.
+    origins: Option<BTreeMap<ConnectionId, bool>>,
 }
 
 impl Survey {
@@ -51,6 +53,24 @@ impl Survey {
     /// Starts collecting calls.
     pub(crate) fn start(&self) {
         self.entries().get_or_insert_default();
+    }
+
+    /// Starts collecting calls, and sets [`AnsweredCall::is_from_child`] for each.
+    pub(crate) fn find_children(&self) {
+        self.entries().get_or_insert_default().origins = Some(BTreeMap::new());
+    }
+
+    /// Returns whether the survey needs to know if `call` comes from a child process.
+    pub(super) fn lacks_origin(&self, call: &Call) -> bool {
+        let entries = self.entries();
+        let origins = entries.as_ref().and_then(|it| it.origins.as_ref());
+        origins.is_some_and(|it| !it.contains_key(&call.connection))
+    }
+
+    pub(super) fn record_origin(&self, call: &Call, is_child: bool) {
+        if let Some(origins) = self.entries().as_mut().and_then(|it| it.origins.as_mut()) {
+            origins.insert(call.connection, is_child);
+        }
     }
 
     /// Returns the answered calls, except for the first `skip`.
@@ -115,15 +135,25 @@ impl Survey {
                 .response()
                 .is_some_and(ProtocolResponse::ran_server_code);
         if let Some(entries) = self.entries().as_mut()
-            && let Some(call) = entries.unanswered.remove(&call.id)
+            && let Some(surveyed) = entries.unanswered.remove(&call.id)
         {
+            let origin = entries
+                .origins
+                .as_ref()
+                .and_then(|it| it.get(&call.connection));
             entries.answered.push(AnsweredCall {
-                call,
+                call: surveyed,
+                is_from_child: origin == Some(&true),
                 is_awaited,
                 answered: Instant::now(),
                 kind,
                 is_durable,
                 wrote,
+                is_in_transaction: reply
+                    .response()
+                    .and_then(ProtocolResponse::is_in_transaction)
+                    == Some(true),
+                conflict: reply.response().and_then(ProtocolResponse::conflict),
                 sent: count(|it| matches!(it, ConfirmedEffect::Sent(_))),
                 received: count(|it| matches!(it, ConfirmedEffect::Delivered(..))),
                 settled: count(|it| {
@@ -144,6 +174,7 @@ impl Survey {
             entries.hits.push(Hit {
                 fault,
                 incarnation,
+                call: call.id,
                 at: Instant::now(),
             });
         }
@@ -231,6 +262,7 @@ pub struct SurveyedCall {
 
 /// A call to which the dependency replied. A fault may have kept the reply from the caller.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub struct AnsweredCall {
     pub call: SurveyedCall,
     pub answered: Instant,
@@ -241,6 +273,13 @@ pub struct AnsweredCall {
     pub is_awaited: bool,
     /// Whether the reply confirms a durable write. Changes to queues do not count.
     pub wrote: bool,
+    /// Whether a child of the process made the call. Finding out means reading `/proc`, so this is
+    /// always `false` without `Plan::find_children`.
+    pub is_from_child: bool,
+    /// Whether a transaction is open after the call.
+    pub is_in_transaction: bool,
+    /// The conflict for which the server rejected the call.
+    pub conflict: Option<Conflict>,
     /// The number of queue messages that the call sent.
     pub sent: usize,
     /// The number of queue messages that the call received.
@@ -254,6 +293,7 @@ pub struct AnsweredCall {
 pub struct Hit {
     fault: FaultId,
     pub incarnation: Incarnation,
+    pub call: CallId,
     pub at: Instant,
 }
 

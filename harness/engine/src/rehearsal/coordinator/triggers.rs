@@ -224,7 +224,12 @@ impl Triggers {
         // the job ID. A guess about the message could then never be confirmed, so treat the guess
         // as certain.
         let caller = call.caller.incarnation().map(|caller| &caller.role);
-        let is_api = caller.is_some() && caller == self.shared.manifest().messages.submit.role();
+        let is_api = caller.is_some_and(|it| {
+            self.shared
+                .manifest()
+                .messages
+                .are_submitted_to(it.as_str())
+        });
         let is_submitted = |it: &MessageName| {
             let state = self.shared.state();
             state.journal.read(|model| model.submitting().contains(it))

@@ -434,7 +434,11 @@ impl Correlator {
         }
         let is_consumer = (self.manifest.processes.get(&process.role))
             .is_some_and(|it| !it.listens || !it.consumes.is_empty());
-        let accepts = self.manifest.messages.submit.role() == Some(&process.role) || !is_consumer;
+        let accepts = self
+            .manifest
+            .messages
+            .are_submitted_to(process.role.as_str())
+            || !is_consumer;
         self.journal.read(|model| {
             let submitting = model.submitting();
             let sole = submitting.first().filter(|_| submitting.len() == 1);

@@ -44,6 +44,10 @@ impl Protocol for Http {
         }
     }
 
+    fn permanent_error(&self) -> Option<&'static str> {
+        Some("400")
+    }
+
     fn syntax(&self) -> ManifestSyntax {
         ManifestSyntax {
             provide_values: &["stub", "process", "container", "external"],

@@ -40,6 +40,11 @@ impl Protocol for Postgres {
         }
     }
 
+    fn permanent_error(&self) -> Option<&'static str> {
+        // This is `check_violation`.
+        Some("23514")
+    }
+
     fn syntax(&self) -> ManifestSyntax {
         ManifestSyntax {
             provide_values: SERVER_PROVIDE_VALUES,

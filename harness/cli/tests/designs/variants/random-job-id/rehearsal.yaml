@@ -12,4 +12,4 @@ processes:
     environment: { VARIANT: random-job-id, REDIS_URL: "${queue.url}" }
     consumes: queue/orders
 messages:
-  submit: { process: api, request: POST /orders, body: { name: "${message.key}" }, job: { body: $.id } }
+  submit: { process: api, request: POST /orders, body: { name: "${message.key}" }, job: { body: $.id }, idempotent: true }

@@ -1,0 +1,331 @@
+//! Chooses the calls at which a race test holds an actor, and names the pattern of a race.
+//!
+//! An *actor* is one delivery or request while it runs. Holding it before a call is useful only if
+//! that call and an earlier one both conflict with another actor. Any other hold gives the same
+//! result as a serial order, or as a hold at the next call that does conflict.
+
+use std::collections::BTreeSet;
+
+use rehearsal_core::normalized::statement::may_write;
+use rehearsal_core::normalized::{NormalizedCall, Signature, calls_function};
+use rehearsal_core::state::StoreKind;
+use rehearsal_manifest::presets::Shape;
+
+use crate::compare::{Difference, DifferenceKind, Direction};
+use crate::flow::{CallKind, Flow, FlowCall};
+use crate::point::CrashPoint;
+use crate::trace::Trace;
+
+/// The state that a call uses in its dependency.
+struct Access {
+    /// The names of tables, keys or routes. `None` means that the call may use any.
+    names: Option<BTreeSet<String>>,
+    writes: bool,
+}
+
+impl Access {
+    fn of(call: &FlowCall) -> Option<Self> {
+        let (names, writes) = match (&call.call.signature, call.kind) {
+            // A queue orders these itself, and the order of such requests is not compared.
+            (_, CallKind::Receive | CallKind::Take | CallKind::Request)
+            | (Signature::Action { .. }, _)
+            | (Signature::Commands(_), CallKind::Acknowledge | CallKind::Enqueue) => return None,
+            (Signature::Statements(sql) | Signature::Commit(sql), _) => {
+                // A statement in an open transaction is not durable yet, but it is a write.
+                let mut statements = sql.split("; ").filter(|it| !it.is_empty());
+                if statements.clone().any(calls_function) {
+                    (None, true)
+                } else {
+                    (Some(tables(sql)), statements.any(may_write))
+                }
+            }
+            (Signature::Commands(commands), kind) => {
+                let keys = commands.iter().flat_map(|it| it.split(' ').skip(1));
+                let is_script = commands.iter().any(|it| it.starts_with("EVAL"));
+                let keys = (!is_script).then(|| keys.map(str::to_owned).collect());
+                (keys, kind != CallKind::Read)
+            }
+            (Signature::Request { path, .. }, kind) => {
+                (Some([path.clone()].into()), kind != CallKind::Read)
+            }
+        };
+        let is_empty = names.as_ref().is_some_and(BTreeSet::is_empty);
+        (!is_empty).then_some(Self { names, writes })
+    }
+}
+
+/// Returns the tables that a normalized statement names. An extra word only causes an extra test.
+fn tables(sql: &str) -> BTreeSet<String> {
+    let words: Vec<&str> = sql
+        .split([' ', '(', ')', ';', ','])
+        .filter(|it| !it.is_empty())
+        .collect();
+    let pairs = words.windows(2);
+    let names = pairs.filter(|it| matches!(it[0], "from" | "into" | "update" | "join" | "using"));
+    // `on conflict do update set` and `for update skip locked` name no table.
+    let names = names.filter(|it| !matches!(it[1], "set" | "skip" | "nowait" | "of"));
+    let unqualified = names.filter_map(|it| it[1].rsplit('.').next());
+    unqualified.map(str::to_owned).collect()
+}
+
+/// Returns whether the result can depend on the order of two calls.
+fn conflict(one: &FlowCall, other: &FlowCall) -> bool {
+    let Some((first, second)) = Access::of(one).zip(Access::of(other)) else {
+        return false;
+    };
+    let names = first.names.zip(second.names);
+    one.call.dependency == other.call.dependency
+        && (first.writes || second.writes)
+        && names.is_none_or(|(first, second)| !first.is_disjoint(&second))
+}
+
+/// Returns the call at `point`, and the calls that its actor makes before it.
+fn actor<'f>(flow: &'f Flow, point: &CrashPoint) -> Option<(&'f FlowCall, Vec<&'f FlowCall>)> {
+    let mut calls = flow.up_to(point)?;
+    let held = calls.pop()?;
+    let start = calls.iter().rposition(|it| it.kind.is_delivery());
+    Some((held, calls.split_off(start.unwrap_or_default())))
+}
+
+/// Returns whether to hold the actor of `flow` before the call at `point` while `other` runs.
+pub(crate) fn is_hold(flow: &Flow, point: &CrashPoint, other: &Flow) -> bool {
+    let Some((held, earlier)) = actor(flow, point).filter(|_| point.reply.is_none()) else {
+        return false;
+    };
+    // A worker library makes dozens of calls for each job, and is built for several workers.
+    let is_job = earlier.iter().any(|it| it.kind.is_delivery());
+    let conflicts = |call: &FlowCall| {
+        !(is_job && flow.is_library_call(call)) && other.calls.iter().any(|it| conflict(call, it))
+    };
+    // The test of an action against itself also lets the jobs of one message overtake each other.
+    let jobs = flow.calls.iter().filter(|it| it.kind.is_delivery()).count();
+    let has_siblings = flow.kind == other.kind
+        && earlier
+            .iter()
+            .any(|it| it.kind == CallKind::Enqueue || it.kind.is_delivery() && jobs > 1);
+    conflicts(held) && (has_siblings || earlier.iter().any(|it| conflicts(it)))
+}
+
+/// Returns whether `point` is before a call that an actor makes for its work, and not to get or to
+/// acknowledge its message.
+pub(crate) fn is_work(flow: &Flow, point: &CrashPoint) -> bool {
+    let held = actor(flow, point).filter(|_| point.reply.is_none());
+    held.is_some_and(|(it, _)| Access::of(it).is_some() || it.kind == CallKind::Request)
+}
+
+/// Returns the writes that only one fault-free run made, to a table or a route that their process
+/// otherwise leaves alone. Other irregular calls, such as the renewal of a lease, depend on timing
+/// even in a correct system.
+pub(crate) fn unstable_calls(trace: &Trace) -> BTreeSet<NormalizedCall> {
+    let written = |point: &CrashPoint| match &point.call.signature {
+        Signature::Statements(sql) if sql.split("; ").any(may_write) => tables(sql),
+        Signature::Request { method, path } if method != "GET" => [path.clone()].into(),
+        _ => BTreeSet::new(),
+    };
+    let is_unstable = |point: &&CrashPoint| {
+        let regular = trace.steps.iter().map(|it| &it.point);
+        let regular = regular
+            .filter(|it| it.process == point.process)
+            .flat_map(written);
+        !written(point).is_subset(&regular.collect())
+    };
+    let points = trace.irregular.iter().filter(|it| it.reply.is_none());
+    // Tables whose names are generated differ in every run.
+    let points = points.filter(|it| it.call.generalized() == it.call);
+    points
+        .filter(is_unstable)
+        .map(|it| it.call.clone())
+        .collect()
+}
+
+/// Returns the pattern of the race that a hold at `point` has exposed, with the call that starts it.
+/// `difference` is its damage.
+pub(crate) fn pattern<'f>(
+    flow: &'f Flow,
+    point: &CrashPoint,
+    difference: &Difference,
+) -> Option<(Shape, &'f FlowCall)> {
+    let (held, earlier) = actor(flow, point)?;
+    let last = |fits: &dyn Fn(&FlowCall) -> bool| earlier.iter().copied().rfind(|it| fits(it));
+    let is_read = |it: &FlowCall| Access::of(it).is_some_and(|it| !it.writes);
+    let is_write = Access::of(held).is_some_and(|it| it.writes);
+    let is_elsewhere = |it: &FlowCall| {
+        it.call.dependency != held.call.dependency || flow.databases.contains(&it.call.dependency)
+    };
+    if let Some(enqueue) =
+        last(&|it| it.kind == CallKind::Enqueue && is_elsewhere(it)).filter(|_| is_write)
+    {
+        return Some((Shape::EnqueueBeforeCommit, enqueue));
+    }
+    let same_read = last(&|it| is_read(it) && it.writes(difference));
+    let read = same_read.or_else(|| last(&is_read))?;
+    let shape = match difference.kind {
+        DifferenceKind::Changed if difference.direction() == Direction::TooMuch => {
+            Shape::CheckThenAct
+        }
+        // Only a transaction hides a write from the other actor.
+        DifferenceKind::Missing if !flow.databases.contains(&held.call.dependency) => {
+            Shape::CheckThenAct
+        }
+        DifferenceKind::Changed if same_read.is_some() && held.writes(difference) => {
+            Shape::LostUpdate
+        }
+        DifferenceKind::Changed if held.writes(difference) => Shape::StaleOverwrite,
+        DifferenceKind::Duplicate | DifferenceKind::Unexpected => Shape::CheckThenAct,
+        // Each actor has missed the other's write, so neither took the last step.
+        DifferenceKind::Missing
+            if same_read.is_none() || difference.store_kind != StoreKind::Table =>
+        {
+            Shape::WriteSkew
+        }
+        _ => return None,
+    };
+    Some((shape, read))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::compare::DifferenceKind::{Changed, Missing, Unexpected};
+    use crate::fault_kind::FaultKind::Race;
+    use crate::flow::UsedLibrary;
+    use crate::for_tests::{call, damaged, flow, routine, test};
+    use crate::point::Phase;
+    use crate::trace::GeneratedNames;
+
+    fn point(call: &str) -> CrashPoint {
+        test(Race, call).site.crash_point().unwrap().clone()
+    }
+
+    fn holds(calls: &str, other: Option<&str>) -> String {
+        let own = flow(calls);
+        let other = other.map_or_else(
+            || own.clone(),
+            |it| Flow {
+                kind: Some(String::new()),
+                ..flow(it)
+            },
+        );
+        let holds = calls
+            .split(", ")
+            .filter(|it| is_hold(&own, &point(it), &other));
+        holds.collect::<Vec<_>>().join(", ")
+    }
+
+    #[test]
+    fn holds_only_between_calls_that_conflict() {
+        let job = "receive, select from a, select from b, POST /c, update a, ack";
+        assert_eq!(holds(job, None), "update a");
+        assert_eq!(
+            holds(job, Some("update b, insert into a")),
+            "select from b, update a"
+        );
+        assert_eq!(holds(job, Some("select from b, update z")), "");
+        assert_eq!(holds("receive, insert into a, ack", None), "");
+    }
+
+    #[test]
+    fn job_is_not_held_at_the_calls_of_its_library() {
+        let mut own =
+            flow("receive, select courier_fetch (?), update a, select courier_finish (?)");
+        let holds = |own: &Flow| {
+            ["update a", "select courier_finish (?)"].map(|it| is_hold(own, &point(it), own))
+        };
+        assert_eq!(holds(&own), [true, true]);
+        own.libraries.push(UsedLibrary {
+            name: "Courier".to_owned(),
+            dependency: "database".into(),
+            windows: Vec::new(),
+            bookkeeping: Vec::new(),
+        });
+        assert_eq!(holds(&own), [false, false]);
+    }
+
+    #[test]
+    fn function_may_use_any_table() {
+        assert_eq!(
+            holds("select from a, update b", Some("select repair (?)")),
+            "update b"
+        );
+    }
+
+    #[test]
+    fn holds_a_request_after_it_has_enqueued_its_job() {
+        assert_eq!(holds("send, insert into a", None), "insert into a");
+        assert_eq!(holds("insert into a, send", None), "");
+    }
+
+    #[test]
+    fn irregular_write_is_unstable_unless_its_table_is_always_written() {
+        let unstable = |calls: &[&str]| {
+            let trace = |calls: &[&str]| {
+                let calls: Vec<_> = (300..)
+                    .step_by(2)
+                    .zip(calls)
+                    .map(|(at, it)| call(it, at))
+                    .collect();
+                Trace::new(
+                    &calls,
+                    &routine(),
+                    &GeneratedNames::default(),
+                    (Phase::Work, None),
+                    1,
+                )
+            };
+            unstable_calls(&trace(calls).intersect(&trace(&["update a set x"]))).len()
+        };
+        assert_eq!(unstable(&["update a set x", "update b set x"]), 1);
+        assert_eq!(
+            unstable(&["update a set x", "update a set heartbeat", "select from b"]),
+            0
+        );
+    }
+
+    #[test]
+    fn finds_the_tables_of_a_statement() {
+        let sql =
+            "insert into app.a (x) select x from b join c on ? on conflict do update set x = ?";
+        assert_eq!(Vec::from_iter(tables(sql)), ["a", "b", "c"]);
+    }
+
+    #[test]
+    fn names_each_pattern() {
+        for (calls, kind, state, expected) in [
+            (
+                "select from a, update a",
+                Changed,
+                "a",
+                Some(Shape::LostUpdate),
+            ),
+            (
+                "select from a, PUT /b",
+                Changed,
+                "partner/b",
+                Some(Shape::StaleOverwrite),
+            ),
+            (
+                "select from a, insert into b",
+                Unexpected,
+                "b",
+                Some(Shape::CheckThenAct),
+            ),
+            (
+                "select from a, insert into a",
+                Missing,
+                "b",
+                Some(Shape::WriteSkew),
+            ),
+            (
+                "send, insert into a",
+                Changed,
+                "a",
+                Some(Shape::EnqueueBeforeCommit),
+            ),
+            ("update b, update a", Changed, "a", None),
+        ] {
+            let (flow, held) = (flow(calls), point(calls.rsplit(", ").next().unwrap()));
+            let found = pattern(&flow, &held, &damaged(kind, state));
+            assert_eq!(found.map(|(shape, _)| shape), expected, "{calls}");
+        }
+    }
+}
