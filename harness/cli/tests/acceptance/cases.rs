@@ -66,4 +66,13 @@ cases! {
     missing_expiry_not_named,
     password_in_invalid_url,
     shards_deleted_before_merge,
+    bad_payload,
+    call_without_timeout,
+    child_killed,
+    lock_left_behind,
+    submit_gives_up_during_restart,
+    enqueue_before_commit,
+    fan_in_write_skew,
+    lost_update,
+    order_and_cancel,
 }
