@@ -73,9 +73,9 @@ pub(crate) struct Extent {
     /// The names of the calls that open and close the windows of a kill.
     #[serde(default)]
     pub(crate) bounds: BTreeSet<String>,
-    /// The names of the other durable calls inside those windows.
-    #[serde(skip)]
-    pub(crate) inside: BTreeSet<String>,
+    /// The names of the durable calls inside those windows. Several calls can have the same name.
+    #[serde(default)]
+    pub(crate) inside: Vec<String>,
 }
 
 /// Returns the windows of `flow`'s kind of message in `outcomes`, which are in plan order.
@@ -157,9 +157,6 @@ pub(crate) fn extents(
                 .bounds
                 .extend(window.bounds(flow).into_iter().flatten().map(name));
         }
-    }
-    for extent in all.values_mut().flat_map(BTreeMap::values_mut) {
-        extent.inside = &extent.inside - &extent.bounds;
     }
     all
 }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 
 use rehearsal_core::ids::RoleName;
+use rehearsal_core::state::StoreKind;
 use rehearsal_run::accepted::{AcceptedFile, scalar};
 use serde::Deserialize;
 
@@ -235,7 +236,17 @@ impl AcceptedFindings {
                 lines.push((Status::Unchecked, text));
             } else if !effects.contains(effect) {
                 // A new effect of the same dependency is most likely this one under a new name.
-                let successor = take(&mut added, |it| dependency(it) == dependency(effect));
+                // A table that still exists has not been renamed.
+                let mut tables = plan
+                    .coverage
+                    .compared
+                    .get(&StoreKind::Table)
+                    .into_iter()
+                    .flatten();
+                let is_kept = tables.any(|it| it == effect);
+                let successor = take(&mut added, |it| {
+                    !is_kept && dependency(it) == dependency(effect)
+                });
                 lines.push(match successor {
                     Some(new) => (Status::Note, format!("`{new}` has replaced `{effect}`")),
                     None => (
@@ -302,7 +313,7 @@ impl AcceptedFindings {
                 extent.amount = extent.amount.max(new.amount);
                 extent.windows = extent.windows.max(new.windows);
                 if run.is_exhaustive(&key.process, trigger) {
-                    extent.bounds = new.bounds;
+                    (extent.bounds, extent.inside) = (new.bounds, new.inside);
                 }
             }
         }
@@ -330,7 +341,11 @@ fn growth(entry: &Entry, faults: &Faults, run: &GatedRun<'_>) -> Option<String> 
         };
         // A harmless call inside a window widens it too, but leaves its bounds in place. A shard
         // has only some of the tests, so it cannot tell where a window ends.
-        if let Some(call) = accepted.bounds.intersection(&now.inside).next()
+        let count = |extent: &Extent, name| extent.inside.iter().filter(|it| *it == name).count();
+        if let Some(call) = accepted
+            .bounds
+            .iter()
+            .find(|it| count(now, *it) > count(accepted, *it))
             && run.is_exhaustive(&entry.process, *trigger)
         {
             return Some(format!(
@@ -392,14 +407,17 @@ impl AcceptedFile for AcceptedFindings {
             text += "    faults:\n";
             for (trigger, extent) in &entry.faults {
                 let (amount, windows) = (extent.amount, extent.windows);
-                let bounds: Vec<String> = extent.bounds.iter().map(|it| scalar(it)).collect();
-                let bounds = match bounds.join(", ") {
-                    none if none.is_empty() => none,
-                    bounds => format!(", bounds: [{bounds}]"),
+                let list = |key, names: Vec<&String>| {
+                    let names: Vec<String> = names.into_iter().map(|it| scalar(it)).collect();
+                    let text =
+                        (!names.is_empty()).then(|| format!(", {key}: [{}]", names.join(", ")));
+                    text.unwrap_or_default()
                 };
+                let bounds = list("bounds", extent.bounds.iter().collect());
+                let inside = list("inside", extent.inside.iter().collect());
                 let _ = writeln!(
                     text,
-                    "      {trigger}: {{ amount: {amount}, windows: {windows}{bounds} }}"
+                    "      {trigger}: {{ amount: {amount}, windows: {windows}{bounds}{inside} }}"
                 );
             }
             let reason = entry
@@ -571,6 +589,12 @@ mod tests {
                 &["POST /mail", "insert sent"],
                 New,
             ),
+            // The new bound has the same short name as the old one.
+            (
+                "receive, POST /mail, insert sent, insert sent (b), ack",
+                &["POST /mail", "insert sent"],
+                New,
+            ),
         ] {
             assert_eq!(
                 explored(calls, window).compared_with(&before),
@@ -644,6 +668,10 @@ mod tests {
             [Note]
         );
         assert_eq!(with(&["orders", "log"]).compared_with(&before), [Unchecked]);
+        let mut unused = with(&["log", "partner/charges"]);
+        assert_eq!(unused.compared_with(&before), [Note]);
+        unused.plan.coverage.compared = [(StoreKind::Table, vec!["orders".to_owned()])].into();
+        assert_eq!(unused.compared_with(&before), [Unchecked]);
         for (entry, effects, statuses) in [
             ("orders", &["log", "partner/charges"][..], &[Unchecked][..]),
             ("orders.total", &["orders", "partner/charges"], &[Unchecked]),
