@@ -18,7 +18,7 @@ use crate::compare::{Difference, Direction};
 use crate::fault_kind::FaultKind;
 use crate::flow::{Flow, FlowCall, short_name};
 use crate::mark::Mark;
-use crate::outcome::{Outcome, ReasonId};
+use crate::outcome::{FollowUp, Outcome, ReasonId};
 use crate::point::TestCase;
 
 /// Matches the name or the key of a message.
@@ -97,7 +97,11 @@ pub(crate) fn windows<'a>(flow: &Flow, outcomes: &'a [Outcome]) -> Vec<Window<'a
             .or_default();
         // Pairs are tested in random order, so they have no neighbors and form one window.
         if outcome.mark != Mark::Inconclusive && trigger.then.is_none() {
-            open.retain(|key, _| damage.contains_key(key));
+            // Damage to the next message has another cause than the same damage to this one.
+            let hits_next = |it: &Outcome| it.follow_up == Some(FollowUp::Failed);
+            open.retain(|key, at| {
+                damage.contains_key(key) && hits_next(windows[*at].example()) == hits_next(outcome)
+            });
         }
         let position = flow
             .position(&outcome.test)

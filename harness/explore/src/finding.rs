@@ -266,7 +266,7 @@ mod tests {
     use crate::compare::DifferenceKind::{Duplicate, Missing};
     use crate::fault_kind::FaultKind::{Kill, LostReply, Rejected};
     use crate::for_tests::{after, failed, flow, nth, test};
-    use crate::outcome::{MarkReason, ReasonId};
+    use crate::outcome::{FollowUp, MarkReason, ReasonId};
 
     /// Lists each finding with its owner, its damaged state and its number of tests.
     fn describe(calls: &str, outcomes: &[Outcome]) -> Vec<String> {
@@ -341,6 +341,19 @@ mod tests {
             .len()
         };
         assert_eq!([count("ship"), count("cancel")], [1, 2]);
+    }
+
+    #[test]
+    fn loss_of_the_next_message_is_its_own_finding() {
+        let lost = |call| failed(after(Kill, call), &[(Missing, "partner/a")]);
+        let next = Outcome {
+            follow_up: Some(FollowUp::Failed),
+            ..lost("PUT /a")
+        };
+        assert_eq!(
+            describe("take, PUT /a, update b", &[lost("take"), next]).len(),
+            2
+        );
     }
 
     #[test]
