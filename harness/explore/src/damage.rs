@@ -178,7 +178,8 @@ pub(crate) fn damage(outcome: &Outcome) -> BTreeMap<DamageKey, u32> {
             ReasonId::TimeLimit
             | ReasonId::FollowUpFailed
             | ReasonId::FaultIncomplete
-            | ReasonId::Deadlock => {
+            | ReasonId::Deadlock
+            | ReasonId::UniqueViolation => {
                 return None;
             }
             ReasonId::NotReached if outcome.mark.is_failure() => return None,

@@ -23,7 +23,7 @@ use crate::mark::Mark;
 use crate::outcome::{MarkReason, Outcome, ReasonId};
 use crate::plan::{
     Scope, TestPlan, Traces, combine, kinds, merge_kinds, order_pairs, priority, second_faults,
-    substitute, trace_coverage,
+    second_faults_of_race, substitute, trace_coverage,
 };
 use crate::point::{Load, Phase, Site, TestCase, select};
 use crate::request::Request;
@@ -533,7 +533,7 @@ impl Explorer {
         let has_pairs = self.context.request.pairs.is_some()
             && mark == Mark::Survived
             && test.then.is_none()
-            && test.fault != FaultKind::Race
+            && !test.races_its_repeat()
             && !test.fault.dooms_job()
             && test
                 .site
@@ -558,7 +558,13 @@ impl Explorer {
                     request: &self.context.request,
                     routine: &self.context.routine(),
                 };
-                second_faults(scope, test, &result.trace, traces)
+                if test.fault == FaultKind::Race {
+                    let other = test.against.as_ref().or(test.kind.as_ref());
+                    let flows = [test.kind.as_ref(), other].map(|it| self.flow_of(it));
+                    second_faults_of_race(scope, test, &result.trace, flows)
+                } else {
+                    second_faults(scope, test, &result.trace, traces)
+                }
             } else {
                 Vec::new()
             },

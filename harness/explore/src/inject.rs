@@ -223,7 +223,13 @@ impl FaultPhase<'_> {
         }
         let completion = async {
             let mut shortfall = None;
-            for (part, fault) in parts.iter().zip(&injected.faults) {
+            let mut parts: Vec<_> = parts.iter().zip(&injected.faults).collect();
+            // The first hold of a race completes the second one too.
+            let second_hold = parts.pop_if(|(it, _)| {
+                it.fault == FaultKind::Race && test.then.as_deref() == Some(**it)
+            });
+            let second_hold = second_hold.map(|(_, fault)| *fault);
+            for (part, fault) in parts {
                 if let Some(hit) = self.wait_for_hit(*fault).await? {
                     if part.fault == FaultKind::Race || part.fault.overlaps() {
                         self.deployment.release_deliveries();
@@ -232,7 +238,8 @@ impl FaultPhase<'_> {
                         injected.has_no_timeout = !self.wait_for_timeout(*fault, &hit).await;
                     }
                     if part.fault == FaultKind::Race {
-                        (shortfall, injected.has_timed_out) = self.race(part, *fault, &hit).await?;
+                        (shortfall, injected.has_timed_out) =
+                            self.race(part, (*fault, second_hold), &hit).await?;
                     }
                     let notes = &mut injected.notes;
                     shortfall =
@@ -381,18 +388,26 @@ impl FaultPhase<'_> {
     }
 
     /// Lets the other jobs of the first message and then the second message run while a call is
-    /// held, and releases that call. Returns the reason if no other actor ran, and whether the held
-    /// caller timed out.
+    /// held, and releases that call. If `second_hold` stops another actor, that one goes on last.
+    ///
+    /// Returns the reason if no other actor ran, and whether a held caller timed out.
     async fn race(
         &self,
         test: &TestCase,
-        fault: FaultId,
+        (fault, second_hold): (FaultId, Option<FaultId>),
         hit: &Hit,
     ) -> Result<(Option<String>, bool), RehearsalError> {
         let (deployment, rehearsal) = (self.deployment, self.deployment.rehearsal());
         let limits = &deployment.manifest().limits;
         rehearsal.set_held(Some(hit.incarnation.clone()));
-        let is_done = |others| others != Others::Working;
+        let second_hit = || rehearsal.hits(second_hold?).into_iter().next();
+        let is_stopped = |others| others == Others::Blocked || second_hit().is_some();
+        let is_done = |others| others == Others::Silent || is_stopped(others);
+        // A crash closes the connection too.
+        let has_timed_out = |hit: &Hit| {
+            !deployment.activity(|it| it.is_open(hit.call))
+                && rehearsal.incarnations().contains(&hit.incarnation)
+        };
         self.wait_for_others(hit, hit.at, limits.idle, is_done)
             .await?;
         let is_submitted = Cell::new(false);
@@ -411,7 +426,7 @@ impl FaultPhase<'_> {
             _ => limits.idle,
         };
         let release = async {
-            let has_ended = |others| is_submitted.get() || others == Others::Blocked;
+            let has_ended = |others| is_submitted.get() || is_stopped(others);
             if self
                 .wait_for_others(hit, now(), patience, has_ended)
                 .await?
@@ -421,10 +436,19 @@ impl FaultPhase<'_> {
                     .await?;
             }
             let has_run = deployment.activity(|it| it.has_other_actor_run(hit.call, hit.at));
-            let has_timed_out = !deployment.activity(|it| it.is_open(hit.call));
+            let mut is_late = has_timed_out(hit);
             rehearsal.disarm(fault);
+            if let Some(hit) = second_hit() {
+                rehearsal.set_held(Some(hit.incarnation.clone()));
+                self.wait_for_others(&hit, now(), limits.idle, |it| it != Others::Working)
+                    .await?;
+                is_late |= has_timed_out(&hit);
+            }
+            if let Some(fault) = second_hold {
+                rehearsal.disarm(fault);
+            }
             rehearsal.set_held(None);
-            Ok((has_run, has_timed_out))
+            Ok((has_run, is_late))
         };
         let (rejection, (has_run, has_timed_out)) = tokio::try_join!(second, release)?;
         let unopposed =

@@ -93,11 +93,13 @@ pub enum ReasonId {
     NoTimeout,
     /// The database aborted a statement to end a deadlock.
     Deadlock,
+    /// In a race, a statement violated a unique constraint.
+    UniqueViolation,
 }
 
 impl ReasonId {
     /// The variants that do not come from the checker.
-    const OWN: [Self; 11] = [
+    const OWN: [Self; 12] = [
         Self::UnfinishedWork,
         Self::TimeLimit,
         Self::CannotStart,
@@ -109,6 +111,7 @@ impl ReasonId {
         Self::RehearsalFailed,
         Self::NoTimeout,
         Self::Deadlock,
+        Self::UniqueViolation,
     ];
 
     /// Returns the stable ID, such as `message-lost`.
@@ -127,6 +130,7 @@ impl ReasonId {
             Self::RehearsalFailed => "rehearsal-failed",
             Self::NoTimeout => "no-timeout",
             Self::Deadlock => "deadlock",
+            Self::UniqueViolation => "unique-violation",
         }
     }
 

@@ -330,6 +330,45 @@ pub(crate) fn second_faults(
     tests.map(|test| (is_new(&test), test)).collect()
 }
 
+/// Returns the second faults that can follow the race `first`: a hold of the actor that overtakes
+/// it, and a crash of a consumer. `later` has the calls that came after the first hold. `flows` are
+/// those of the held message and of the other one.
+pub(crate) fn second_faults_of_race(
+    scope: Scope<'_>,
+    first: &TestCase,
+    later: &Trace,
+    [held, other]: [&Flow; 2],
+) -> Vec<(bool, TestCase)> {
+    let (known, load) = (later.points(), first.load());
+    let planner = |fault| Planner {
+        scope,
+        fault,
+        load: &load,
+        known: &known,
+    };
+    let holds = known.iter().filter(|point| {
+        let usual = CrashPoint {
+            phase: Phase::Work,
+            ..(*point).clone()
+        };
+        // A later occurrence belongs to the first actor, after its release.
+        let own = other.calls_of(point.process.as_str());
+        own.filter(|it| it.call == point.call).count() >= point.nth as usize
+            && is_hold(other, &usual, held)
+    });
+    let holds = holds.map(|point| (true, planner(FaultKind::Race).at_call(&[point])));
+    let mut tests: Vec<_> = holds.collect();
+    if scope.request.fault_kinds.contains(&FaultKind::Kill) {
+        let planner = planner(FaultKind::Kill);
+        // A client would repeat its request after the crash of a server, which no serial run does.
+        let roles = planner.roles().into_iter();
+        let consumers = roles.filter(|it| !scope.manifest.processes[*it].listens);
+        let kills = consumers.flat_map(|role| planner.at_calls(role, later, false));
+        tests.extend(kills.map(|test| (false, test)));
+    }
+    tests
+}
+
 /// Orders pairs of faults randomly, but with the calls that only recovery makes first.
 pub(crate) fn order_pairs(mut pairs: Vec<(bool, TestCase)>, seed: u64) -> Vec<TestCase> {
     pairs.sort_by_cached_key(|(_, test)| test.key());
@@ -719,7 +758,8 @@ mod tests {
 
     use super::*;
     use crate::for_tests::{
-        by, call, delete, manifest, normalized, poll, receive, routine, routine_of, worker,
+        by, call, delete, flow, manifest, normalized, poll, receive, routine, routine_of, test,
+        worker,
     };
     use crate::trace::GeneratedNames;
 
@@ -831,6 +871,29 @@ mod tests {
             tested(&["a", "savepoint", "b", "release savepoint", "c"]),
             "a savepoint b release savepoint c"
         );
+    }
+
+    #[test]
+    fn race_is_followed_by_a_hold_of_the_other_actor_or_a_crash() {
+        let names = ["select from a", "update a", "update a"];
+        let calls = (300..).step_by(2).zip(names).map(|(at, it)| call(it, at));
+        let later = trace(&calls.collect::<Vec<_>>());
+        let (first, flow) = (
+            test(FaultKind::Race, "update a"),
+            flow("receive, select from a, update a, ack"),
+        );
+        let second = |faults: &[FaultKind]| {
+            let scope = Scope {
+                manifest: &manifest(""),
+                request: &request(faults),
+                routine: &routine(),
+            };
+            let tests = second_faults_of_race(scope, &first, &later, [&flow, &flow]);
+            tests.into_iter().map(|(_, it)| it).collect::<Vec<_>>()
+        };
+        assert_eq!(sites(&second(&[FaultKind::Race])), "update a");
+        let with_kills = second(&[FaultKind::Race, FaultKind::Kill]);
+        assert!(with_kills.iter().any(|it| it.fault == FaultKind::Kill));
     }
 
     #[test]

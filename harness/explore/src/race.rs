@@ -138,6 +138,16 @@ pub(crate) fn unstable_calls(trace: &Trace) -> BTreeSet<NormalizedCall> {
         .collect()
 }
 
+fn is_read(call: &FlowCall) -> bool {
+    Access::of(call).is_some_and(|it| !it.writes)
+}
+
+/// Returns the last read that the actor makes before the call at `point`.
+pub(crate) fn last_read<'f>(flow: &'f Flow, point: &CrashPoint) -> Option<&'f FlowCall> {
+    let (_, earlier) = actor(flow, point)?;
+    earlier.into_iter().rfind(|it| is_read(it))
+}
+
 /// Returns the pattern of the race that a hold at `point` has exposed, with the call that starts it.
 /// `difference` is its damage.
 pub(crate) fn pattern<'f>(
@@ -147,7 +157,6 @@ pub(crate) fn pattern<'f>(
 ) -> Option<(Shape, &'f FlowCall)> {
     let (held, earlier) = actor(flow, point)?;
     let last = |fits: &dyn Fn(&FlowCall) -> bool| earlier.iter().copied().rfind(|it| fits(it));
-    let is_read = |it: &FlowCall| Access::of(it).is_some_and(|it| !it.writes);
     let is_write = Access::of(held).is_some_and(|it| it.writes);
     let is_elsewhere = |it: &FlowCall| {
         it.call.dependency != held.call.dependency || flow.databases.contains(&it.call.dependency)
@@ -158,7 +167,7 @@ pub(crate) fn pattern<'f>(
         return Some((Shape::EnqueueBeforeCommit, enqueue));
     }
     let same_read = last(&|it| is_read(it) && it.writes(difference));
-    let read = same_read.or_else(|| last(&is_read))?;
+    let read = same_read.or_else(|| last_read(flow, point))?;
     let shape = match difference.kind {
         DifferenceKind::Changed if difference.direction() == Direction::TooMuch => {
             Shape::CheckThenAct

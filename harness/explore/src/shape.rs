@@ -10,7 +10,7 @@ use crate::fault_kind::FaultKind;
 use crate::flow::{CallKind, Event, Flow, FlowCall};
 use crate::mark::Mark;
 use crate::outcome::{FollowUp, Outcome, ReasonId};
-use crate::race::pattern;
+use crate::race::{last_read, pattern};
 
 /// Who can remove a finding. Findings are listed in this order.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -164,7 +164,11 @@ impl<'a, 'w> Suspects<'a, 'w> {
             return Some((Shape::Deadlock, self.flow.target(&example.test)?));
         }
         if example.test.fault == FaultKind::Race {
-            return pattern(self.flow, example.test.site.crash_point()?, difference?);
+            let point = example.test.site.crash_point()?;
+            if has_reason(ReasonId::UniqueViolation) {
+                return Some((Shape::CheckThenAct, last_read(self.flow, point)?));
+            }
+            return pattern(self.flow, point, difference?);
         }
         // A retry cannot save such a job, so the advice of the other shapes does not apply.
         if example.test.fault.dooms_job() && self.window.key.kind != Mark::Duplicated {

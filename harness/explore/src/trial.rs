@@ -483,7 +483,8 @@ impl<'a> Trial<'a> {
     /// outlives its fault always can.
     fn is_forgotten(&self, deployment: &Deployment, injected: &Injected) -> bool {
         // In a race, no call fails, so no process has a reason to retry later.
-        let Some(test) = self.test.filter(|it| it.fault != FaultKind::Race) else {
+        let has_failure = |it: &&TestCase| it.parts().any(|it| it.fault != FaultKind::Race);
+        let Some(test) = self.test.filter(has_failure) else {
             return true;
         };
         let first = injected.faults.iter().take(1);
@@ -635,20 +636,23 @@ impl<'a> Trial<'a> {
 /// Reports conflicts, and the exits that the harness did not cause. A system may recover from both.
 fn note_incidents(ended: &Ended, is_race: bool, result: &mut TrialResult) {
     let has = |conflict| ended.calls.iter().any(|it| it.conflict == Some(conflict));
-    // After other faults, a unique key is how a retry finds out that its work is done.
-    if is_race && has(Conflict::UniqueViolation) {
-        result
-            .notes
-            .push("a statement violated a unique constraint".to_owned());
-    }
-    if has(Conflict::Deadlock) {
-        let text = "the database aborted a statement to end a deadlock";
-        if result.assessment.mark().is_failure() {
-            result
-                .assessment
-                .add(Mark::WrongState, ReasonId::Deadlock, text);
-        } else {
-            result.notes.push(text.to_owned());
+    let deadlock = (
+        ReasonId::Deadlock,
+        "the database aborted a statement to end a deadlock",
+    );
+    let violation = (
+        ReasonId::UniqueViolation,
+        "a statement violated a unique constraint",
+    );
+    let conflicts = [
+        has(Conflict::Deadlock).then_some(deadlock),
+        // After other faults, a unique key is how a retry finds out that its work is done.
+        (is_race && has(Conflict::UniqueViolation)).then_some(violation),
+    ];
+    for (id, text) in conflicts.into_iter().flatten() {
+        match result.assessment.mark() {
+            mark if mark.is_failure() => result.assessment.add(mark, id, text),
+            _ => result.notes.push(text.to_owned()),
         }
     }
     let exits = ended.entries.iter().filter_map(|entry| match &entry.event {

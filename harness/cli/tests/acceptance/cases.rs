@@ -75,4 +75,6 @@ cases! {
     fan_in_write_skew,
     lost_update,
     order_and_cancel,
+    batch_in_threads,
+    two_holds,
 }

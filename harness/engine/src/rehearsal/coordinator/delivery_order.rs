@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rehearsal_core::ids::{CallId, ConnectionId, Incarnation};
+use rehearsal_core::ids::{CallId, ConnectionId, DependencyName, Incarnation};
 use rehearsal_proxy::intercept::Call;
 use tokio::time::{Instant, sleep};
 
@@ -16,6 +16,9 @@ const MAX_WAIT: Duration = Duration::from_secs(2);
 /// An actor that has changed nothing for this long counts as finished. The calls of a job usually
 /// follow each other within milliseconds, and each delivery of a test pays for a longer time.
 const ACTOR_PAUSE: Duration = Duration::from_millis(100);
+/// A job of a batch loses its turn after this long without a call. No acknowledgement shows whose
+/// job has ended, so this is longer than [`ACTOR_PAUSE`]. Ten turns fit into [`MAX_WAIT`].
+const TURN_PAUSE: Duration = Duration::from_millis(200);
 /// How long a process that has got a message waits before it can ask for another. That is enough
 /// for most jobs to reach the call at which they are held.
 const POLL_PAUSE: Duration = Duration::from_millis(500);
@@ -55,9 +58,77 @@ struct GateState {
     delivered: HashMap<Incarnation, Instant>,
     /// The process whose call a test holds.
     held: Option<Incarnation>,
+    batch: Option<Batch>,
+}
+
+/// The jobs that a process has got in one call. Its threads may run them at the same time, so their
+/// connections to each store take turns.
+struct Batch {
+    process: Incarnation,
+    /// The dependency that delivered the jobs.
+    queue: DependencyName,
+    /// When the turns end. A pool that rotates its connections looks like many threads, and must not
+    /// be slowed down until its leases expire.
+    until: Instant,
+    /// The connection to each store that the running job uses.
+    owners: HashMap<DependencyName, ConnectionId>,
+    /// The connections on which the running job waits for a reply.
+    open: HashSet<ConnectionId>,
+    last_reply: Instant,
+}
+
+/// How a call of a job takes part in the turns of a [`Batch`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Target {
+    Database,
+    /// A service, to which a job often opens a new connection for each request.
+    Service,
+    /// A server that can be both a queue and a store.
+    Other,
 }
 
 impl GateState {
+    /// Returns whether a call may go on, and gives it the turn if so.
+    fn take_turn(
+        &mut self,
+        process: &Incarnation,
+        (dependency, target): (&DependencyName, Target),
+        connection: ConnectionId,
+        now: Instant,
+    ) -> bool {
+        let batch = self.batch.as_mut();
+        let Some(batch) = batch.filter(|it| it.process == *process && now < it.until) else {
+            return true;
+        };
+        // The worker library uses these connections for all jobs alike.
+        if target == Target::Other && *dependency == batch.queue {
+            return true;
+        }
+        if target != Target::Service {
+            let owner = batch.owners.get(dependency).filter(|it| **it != connection);
+            if let Some(owner) = owner {
+                if !batch.open.is_empty()
+                    || self.uncommitted.contains(owner)
+                    || now - batch.last_reply < TURN_PAUSE
+                {
+                    return false;
+                }
+                batch.owners.clear();
+            }
+            batch.owners.insert(dependency.clone(), connection);
+        }
+        batch.open.insert(connection);
+        true
+    }
+
+    fn end_call(&mut self, connection: ConnectionId, now: Instant) {
+        if let Some(batch) = &mut self.batch
+            && batch.open.remove(&connection)
+        {
+            batch.last_reply = now;
+        }
+    }
+
     /// `in_flight` has the calls whose messages are not acknowledged yet.
     fn may_deliver(&self, connection: ConnectionId, in_flight: &[CallId], now: Instant) -> bool {
         // A claim of a row is itself an uncommitted write.
@@ -108,6 +179,7 @@ impl DeliveryGate {
         is_uncommitted: bool,
     ) {
         let mut state = self.state();
+        state.end_call(connection, Instant::now());
         if is_work {
             state.last_work = Some(Instant::now());
         }
@@ -119,7 +191,34 @@ impl DeliveryGate {
     }
 
     pub(super) fn record_close(&self, connection: ConnectionId) {
-        self.state().uncommitted.remove(&connection);
+        let mut state = self.state();
+        state.end_call(connection, Instant::now());
+        state.uncommitted.remove(&connection);
+    }
+
+    /// Records that `process` has got several messages from `queue` in one call.
+    pub(super) fn record_batch(&self, process: &Incarnation, queue: &DependencyName) {
+        let (mut state, now) = (self.state(), Instant::now());
+        if matches!(state.order, DeliveryOrder::Serial | DeliveryOrder::Spaced) {
+            state.batch = Some(Batch {
+                process: process.clone(),
+                queue: queue.clone(),
+                until: now + MAX_WAIT,
+                owners: HashMap::new(),
+                open: HashSet::new(),
+                last_reply: now,
+            });
+        }
+    }
+
+    pub(super) async fn wait_for_turn(&self, process: &Incarnation, call: &Call, target: Target) {
+        let store = (&call.dependency, target);
+        while !self
+            .state()
+            .take_turn(process, store, call.connection, Instant::now())
+        {
+            sleep(TICK).await;
+        }
     }
 
     pub(super) async fn wait_to_deliver(
@@ -134,6 +233,7 @@ impl DeliveryGate {
             {
                 let (mut state, now) = (self.state(), Instant::now());
                 if state.may_deliver(call.connection, &in_flight, now) || now >= deadline {
+                    state.end_call(call.connection, now);
                     state.passed.insert(call.id);
                     state.last_work = Some(now);
                     state.delivered.insert(process.clone(), now);
@@ -183,6 +283,30 @@ mod tests {
         state.passed.insert(CallId(1));
         assert!(!state.may_deliver(own, &[CallId(1)], now + ACTOR_PAUSE));
         assert!(state.may_deliver(own, &[CallId(2)], now + ACTOR_PAUSE));
+    }
+
+    #[test]
+    fn connections_of_a_batch_take_turns() {
+        let (now, [first, second, request]) = (Instant::now(), [1, 2, 3].map(ConnectionId));
+        let gate = DeliveryGate::default();
+        gate.set_order(DeliveryOrder::Serial);
+        gate.record_batch(&worker(1), &"queue".into());
+        let mut state = gate.state();
+        let (database, partner, queue) = ("database".into(), "partner".into(), "queue".into());
+        let store = (&database, Target::Database);
+        assert!(state.take_turn(&worker(1), store, first, now));
+        assert!(!state.take_turn(&worker(1), store, second, now + TURN_PAUSE));
+        assert!(state.take_turn(&worker(2), store, second, now));
+        assert!(state.take_turn(&worker(1), (&queue, Target::Other), second, now));
+        state.end_call(first, now);
+        assert!(!state.take_turn(&worker(1), store, second, now));
+        // The job keeps its turn while it waits for a service.
+        assert!(state.take_turn(&worker(1), (&partner, Target::Service), request, now));
+        assert!(!state.take_turn(&worker(1), store, second, now + TURN_PAUSE));
+        state.end_call(request, now);
+        assert!(state.take_turn(&worker(1), store, second, now + TURN_PAUSE));
+        assert!(!state.take_turn(&worker(1), store, first, now + TURN_PAUSE));
+        assert!(state.take_turn(&worker(1), store, first, now + 2 * MAX_WAIT));
     }
 
     #[test]

@@ -48,7 +48,7 @@ use rehearsal_proxy::intercept::{
 };
 
 use self::call_recorder::CallRecorder;
-use self::delivery_order::DeliveryGate;
+use self::delivery_order::{DeliveryGate, Target};
 use self::fault_effects::{Disposition, FaultEffects};
 use self::fault_log::FaultLog;
 use self::fault_schedule::FaultSchedule;
@@ -168,6 +168,31 @@ impl Coordinator {
         &self.0.deliveries
     }
 
+    /// Waits if `call` is a poll or a call of a job that has to wait for its turn.
+    async fn enter_delivery_gate(&self, call: &Call) {
+        let gate = &self.0.deliveries;
+        let Some(process) = call.caller.incarnation().filter(|_| gate.is_active()) else {
+            return;
+        };
+        let is_poll = !self
+            .0
+            .shared
+            .state()
+            .activity
+            .polled_queues(call)
+            .is_empty();
+        if is_poll {
+            return gate.wait_to_poll(process).await;
+        }
+        let dependency = self.manifest().dependencies.get(&call.dependency);
+        let target = match dependency.map(|it| it.protocol) {
+            Some(protocol) if protocol.is_database() => Target::Database,
+            Some(protocol) if !protocol.is_service() => Target::Other,
+            _ => Target::Service,
+        };
+        gate.wait_for_turn(process, call, target).await;
+    }
+
     /// Waits if `reply` delivers a message that has to wait for its turn.
     async fn pass_delivery_gate(&self, call: &Call, reply: &Reply) {
         let gate = &self.0.deliveries;
@@ -175,17 +200,20 @@ impl Coordinator {
             return;
         };
         let effects = call.confirmed_effects(self.manifest(), reply);
-        if effects
-            .iter()
-            .any(|it| matches!(it, ConfirmedEffect::Delivered(..)))
-        {
+        let is_delivery = |it: &&ConfirmedEffect| matches!(it, ConfirmedEffect::Delivered(..));
+        let delivered = effects.iter().filter(is_delivery).count();
+        if delivered > 0 {
             // The message may have left its queue, so nothing else shows that work is pending.
             let _held = HeldGuard::new(&self.0.shared, call, Side::After);
             let in_flight = || {
                 let deliveries = self.0.shared.state().journal.in_flight(None);
                 deliveries.iter().map(|it| it.call).collect()
             };
-            return gate.wait_to_deliver(process, call, in_flight).await;
+            gate.wait_to_deliver(process, call, in_flight).await;
+            if delivered > 1 {
+                gate.record_batch(process, &call.dependency);
+            }
+            return;
         }
         let is_uncommitted = reply
             .response()
@@ -241,18 +269,7 @@ impl Coordinator {
     /// Decides what happens to a request. The faults that the request triggers are applied first.
     /// If those faults leave the request unchanged, the active outages are applied next.
     async fn decide_before(&self, call: &Call, messages: &BTreeSet<MessageName>) -> RequestAction {
-        if let Some(process) = call.caller.incarnation()
-            && self.0.deliveries.is_active()
-            && !self
-                .0
-                .shared
-                .state()
-                .activity
-                .polled_queues(call)
-                .is_empty()
-        {
-            self.0.deliveries.wait_to_poll(process).await;
-        }
+        self.enter_delivery_gate(call).await;
         if self.0.call_survey.lacks_origin(call) {
             let is_child = self.0.effects.is_from_child(call).await;
             self.0.call_survey.record_origin(call, is_child);
