@@ -370,7 +370,13 @@ impl Workload {
 
 fn expected(filter: &Arc<Filter>, runs: &[&FaultFree]) -> Result<Expected, ExploreError> {
     let states: Vec<&State> = runs.iter().map(|run| &run.state).collect();
-    Expected::new(filter, &states, runs[0].later.as_ref()).map_err(ExploreError::Unstable)
+    let expected = Expected::new(filter, &states, runs[0].later.as_ref());
+    let mut expected = expected.map_err(ExploreError::Unstable)?;
+    // A race has two instances, so a worker's ID differs between its messages (`two-workers`).
+    if let Some(earlier) = &runs[0].earlier {
+        expected.allow_other_instance(earlier, &runs[0].state);
+    }
+    Ok(expected)
 }
 
 /// Returns orders in which `count` messages can be processed, starting with the natural one.

@@ -189,7 +189,7 @@ impl Assessment {
         let has_extra_record = differences().any(|it| {
             it.kind == DifferenceKind::Unexpected && it.store_kind != StoreKind::Requests
         });
-        let timer = comparison.timer.as_deref();
+        let timer = comparison.timer.as_deref().or(comparison.expiry.as_deref());
         if !unfinished.reasons.is_empty() {
             self.add_unfinished(unfinished, timer, manifest);
         } else if comparison.has_leftovers && timer.is_some() {

@@ -57,6 +57,8 @@ pub(crate) struct FaultFree {
     pub(crate) state: State,
     /// The state after one more message, if the run was asked for it.
     pub(crate) later: Option<State>,
+    /// In the runs for a race: the state after the first message.
+    pub(crate) earlier: Option<State>,
     /// The calls that were made for the first message.
     pub(crate) calls: Vec<AnsweredCall>,
     /// Whether a delayed message was still in a queue at the end.
@@ -286,7 +288,7 @@ impl Serial {
 
     async fn submit(&self, deployment: &Deployment) -> Result<FaultFree, RehearsalError> {
         let mut assessment = Assessment::default();
-        let (mut calls, mut leaves_delayed) = (None, false);
+        let (mut calls, mut leaves_delayed, mut earlier) = (None, false, None);
         // Late work shows at the first message. The others need to be watched only that long.
         let mut pause = self.observe;
         deployment.set_up().await?;
@@ -306,6 +308,9 @@ impl Serial {
                 longest_pause: longest_pause(calls, &deployment.routine()),
             };
             pause = pace.message_pause();
+            if self.load.is_race && earlier.is_none() {
+                earlier = Some(deployment.state().await?);
+            }
             if !assessment.is_empty() {
                 break;
             }
@@ -327,6 +332,7 @@ impl Serial {
         Ok(FaultFree {
             state,
             later,
+            earlier,
             calls: calls.unwrap_or_default(),
             leaves_delayed,
             assessment,

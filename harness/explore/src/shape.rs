@@ -63,7 +63,9 @@ impl<'a> Diagnosis<'a> {
         {
             (cause, owner) = (Some((Shape::ErrorNotRetried, target)), None);
         }
-        let owner = owner.or_else(|| trade_off(flow, window));
+        let owner = owner
+            .or_else(|| failed_library_call(flow, window))
+            .or_else(|| trade_off(flow, window));
         Self {
             cause,
             owner: owner.unwrap_or(Owner::Application),
@@ -101,6 +103,31 @@ fn library_owner(flow: &Flow, shape: Shape, blamed: &FlowCall) -> Option<Owner> 
         name: library.name.clone(),
         behavior: window.behavior.clone(),
         fix: window.fix.clone(),
+    })
+}
+
+/// Blames a worker library if work is missing after an error of a call that it makes around a job.
+/// The job's code cannot catch that error. A repeated job is still the application's to handle.
+fn failed_library_call(flow: &Flow, window: &Window<'_>) -> Option<Owner> {
+    let test = &window.example().test;
+    let target = flow.target(test)?;
+    let calls: Vec<&FlowCall> = flow.calls_of(target.process.as_str()).collect();
+    let (before, rest) = calls.split_at(calls.iter().position(|it| std::ptr::eq(*it, target))?);
+    let delivery = before.iter().rposition(|it| it.kind.is_delivery())?;
+    let is_library = |it: &&FlowCall| it.kind != CallKind::Enqueue && flow.is_library_call(it);
+    let mut after = rest.iter().take_while(|it| !it.kind.is_delivery());
+    let is_around_job = before[delivery + 1..].iter().all(is_library) || after.all(is_library);
+    let mut libraries = flow.libraries.iter();
+    let library = libraries.find(|it| it.dependency == target.call.dependency)?;
+    let is_to_blame = test.fault.fails_call()
+        && test.then.is_none()
+        && matches!(window.key.kind, Mark::Lost | Mark::Stuck)
+        && is_library(&target)
+        && is_around_job;
+    is_to_blame.then(|| Owner::Library {
+        name: library.name.clone(),
+        behavior: "gives up on a job if one of its own calls fails".to_owned(),
+        fix: "enqueue unfinished work again from a periodic task".to_owned(),
     })
 }
 
@@ -465,6 +492,27 @@ mod tests {
                 found.starts_with("not-idempotent") && found.ends_with(owner),
                 "{at}: {found}"
             );
+        }
+    }
+
+    #[test]
+    fn library_owns_an_error_of_its_own_call_around_a_job() {
+        let [start, lock] = ["start", "lock"].map(|it| format!("select courier_{it} (?)"));
+        let mut calls = flow(&format!("receive, {start}, insert b, {lock}, insert a"));
+        calls.libraries.push(UsedLibrary {
+            name: "Courier".to_owned(),
+            dependency: "database".into(),
+            bookkeeping: Vec::new(),
+            windows: Vec::new(),
+        });
+        for (at, damage, owner) in [
+            (&*start, Missing, "(library)"),
+            (&start, Duplicate, "(application)"),
+            (&lock, Missing, "(application)"),
+            ("insert b", Missing, "(application)"),
+        ] {
+            let found = diagnose(&calls, failed(test(Rejected, at), &[(damage, "a")]));
+            assert!(found.ends_with(owner), "{at}: {found}");
         }
     }
 

@@ -136,6 +136,8 @@ struct Settled<'a> {
     doom: Option<FaultKind>,
     /// The state after two whole submissions, if that is correct too.
     twice: Option<&'a Expected>,
+    /// See [`Trial::only_holds_calls`].
+    only_holds_calls: bool,
 }
 
 impl Settled<'_> {
@@ -147,6 +149,7 @@ impl Settled<'_> {
             return twice;
         }
         drop_repeats(&mut comparison, &self.repeats);
+        comparison.expiry.take_if(|_| self.only_holds_calls);
         if let Some(fault) = self.doom {
             drop_doomed_work(&mut comparison, fault);
         }
@@ -448,6 +451,9 @@ impl<'a> Trial<'a> {
             if !comparison.differences.is_empty() && self.excuse(deployment).await?.is_some() {
                 keep_only_duplicates(&mut comparison);
             }
+            if self.only_holds_calls() {
+                comparison.notes.clear();
+            }
             let memory = Memory {
                 // No proxy sees a write to a file, so the calls do not show what was repeated.
                 is_forgotten: !state.has_files() && is_forgotten(),
@@ -476,15 +482,21 @@ impl<'a> Trial<'a> {
             repeats: self.allowed_repeats(deployment, faults),
             doom,
             twice: None,
+            only_holds_calls: self.only_holds_calls(),
         })
+    }
+
+    /// Returns whether the test is a race in which no call fails and no process dies. No process
+    /// then has a reason to retry later, and a key that expires is not a lease on abandoned work.
+    fn only_holds_calls(&self) -> bool {
+        self.test
+            .is_some_and(|test| test.parts().all(|it| it.fault == FaultKind::Race))
     }
 
     /// Returns whether no process can have a late effect of the fault in its memory. A process that
     /// outlives its fault always can.
     fn is_forgotten(&self, deployment: &Deployment, injected: &Injected) -> bool {
-        // In a race, no call fails, so no process has a reason to retry later.
-        let has_failure = |it: &&TestCase| it.parts().any(|it| it.fault != FaultKind::Race);
-        let Some(test) = self.test.filter(has_failure) else {
+        let Some(test) = self.test.filter(|_| !self.only_holds_calls()) else {
             return true;
         };
         let first = injected.faults.iter().take(1);

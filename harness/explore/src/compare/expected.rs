@@ -90,6 +90,8 @@ pub(crate) struct Comparison {
     pub(crate) is_reordered: bool,
     /// Describes a time in the future at which the system may continue with a leftover record.
     pub(crate) timer: Option<String>,
+    /// Describes a key that differs and expires. It may be a lease on unfinished work.
+    pub(crate) expiry: Option<String>,
 }
 
 impl Expected {
@@ -135,6 +137,12 @@ impl Expected {
             consumed,
             unordered,
         })
+    }
+
+    /// Allows another instance to process the last message. `earlier` and `last` are the states of
+    /// the first run before and after that message.
+    pub(crate) fn allow_other_instance(&mut self, earlier: &State, last: &State) {
+        unlink_shared_values(&mut self.templates, earlier, last);
     }
 
     pub(crate) fn compare(&self, actual: &State) -> Comparison {
@@ -193,8 +201,8 @@ impl Expected {
             is_untouched: !has_changed && extra_keys.is_empty(),
             timer: leftovers
                 .iter()
-                .find_map(|it| timer(it, period, &self.templates))
-                .or(expiry),
+                .find_map(|it| timer(it, period, &self.templates)),
+            expiry,
         }
     }
 
