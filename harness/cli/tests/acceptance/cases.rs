@@ -12,12 +12,15 @@ const CASES: PythonFixture = PythonFixture {
     directory: "cases",
     imports: "import celery, psycopg2, redis",
 };
+/// The directory with the modules that the programs of several cases import.
+const SHARED: &str = "shared";
 
 fn assert_holds(test: &str) {
     let Some(path) = CASES.path().filter(|_| needs::redis()) else {
         return;
     };
     let copy = TempDir::new().unwrap();
+    copy_dir(&CASES.source().join(SHARED), copy.path());
     copy_dir(&CASES.source().join(test.replace('_', "-")), copy.path());
     for line in fs::read_to_string(copy.path().join("expect"))
         .unwrap()
@@ -50,7 +53,7 @@ macro_rules! cases {
         #[test]
         fn every_directory_has_a_test() {
             let entries = fs::read_dir(CASES.source()).unwrap().map(Result::unwrap);
-            for entry in entries.filter(|it| it.path().is_dir()) {
+            for entry in entries.filter(|it| it.path().is_dir() && it.file_name() != SHARED) {
                 let name = entry.file_name().into_string().unwrap().replace('-', "_");
                 assert!([$(stringify!($name)),*].contains(&&*name), "{name}");
             }
