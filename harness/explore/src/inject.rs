@@ -221,34 +221,7 @@ impl FaultPhase<'_> {
             );
             injected.faults.extend(fault.map(|it| rehearsal.arm(it)));
         }
-        let completion = async {
-            let mut shortfall = None;
-            let mut parts: Vec<_> = parts.iter().zip(&injected.faults).collect();
-            // The first hold of a race completes the second one too.
-            let second_hold = parts.pop_if(|(it, _)| {
-                it.fault == FaultKind::Race && test.then.as_deref() == Some(**it)
-            });
-            let second_hold = second_hold.map(|(_, fault)| *fault);
-            for (part, fault) in parts {
-                if let Some(hit) = self.wait_for_hit(*fault).await? {
-                    if part.fault == FaultKind::Race || part.fault.overlaps() {
-                        self.deployment.release_deliveries();
-                    }
-                    if part.fault == FaultKind::Hang {
-                        injected.has_no_timeout = !self.wait_for_timeout(*fault, &hit).await;
-                    }
-                    if part.fault == FaultKind::Race {
-                        (shortfall, injected.has_timed_out) =
-                            self.race(part, (*fault, second_hold), &hit).await?;
-                    }
-                    let notes = &mut injected.notes;
-                    shortfall =
-                        shortfall.or(self.complete_fault(part, *fault, &hit, notes).await?);
-                    self.deployment.disturb();
-                }
-            }
-            Ok::<_, RehearsalError>(shortfall)
-        };
+        let completion = self.complete_faults(test, &mut injected);
         let submit = rehearsal
             .manifest()
             .messages
@@ -273,6 +246,40 @@ impl FaultPhase<'_> {
             self.submit(2, messages).await?;
         }
         Ok(injected)
+    }
+
+    /// Waits for each armed fault of `test` in turn, and completes it. Returns the reason if one
+    /// fell short.
+    async fn complete_faults(
+        &self,
+        test: &TestCase,
+        injected: &mut Injected,
+    ) -> Result<Option<String>, RehearsalError> {
+        let mut parts: Vec<_> = test.parts().zip(injected.faults.clone()).collect();
+        // The first hold of a race completes the second one too.
+        let second_hold = parts
+            .pop_if(|(it, _)| it.fault == FaultKind::Race && test.then.as_deref() == Some(*it))
+            .map(|(_, fault)| fault);
+        let mut shortfall = None;
+        for (part, fault) in parts {
+            let Some(hit) = self.wait_for_hit(fault).await? else {
+                continue;
+            };
+            if part.fault == FaultKind::Race || part.fault.overlaps() {
+                self.deployment.release_deliveries();
+            }
+            if part.fault == FaultKind::Hang {
+                injected.has_no_timeout = !self.wait_for_timeout(fault, &hit).await;
+            }
+            if part.fault == FaultKind::Race {
+                (shortfall, injected.has_timed_out) =
+                    self.race(part, (fault, second_hold), &hit).await?;
+            }
+            let notes = &mut injected.notes;
+            shortfall = shortfall.or(self.complete_fault(part, fault, &hit, notes).await?);
+            self.deployment.disturb();
+        }
+        Ok(shortfall)
     }
 
     async fn submit(&self, first: u32, last: u32) -> Result<Option<Rejection>, RehearsalError> {
