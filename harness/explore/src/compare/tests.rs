@@ -177,6 +177,22 @@ fn a_value_that_all_messages_share_may_change() {
 }
 
 #[test]
+fn another_instance_may_process_the_second_message_of_a_race() {
+    let first = |pid: u32| json!({"id": 1, "pid": pid, "order": pid + 1, "paid": pid + 1});
+    let run = |one, other: u32, paid: u32| {
+        let second = json!({"id": 2, "pid": other, "order": other + 2, "paid": other + paid});
+        json!({"t": [first(one), second]})
+    };
+    let runs = [run(41_000, 41_000, 2), run(52_000, 52_000, 2)];
+    let mut expected = expect(&runs);
+    assert_ne!(directions(&expected, &run(63_000, 64_000, 2)), []);
+    expected.allow_other_instance(&state(&json!({"t": [first(41_000)]})), &state(&runs[0]));
+    assert_eq!(directions(&expected, &run(63_000, 64_000, 2)), []);
+    // A value that belongs to one message must still be the same in both of its columns.
+    assert_ne!(directions(&expected, &run(63_000, 64_000, 3)), []);
+}
+
+#[test]
 fn tells_too_little_from_too_much() {
     let balance = |value: i32| row(&json!(value));
     let expected = expect_with(&[], &[balance(100)], &[balance(90), balance(90)]);
