@@ -571,11 +571,20 @@ observations:
   verification note: { operator: show, path: $.checked }
   evidence: { operator: show, path: "$.evidence[0].what" }
 
-# Expected differences from a run without faults. A crash leaves an extra attempt in the database,
+# Expected differences from a run without faults. A fault leaves an extra attempt in the database,
 # and a crash during a write to the partner quarantines the job.
 explore:
   allowed: [quarantined]
-  ignore: [attempts, external_writes.number, results.number, outbox.failures, outbox.message_id, dependencies.last_success_at]
+  ignore:
+    - attempts
+    # A quarantine record holds a copy of the job's attempts, and their count.
+    - quarantine.attempts
+    - quarantine.counted
+    - external_writes.number
+    - results.number
+    - outbox.failures
+    - outbox.message_id
+    - dependencies.last_success_at
 
 # Deliberate bugs that `rehearse mutate` enables to check that the scenarios catch them.
 mutants:
