@@ -223,12 +223,14 @@ impl Activity<'_> {
     }
 
     /// Returns what the other actors do while the call `held` of the process `holder` is held. They
-    /// count as finished once they have made no call since `since` for `pause`.
+    /// count as finished once they have made no call since `since` for `pause`. `has_lock_wait` is
+    /// whether a database reports a statement that waits for a lock.
     pub(crate) fn others(
         &self,
         (holder, held): (&Incarnation, CallId),
         since: Instant,
         pause: Duration,
+        has_lock_wait: bool,
     ) -> Others {
         let open = self.calls.open.iter();
         let open = open.filter(|it| it.id != held && !self.routine.is_idle_call(it));
@@ -239,7 +241,7 @@ impl Activity<'_> {
                 .dependencies
                 .get(&latest.normalized.dependency);
             let can_tell = dependency.is_some_and(|it| it.protocol.is_database());
-            let is_blocked = !can_tell && self.now - latest.began > BLOCKED;
+            let is_blocked = has_lock_wait || !can_tell && self.now - latest.began > BLOCKED;
             return if is_blocked {
                 Others::Blocked
             } else {
@@ -257,12 +259,19 @@ impl Activity<'_> {
         }
         let since = last.map_or(since, |it| it.answered);
         let mut running = self.calls.running.iter().filter(|(it, _)| *it != holder);
+        // A heartbeat that waits for the holder's lock stops no other job, so it does not end the
+        // hold at once. A poll that waits for the lock can never finish, so it counts as done.
+        let is_waiting = |process: &Incarnation| {
+            has_lock_wait && self.calls.open.iter().any(|it| it.incarnation == *process)
+        };
         let is_silent = self.now - since > pause
-            && running.all(|(it, own)| self.routine.has_polled(&it.role, own, since, self.now));
-        if is_silent {
-            Others::Silent
-        } else {
-            Others::Working
+            && running.all(|(it, own)| {
+                is_waiting(it) || self.routine.has_polled(&it.role, own, since, self.now)
+            });
+        match (is_silent, has_lock_wait) {
+            (false, _) => Others::Working,
+            (true, false) => Others::Silent,
+            (true, true) => Others::Blocked,
         }
     }
 
@@ -517,7 +526,7 @@ mod tests {
     #[test]
     fn held_call_waits_until_the_others_are_silent_or_blocked() {
         let held = call("UPDATE", 100).call;
-        let others = |made: &[AnsweredCall], open: &[AnsweredCall], now| {
+        let with_lock = |made: &[AnsweredCall], open: &[AnsweredCall], now, has_lock_wait| {
             let other = |it: &AnsweredCall| by(worker(2, 1), it.clone());
             let made: Vec<_> = made.iter().map(other).collect();
             let mut calls = calls(&[worker(1, 1), worker(2, 1)], &made);
@@ -525,9 +534,14 @@ mod tests {
             calls.set_open(open.collect(), at(now));
             let pause = Duration::from_millis(300);
             ask(&calls, now, |it| {
-                it.others((&worker(1, 1), held.id), at(100), pause)
+                it.others((&worker(1, 1), held.id), at(100), pause, has_lock_wait)
             })
         };
+        let others = |made: &[_], open: &[_], now| with_lock(made, open, now, false);
+        let blocked = |call, now| with_lock(&[], &[call], now, true);
+        assert_eq!(blocked(call("lock", 200), 250), Others::Blocked);
+        assert_eq!(blocked(poll(200), 250), Others::Working);
+        assert_eq!(blocked(poll(200), 500), Others::Blocked);
         let finished = [receive(200), call("select", 300), poll(400)];
         assert_eq!(others(&finished, &[], 500), Others::Working);
         assert_eq!(others(&finished, &[], 700), Others::Silent);

@@ -442,7 +442,9 @@ impl FaultPhase<'_> {
                 self.wait_for_others(hit, now(), limits.idle, is_done)
                     .await?;
             }
-            let has_run = deployment.activity(|it| it.has_other_actor_run(hit.call, hit.at));
+            let has_run = deployment.activity(|it| it.has_other_actor_run(hit.call, hit.at))
+                // The lock also keeps out a worker that waits for it in its poll.
+                || rehearsal.has_lock_waits().await?;
             let mut is_late = has_timed_out(hit);
             rehearsal.disarm(fault);
             if let Some(hit) = second_hit() {
@@ -473,12 +475,11 @@ impl FaultPhase<'_> {
     ) -> Result<Others, RehearsalError> {
         let (deadline, pause) = (now() + timeout, self.pace.job_pause());
         loop {
-            let others = if self.deployment.rehearsal().has_lock_waits().await? {
-                Others::Blocked
-            } else {
-                let held = (&hit.incarnation, hit.call);
-                self.deployment.activity(|it| it.others(held, since, pause))
-            };
+            let has_lock_wait = self.deployment.rehearsal().has_lock_waits().await?;
+            let held = (&hit.incarnation, hit.call);
+            let others = self
+                .deployment
+                .activity(|it| it.others(held, since, pause, has_lock_wait));
             if is_done(others) || now() >= deadline {
                 return Ok(others);
             }
