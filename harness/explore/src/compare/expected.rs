@@ -624,6 +624,8 @@ fn unlink_shared_values(templates: &mut [Template], run: &State, later: &State) 
         if let Part::Variable(variable) = part
             && let Some(value) = variable.name.as_ref().and_then(|it| it.split(' ').next())
             && count(&added, value) > count(&replaced, value)
+            // A value that only the last message has belongs to that message.
+            && count(&run.items, value) > 0
         {
             part.loosen();
         }
