@@ -531,6 +531,8 @@ observations:
   send backoff check: { dependency: database, query: "select (failures between 1 and 4)::text from outbox where job_id = $1::uuid" }
   # True if the row has been unsent for at least three seconds.
   row age check: { dependency: database, query: "select (min(created_at) <= now() - interval '3s')::text from outbox where job_id = $1::uuid and state = 'unsent'" }
+  # True while a worker waits for the lock on a job's row, and the job is still pending.
+  lock wait check: { dependency: database, query: "select exists (select from pg_stat_activity, jobs j where datname = current_database() and wait_event_type = 'Lock' and query like 'update jobs%' and j.id = $1::uuid and j.state = 'pending')::text" }
   latest attempt state: { dependency: database, query: "select state from attempts where job_id = $1::uuid order by received_at desc limit 1" }
   latest attempt number: { dependency: database, query: "select max(number) from attempts where job_id = $1::uuid" }
   operator log: { dependency: database, query: "select string_agg(action, ', ' order by id) from operator_actions where job_id = $1::uuid" }

@@ -451,6 +451,12 @@ finished-job-committed:
     - "dead-letters: a worker cannot commit while its job is being failed"
     - "dead-letters: a job stays failed if the worker resumes after the reconciler ran"
 
+result-key-dropped:
+  rules: [13, 15]
+  description: "The commit relies on the unique key of `results` to reject a second result, and that key is missing."
+  prepares: true
+  scenarios: ["redelivery: two workers that are inside the commit together store one result"]
+
 deleted-before-commit:
   rules: [16]
   description: "The message is deleted before its job reaches a terminal state."

@@ -282,6 +282,18 @@ impl Assessment {
             };
             self.add(mark, ReasonId::Rule(violation.rule), &violation.text);
         }
+        // The stub's 404 may have caused the failure. If there is none, the request did no harm.
+        if let Some(request) = check
+            .unmatched_request()
+            .filter(|_| self.mark().is_failure())
+        {
+            self.add(
+                Mark::Error,
+                ReasonId::Diagnostic(request.kind),
+                &request.text,
+            );
+            self.reasons.rotate_right(1);
+        }
     }
 }
 

@@ -35,6 +35,7 @@ use crate::fault_kind::FaultKind;
 use crate::finish::{Pace, TICK, is_only_delayed};
 use crate::inject::kill_if_slow_to_exit;
 use crate::mark::Mark;
+use crate::outcome::ReasonId;
 use crate::plan::kinds;
 use crate::point::Load;
 use crate::routine::{ProcessCalls, Routine};
@@ -354,7 +355,14 @@ async fn finish_message(
         let may_be_slow = || number == 1 && deployment.activity(|it| it.has_silent_process());
         Ok(pending.is_empty() && quiet >= pause && !may_be_slow())
     };
-    let Some(mut unfinished) = deployment.watch(is_done).await? else {
+    let watched = tokio::select! {
+        watched = deployment.watch(is_done) => watched?,
+        crash_loop = deployment.rehearsal().wait_for_crash_loop() => {
+            assessment.add(Mark::Stuck, ReasonId::UnfinishedWork, crash_loop.to_string());
+            None
+        }
+    };
+    let Some(mut unfinished) = watched else {
         return Ok(false);
     };
     let pending = unfinished.reasons.len();

@@ -269,7 +269,7 @@ impl DamageKey {
     }
 
     /// Returns whether a rule or unfinished work shows the damage, and not a difference.
-    pub(crate) fn is_reason(&self) -> bool {
+    pub fn is_reason(&self) -> bool {
         self.state.starts_with('(')
     }
 }

@@ -74,7 +74,7 @@ pub use outcome::{FollowUp, MarkReason, Outcome, ReasonId};
 pub use plan::TestPlan;
 pub use point::{BadField, CrashPoint, Phase, Site, TestCase, TestKey};
 pub use request::Request;
-pub use results::{Outcomes, merge, resume};
+pub use results::{Outcomes, merge, read, resume};
 pub use shape::Owner;
 pub use summary::{Rerun, Section, Summary};
 pub use trial::Inspection;

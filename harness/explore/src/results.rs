@@ -86,6 +86,20 @@ pub fn resume(from: &Path, to: &Path) -> Result<Outcomes, FileError> {
     Ok(outcomes)
 }
 
+/// Reads the results of the run in `directory`.
+///
+/// # Errors
+/// If the run has no plan, or a results file cannot be read.
+pub fn read(directory: &Path) -> Result<Merged, FileError> {
+    let plan: TestPlan = read_json(&directory.join(PLAN))?;
+    let mut found = read_outcomes(directory)?;
+    let mut outcomes: Vec<Outcome> = (plan.tests.iter())
+        .filter_map(|test| found.remove(&test.key()))
+        .collect();
+    outcomes.extend(found.into_values());
+    Ok(Merged { plan, outcomes })
+}
+
 /// Reads the plan of a run. A run that ended during its control runs has none.
 fn read_plan(directory: &Path) -> Result<Option<TestPlan>, FileError> {
     let path = directory.join(PLAN);
@@ -107,7 +121,7 @@ fn read_outcomes(directory: &Path) -> Result<Outcomes, FileError> {
     outcomes.map_err(|error| FileError::new("read", &path, error))
 }
 
-/// The combined results of the shards of one exploration.
+/// The saved results of an exploration, or of all its shards.
 #[derive(Default)]
 pub struct Merged {
     pub plan: TestPlan,

@@ -37,8 +37,9 @@ pub use library::error::{DefinitionError, DefinitionErrors};
 pub use library::parameter::{
     MESSAGES, ParameterType, Parameters, ProcessRef, Value, parse_messages,
 };
+pub use library::search::Suggestion;
 pub use library::signature::{Action, Argument, Inputs, Reader, Signature};
-pub use library::similarity::stem as word_stem;
+pub use library::words::{Word, words_of_expression};
 pub use library::{CompiledLibrary, ScenarioIssue, StepLibrary};
 pub use runner::event::{RunEvent, RunResult, ScenarioId};
 pub use runner::outcome::{

@@ -113,6 +113,8 @@ pub struct Scenario {
     /// The steps, starting with those of the background.
     pub steps: Vec<StepText>,
     pub(crate) line_ranges: LineRanges,
+    /// The lines of free text below its heading, and below those of the sections around it.
+    pub(crate) description: Vec<usize>,
 }
 
 /// The line ranges through which `FILE:LINE` can select a scenario, from innermost to outermost.
@@ -156,15 +158,8 @@ impl Scenario {
         given: &[String],
     ) -> Self {
         let setup = given.iter().map(|text| StepText {
-            keyword: "Given".to_owned(),
-            kind: StepKind::Given,
-            text: text.clone(),
-            table: None,
-            doc_string: None,
             line: self.line,
-            span: 0..0,
-            text_start: 0,
-            verbatim: false,
+            ..StepText::new(StepKind::Given, text.clone())
         });
         let steps = self.steps.iter().enumerate();
         let kept = steps.filter(|(index, step)| keep_step(*index, step));
@@ -199,6 +194,23 @@ pub struct StepText {
     pub(crate) text_start: usize,
     /// Whether `text` is exactly as written in the file.
     pub(crate) verbatim: bool,
+}
+
+impl StepText {
+    /// Creates a step that is not in any file.
+    pub fn new(kind: StepKind, text: String) -> Self {
+        Self {
+            keyword: kind.to_string(),
+            kind,
+            text,
+            table: None,
+            doc_string: None,
+            line: 0,
+            span: 0..0,
+            text_start: 0,
+            verbatim: false,
+        }
+    }
 }
 
 /// The data table of a step. All rows have the same width.

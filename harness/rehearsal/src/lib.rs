@@ -36,6 +36,7 @@ mod exploration_report;
 mod helper;
 #[cfg(feature = "logging")]
 mod logging;
+mod programs;
 #[cfg(feature = "sqs")]
 #[allow(missing_docs, reason = "internal")]
 mod serve_queue;

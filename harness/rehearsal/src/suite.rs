@@ -104,6 +104,26 @@ impl Suite {
         &self.manifest
     }
 
+    /// Describes each program of the manifest that this machine lacks. In containers, the programs
+    /// come from an image, so they are not checked.
+    pub fn missing_programs(&self) -> Vec<String> {
+        let variable = |name| {
+            self.machine
+                .variables
+                .get(OsStr::new(name))
+                .filter(|it| !it.is_empty())
+        };
+        let driver =
+            variable(DRIVER_VARIABLE).map_or(OsStr::new(self.manifest.driver), OsString::as_os_str);
+        if driver != DriverKind::PROCESSES.name {
+            return Vec::new();
+        }
+        crate::programs::missing(
+            &self.manifest,
+            variable("PATH").map_or(OsStr::new(""), OsString::as_os_str),
+        )
+    }
+
     /// Returns a suite with a different manifest and the same `Machine` settings.
     #[must_use]
     pub fn with_manifest(&self, manifest: Manifest) -> Self {

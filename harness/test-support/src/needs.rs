@@ -18,6 +18,8 @@ pub enum Requirement {
     Redis,
     /// A headless browser.
     Chromium,
+    /// An editor with a client for language servers.
+    Neovim,
     /// Permission to create PID namespaces.
     Namespaces,
     /// Python and a package index, for the example systems written in Python.
@@ -32,6 +34,7 @@ impl Requirement {
             Self::RabbitMq => "rabbitmq",
             Self::Redis => "redis",
             Self::Chromium => "chromium",
+            Self::Neovim => "neovim",
             Self::Namespaces => "namespaces",
             Self::Packages => "packages",
         }
@@ -92,6 +95,14 @@ pub fn redis() -> bool {
     let result = Command::new("redis-server").arg("--version").output();
     result
         .map_err(|error| Requirement::Redis.report_missing(error))
+        .is_ok()
+}
+
+/// Returns whether Neovim is installed. If not, reports the test as skipped.
+pub fn neovim() -> bool {
+    let result = Command::new("nvim").arg("--version").output();
+    result
+        .map_err(|error| Requirement::Neovim.report_missing(error))
         .is_ok()
 }
 

@@ -5,7 +5,7 @@ use std::panic::resume_unwind;
 use std::sync::OnceLock;
 
 use rehearsal_core::ids::{FaultId, MessageName};
-use rehearsal_manifest::Level;
+use rehearsal_manifest::{Level, Provide};
 use rustc_hash::FxHashSet;
 
 use super::rules::{total_mismatch, unexpected_exit};
@@ -37,7 +37,7 @@ impl Verdict {
             inconclusive,
             ..
         } = result;
-        if violations.iter().any(|it| !result.is_ambiguous(it)) {
+        if violations.iter().any(|it| result.blames_system(it)) {
             Self::Failed
         } else if !errors.is_empty() {
             Self::Error
@@ -64,14 +64,30 @@ pub struct FaultSummary {
     pub triggered: u32,
     /// The entries at which the fault was armed, triggered or reported as unconfirmed.
     pub entries: Vec<u64>,
+    /// Whether the fault is an outage, which is triggered at its start and confirmed by a call.
+    is_outage: bool,
 }
 
 impl FaultSummary {
-    /// Returns whether the fault took effect every time that it should have.
-    fn is_confirmed(&self) -> bool {
-        self.confirmed >= self.expected
-            && self.confirmed >= self.triggered
-            && self.unconfirmed.is_empty()
+    /// Describes the shortfall if the fault did not take effect every time that it should have.
+    pub fn finding(&self) -> Option<Finding> {
+        // An optional outage may start and then meet no call.
+        let triggered = if self.is_outage { 0 } else { self.triggered };
+        let required = self.expected.max(triggered);
+        if self.confirmed >= required && self.unconfirmed.is_empty() {
+            return None;
+        }
+        let (fault, confirmed) = (&self.text, self.confirmed);
+        let mut text = format!("fault `{fault}` was confirmed {confirmed} of {required} times");
+        for reason in &self.unconfirmed {
+            text.push_str("; ");
+            text.push_str(reason);
+        }
+        if self.is_outage && self.triggered > 0 && self.unconfirmed.is_empty() {
+            text.push_str("; no call met this outage");
+        }
+        let entries = self.entries.clone();
+        Some(Finding::new(FindingKind::FaultNotConfirmed, text, entries))
     }
 }
 
@@ -98,6 +114,18 @@ impl CheckResult {
     /// violation does not make the verdict `Failed`.
     pub fn is_ambiguous(&self, violation: &Violation) -> bool {
         !self.ambiguities.is_empty() && violation.rule.rests_on_absence()
+    }
+
+    /// Returns the first request that a stub answered with 404, because it has no route for it.
+    pub fn unmatched_request(&self) -> Option<&Finding> {
+        let mut errors = self.errors.iter();
+        errors.find(|it| it.kind == FindingKind::UnmatchedRequest)
+    }
+
+    /// Returns whether a violation makes the verdict `Failed`. After a reply that the real service
+    /// would not have sent, nothing that the system does is held against it.
+    pub fn blames_system(&self, violation: &Violation) -> bool {
+        !self.is_ambiguous(violation) && self.unmatched_request().is_none()
     }
 }
 
@@ -132,7 +160,8 @@ pub fn check_with_ledger(evidence: Evidence<'_>, ledger: &Ledger) -> CheckResult
         },
         || {
             let warnings = rules::check(evidence, ledger, Level::Warn);
-            let detected = ambiguity::ambiguities(evidence, ledger);
+            let mut detected = unmatched_requests(evidence);
+            detected.extend(ambiguity::ambiguities(evidence, ledger));
             remaining.get_or_init(check_remaining);
             (warnings, detected)
         },
@@ -147,6 +176,8 @@ pub fn check_with_ledger(evidence: Evidence<'_>, ledger: &Ledger) -> CheckResult
         .collect();
     let mut errors: Vec<Finding> = recorded_errors(evidence, false).chain(detected).collect();
     errors.extend(exits.errors);
+    // A missing route explains the other errors, so it comes first.
+    errors.sort_by_key(|it| it.kind != FindingKind::UnmatchedRequest);
     let mut result = CheckResult {
         verdict: Verdict::Passed,
         violations,
@@ -161,23 +192,8 @@ pub fn check_with_ledger(evidence: Evidence<'_>, ledger: &Ledger) -> CheckResult
 }
 
 fn inconclusive(evidence: Evidence<'_>, faults: &BTreeMap<FaultId, FaultSummary>) -> Vec<Finding> {
-    let mut inconclusive: Vec<Finding> = faults
-        .values()
-        .filter(|fault| !fault.is_confirmed())
-        .map(|fault| {
-            let mut text = format!(
-                "fault `{}` was confirmed {} of {} times",
-                fault.text,
-                fault.confirmed,
-                fault.expected.max(fault.triggered)
-            );
-            for reason in &fault.unconfirmed {
-                text.push_str("; ");
-                text.push_str(reason);
-            }
-            Finding::new(FindingKind::FaultNotConfirmed, text, fault.entries.clone())
-        })
-        .collect();
+    let mut inconclusive: Vec<Finding> =
+        faults.values().filter_map(FaultSummary::finding).collect();
     inconclusive.extend(missing_crashes(evidence));
     let has_calls = evidence.entries.iter().any(|entry| {
         matches!(&entry.event, Event::Called { caller, .. } if caller.incarnation().is_some())
@@ -192,6 +208,32 @@ fn inconclusive(evidence: Evidence<'_>, faults: &BTreeMap<FaultId, FaultSummary>
     }
     inconclusive.extend(never_submitted(evidence));
     inconclusive
+}
+
+/// Reports the first request of each method and path for which a stub has no route.
+fn unmatched_requests(evidence: Evidence<'_>) -> Vec<Finding> {
+    let mut seen = FxHashSet::default();
+    let findings = evidence.entries.iter().filter_map(|entry| {
+        let Event::Performed {
+            dependency,
+            request,
+            route: None,
+            status: 404,
+            ..
+        } = &entry.event
+        else {
+            return None;
+        };
+        let stub = evidence.manifest.dependencies.get(dependency)?;
+        (matches!(stub.provide, Provide::Stub) && seen.insert((dependency, request))).then(|| {
+            let text = format!(
+                "`{dependency}` received `{request}`, which matches none of its routes, and \
+                 replied with 404; add the route to the manifest, or correct its spelling"
+            );
+            Finding::new(FindingKind::UnmatchedRequest, text, vec![entry.seq])
+        })
+    });
+    findings.collect()
 }
 
 /// Runs `one` and `other`, and returns their results. They run in parallel if the history is long
@@ -294,9 +336,10 @@ fn faults(evidence: Evidence<'_>) -> BTreeMap<FaultId, FaultSummary> {
                 fault,
                 text,
                 expected,
-                ..
+                outage,
             } => {
                 let record = faults.entry(*fault).or_default();
+                record.is_outage = outage.is_some();
                 record.text.clone_from(text);
                 record.expected = *expected;
                 record.entries.push(entry.seq);

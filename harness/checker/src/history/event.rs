@@ -413,6 +413,9 @@ pub enum Event {
         mode: String,
         /// The number of messages that a consumer should have in flight in normal mode.
         configured: Option<u32>,
+        /// The instances for which the scenario changed that number, each with its own.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        overridden: Vec<(u32, u32)>,
     },
     /// The scenario expects the system to stop consuming messages.
     StopExpected,

@@ -458,6 +458,20 @@ impl Deliveries {
         self.open.values().filter(held)
     }
 
+    /// Returns how often `message` was delivered.
+    pub fn count_of(&self, message: &MessageName) -> usize {
+        let records = self.records.iter();
+        records
+            .filter(|it| it.message.as_ref() == Some(message))
+            .count()
+    }
+
+    /// Returns the processes that exited by themselves, although nothing expected them to.
+    pub fn unexpected_exits(&self) -> impl Iterator<Item = &Incarnation> {
+        let exits = self.exits.iter();
+        exits.filter_map(|(it, (_, cause))| (*cause == ExitCause::Unexpected).then_some(it))
+    }
+
     /// Returns all deliveries in history order.
     pub(crate) fn records(&self) -> &[DeliveryRecord] {
         &self.records

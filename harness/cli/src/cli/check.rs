@@ -15,7 +15,7 @@ pub(super) struct CheckArguments {
     selection: SelectionArguments,
     #[command(flatten)]
     manifest: ManifestArgument,
-    /// Skip the validation of SQL queries, so that no database is needed
+    /// Skip the checks that depend on this machine: the SQL queries and the programs
     #[arg(long = "static")]
     only_static: bool,
 }
@@ -47,6 +47,14 @@ pub(super) fn check(
     let query_check = if arguments.only_static {
         QueryCheck::Skipped("`--static` was given".to_owned())
     } else {
+        let missing = project.missing_programs();
+        if !missing.is_empty() {
+            return Err(CommandError::invalid(miette::miette!(
+                help = "correct the command or install the program; `--static` skips this check",
+                "{}",
+                missing.join("\n")
+            )));
+        }
         let result = check_queries(&project, &console.interrupt);
         result.map_err(CommandError::invalid)?
     };

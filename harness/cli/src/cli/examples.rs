@@ -47,8 +47,17 @@ Example:
 
 pub(super) const STEPS: &str = "\
 Examples:
-  rehearse steps       List all steps
-  rehearse steps kill  List the steps that mention \"kill\"";
+  rehearse steps                   List all steps
+  rehearse steps the worker dies   Find the steps that come closest to these words";
+
+pub(super) const SCENARIO: &str = "\
+Examples:
+  rehearse scenario                    Write the findings of the latest run
+  rehearse scenario --point 5f0c21ab   Write one of them";
+
+pub(super) const LSP: &str = "\
+Example:
+  rehearse lsp   Talk to an editor on standard input and output";
 
 pub(super) const CHECK: &str = "\
 Example:

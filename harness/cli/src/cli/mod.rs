@@ -10,11 +10,11 @@ mod environment;
 mod examples;
 mod explain;
 mod explore;
-mod glue;
 mod help;
 mod init;
 mod known_failures;
 mod list;
+mod lsp;
 mod merge;
 mod mutate;
 mod number;
@@ -23,6 +23,7 @@ mod output;
 mod record;
 mod report;
 mod run;
+mod scenario;
 mod selection;
 mod serve;
 mod serve_database;
@@ -72,6 +73,9 @@ enum Command {
     /// Inject races, errors and crashes at each call, and check the result
     #[command(after_long_help = examples::EXPLORE)]
     Explore(explore::ExploreArguments),
+    /// Write the findings of `explore` as scenarios, which fail until the bugs are fixed
+    #[command(after_long_help = examples::SCENARIO)]
+    Scenario(scenario::ScenarioArguments),
     /// Write a small Python worker that has a bug, and find the bug with `explore`
     ///
     /// The demo needs only `python3`. Like `explore`, it exits with code 1 when it finds the bug.
@@ -95,6 +99,9 @@ enum Command {
     /// Validate the manifest and feature files without starting the system
     #[command(after_long_help = examples::CHECK)]
     Check(check::CheckArguments),
+    /// Run the language server for feature files and manifests
+    #[command(after_long_help = examples::LSP)]
+    Lsp(lsp::LspArguments),
     /// Check a scenario's saved event history for violations without starting the system
     ///
     /// This command checks only the rules. Unlike `explore`, it does not compare the stored data
@@ -335,6 +342,7 @@ pub fn main(application: &Application, arguments: Vec<OsString>, console: &mut C
     let result = match arguments.command.unwrap_or(Command::Run(arguments.run)) {
         Command::Run(arguments) => run::run(application, &arguments, console),
         Command::Explore(arguments) => explore::explore(application, &arguments, console),
+        Command::Scenario(arguments) => scenario::scenario(application, &arguments, console),
         Command::Demo(arguments) => demo::demo(application, &arguments, console),
         Command::Init(arguments) => init::init(application, &arguments, console),
         Command::Record(arguments) => record::record(application, &arguments, console),
@@ -342,6 +350,7 @@ pub fn main(application: &Application, arguments: Vec<OsString>, console: &mut C
         Command::Merge(arguments) => merge::merge(&arguments, console),
         Command::Steps(arguments) => steps::steps(application, &arguments, console),
         Command::Check(arguments) => check::check(application, &arguments, console),
+        Command::Lsp(arguments) => lsp::lsp(arguments, console),
         Command::Analyze(arguments) => analyze::analyze(&arguments, console),
         Command::Show(arguments) => show::show(&arguments, console),
         Command::Explain(arguments) => explain::explain(&arguments, console),

@@ -1,20 +1,20 @@
 //! `rehearse steps`: lists the steps that scenarios can use.
 
 use std::fmt::Write as _;
-use std::path::PathBuf;
 
 use clap::Args;
-use rehearsal_gherkin::{Project as _, Step, StepKind};
+use indexmap::IndexSet;
+use rehearsal_gherkin::{CompiledLibrary, Project as _, Step, StepKind, StepText, Suggestion};
 use rehearsal_run::Exit;
 use serde::Serialize;
 
-use super::{Application, CommandError, Console, ManifestArgument, glue};
+use super::{Application, CommandError, Console, ManifestArgument};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct StepsArguments {
     #[command(flatten)]
     manifest: ManifestArgument,
-    /// Show only steps that match every word
+    /// Show the complete steps that come closest to these words
     ///
     /// The output also lists matching names from the manifest, such as stages and processes.
     #[arg(value_name = "WORD")]
@@ -22,11 +22,6 @@ pub(super) struct StepsArguments {
     /// Print the steps as JSON
     #[arg(long)]
     json: bool,
-    /// Write DIR/rehearse.steps.ts, which enables step completion in your editor
-    ///
-    /// The Cucumber language server reads this file.
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["json", "words"])]
-    glue: Option<PathBuf>,
 }
 
 #[derive(Serialize)]
@@ -57,32 +52,31 @@ pub(super) fn steps(
         .step_library()
         .compile()
         .map_err(|errors| CommandError::harness_error(miette::miette!("{errors}")))?;
-    if let Some(directory) = &arguments.glue {
-        let path = glue::write(directory, &library)?;
-        console.print(&format!(
-            "wrote {} with {} steps; add it to your editor's `cucumber.glue` setting\n",
-            path.display(),
-            library.steps().len()
-        ));
-        return Ok(Exit::Passed);
-    }
     let words: Vec<String> = arguments
         .words
         .iter()
         .map(|word| word.to_lowercase())
         .collect();
-    let steps: Vec<&Step<_>> = library.steps().iter().collect();
-    let steps: Vec<&Step<_>> = steps
-        .into_iter()
-        .filter(|step| matches_all(step, &words))
-        .collect();
+    let found = search(&library, &arguments.words.join(" "));
+    let steps: Vec<&Step<_>> = if words.is_empty() {
+        library.steps().iter().collect()
+    } else {
+        let indexes: IndexSet<usize> = found.iter().map(|it| it.step).collect();
+        indexes.into_iter().map(|it| &library.steps()[it]).collect()
+    };
     let text = if arguments.json {
         let entries: Vec<Entry<'_>> = steps.into_iter().map(entry).collect();
         let text = serde_json::to_string_pretty(&entries);
         text.map_err(|error| CommandError::harness_error(miette::miette!("{error}")))? + "\n"
     } else {
-        let mut text = list(&steps);
-        let mut found = !steps.is_empty();
+        let mut text = if words.is_empty() {
+            list(&steps)
+        } else {
+            let doc = |it: &Suggestion| &library.steps()[it.step].doc;
+            let describe = |it: &Suggestion| format!("{} {}\n    {}\n", it.kind, it.text, doc(it));
+            found.iter().map(describe).collect()
+        };
+        let mut has_match = !steps.is_empty();
         // If the user has no manifest, the names of processes, stages and queues come from a
         // placeholder project, so do not list them.
         let named = library.names().filter(|_| !has_no_manifest);
@@ -99,11 +93,11 @@ pub(super) fn steps(
             };
             let matching: Vec<&String> = names.iter().filter(|name| is_match(name)).collect();
             if words.is_empty() || !matching.is_empty() {
-                found = true;
+                has_match = true;
                 text += &format_names(kind, &matching, doc);
             }
         }
-        if !found {
+        if !has_match {
             let words = arguments.words.join(" ");
             let help = "run `rehearse steps` to list all steps";
             return Err(CommandError::invalid(miette::miette!(
@@ -150,10 +144,10 @@ const BUILT_IN_PARAMETERS: &str = "\
 {duration}: 2s, 150 ms, 2 seconds
 {signal}: SIGKILL, SIGTERM, SIGSTOP …
 {message}: M3
-{messages}: M1; M1 to M5; M1, M2 and M4
+{messages}: M1; M1 to M5; M1, M2 and M4; all messages
 {target}: M1 to M5 or each message (counted per message); any message (counted together)
 {times}: once; twice; 3 times; the first 3 times; the 2nd time; every time
-{count}: 3; exactly 3; 2 to 4; at least 2
+{count}: 3; exactly 3; 2 to 4; at least 2; no
 {int}: 3   {float}: 0.5   {word}: a single word, or text in quotes   {string}: \"in quotes\"
 ";
 
@@ -171,14 +165,11 @@ fn entry<W>(step: &Step<W>) -> Entry<'_> {
     }
 }
 
-/// Returns whether every word appears in the step's text, description, example or synonyms.
-fn matches_all<W>(step: &Step<W>, words: &[String]) -> bool {
-    let texts = [&step.expression, &step.doc, &step.example, &step.group];
-    let texts = texts.into_iter().chain(&step.aliases).chain(&step.synonyms);
-    let texts: Vec<String> = texts.map(|text| text.to_lowercase()).collect();
-    words
-        .iter()
-        .all(|word| texts.iter().any(|text| text.contains(word)))
+/// Returns the valid steps that come closest to `words`, as the hints for an undefined step do.
+fn search<W>(library: &CompiledLibrary<W>, words: &str) -> Vec<Suggestion> {
+    library.search(None, words, None, |it| {
+        library.accepts(&StepText::new(it.kind, it.text.clone()))
+    })
 }
 
 /// Formats the steps by group, in the order in which they were defined.

@@ -80,4 +80,11 @@ cases! {
     order_and_cancel,
     batch_in_threads,
     two_holds,
+    checks_that_cannot_fail,
+    crash_is_not_a_crash,
+    dead_letter_still_in_flight,
+    fault_line_ignored,
+    outage_that_nobody_met,
+    per_process_setting,
+    route_typo_blamed_on_system,
 }

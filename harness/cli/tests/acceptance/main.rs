@@ -18,6 +18,7 @@ mod crowd;
 mod designs;
 mod desk_forms;
 mod docs;
+mod editor;
 mod explore;
 mod foreign;
 mod foreign_containers;

@@ -109,7 +109,7 @@ fn enqueuing_a_message_declares_it() {
          When all messages are submitted
          And M2 is put on the queue orders with the body \"x\"
          Then M2 never reached shipped";
-    let (output, _) = rehearse(&["check"], &scenario(steps));
+    let (output, _) = rehearse(&["check", "--static"], &scenario(steps));
     assert_eq!(output.status.code(), Some(0), "{output:?}");
 }
 
@@ -345,6 +345,6 @@ fn star_keyword_continues_previous_step() {
     let steps = "* the message M1
          When all messages are submitted
          * the system is idle";
-    let (output, _) = rehearse(&["check"], &scenario(steps));
+    let (output, _) = rehearse(&["check", "--static"], &scenario(steps));
     assert_eq!(output.status.code(), Some(0), "{output:?}");
 }

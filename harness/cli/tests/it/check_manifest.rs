@@ -18,7 +18,7 @@ dependencies:
   queue: { protocol: sqs, provide: embedded, queues: { orders: {} } }
 processes:
   packer:
-    command: packer
+    command: cat
     consumes: queue/orders
     environment: { DATABASE_URL: \"${database.url}\", QUEUE: \"${queue.orders.url}\" }
 messages:

@@ -108,35 +108,12 @@ fn prints_help_completions_man_pages_and_schema() {
     assert!(out(&["man"]).contains(".TH rehearse 1"));
     assert!(out(&["man", "check"]).contains("rehearse\\-check"));
     assert!(out(&["help", "manifest"]).starts_with("# Manifest\n"));
-    assert!(out(&["help", "steps"]).contains("--glue"));
+    assert!(out(&["help", "steps"]).contains("--json"));
     assert_mentions(&out(&["help"]), &["explore", "130"]);
     let schema: serde_json::Value = serde_json::from_str(&out(&["schema"])).unwrap();
     assert_eq!(schema["required"][0], "version");
     let output = sandbox.rehearse(&["help", "chek"]);
     assert!(output.exit == Exit::Invalid && output.err.contains("`check`"));
-}
-
-#[test]
-fn writes_language_server_glue() {
-    let sandbox = Sandbox::new(&[]);
-    let output = sandbox.rehearse(&[
-        "steps",
-        "--glue",
-        "DIR/glue",
-        "--manifest",
-        "DIR/rehearsal.yaml",
-    ]);
-    assert_eq!(output.exit, Exit::Passed, "{}", output.err);
-    let glue = std::fs::read_to_string(sandbox.path("glue/rehearse.steps.ts")).unwrap();
-    assert!(
-        glue.contains("Given('the {setting} is {word}', () => {})"),
-        "{glue}"
-    );
-    assert!(
-        glue.contains("defineParameterType({ name: 'setting', regexp: /"),
-        "{glue}"
-    );
-    assert!(!glue.contains("name: 'int'"), "{glue}");
 }
 
 #[test]
@@ -161,7 +138,7 @@ fn lists_steps_without_manifest() {
     assert!(
         rehearse(&["steps", "crash"])
             .1
-            .contains("is killed at {stage}")
+            .contains("When the worker is killed\n")
     );
     assert_eq!(rehearse(&["steps", "--manifest", "none.yaml"]).0, Some(2));
 }

@@ -10,6 +10,7 @@ use indexmap::IndexSet;
 use rehearsal_core::call::Side;
 use rehearsal_core::ids::{DependencyName, FaultId, Incarnation, MessageName, RoleName, StageName};
 use rehearsal_core::message_filter::MessageFilter;
+use rehearsal_manifest::protocol::CallPattern;
 use rehearsal_proxy::intercept::Call;
 use rustc_hash::FxHashSet;
 
@@ -19,6 +20,8 @@ use super::{CallFilter, Effect, Fault, Point, Trigger};
 #[derive(Default)]
 pub(crate) struct Faults {
     armed: Vec<ArmedFault>,
+    /// The call patterns that a scenario uses in place of a stage, each with the name of that stage.
+    pub(crate) watched: Vec<(StageName, CallPattern)>,
     /// Whether the timers for time-based triggers have been started. They are started when the
     /// system is ready.
     timers_running: bool,

@@ -22,6 +22,8 @@ pub enum Effect {
     /// Blocks the process at the stage until the [`HoldCondition`] is met or a scenario step
     /// releases the process.
     Hold(Option<HoldCondition>),
+    /// Blocks the process until the job of this message has finished, or can make no progress.
+    HoldForJob(MessageName),
     /// Ends the visibility timeout, so that the queue redelivers a message that is still in flight.
     Redeliver,
     /// Drops the request and closes the caller's connection.
@@ -98,6 +100,7 @@ impl Effect {
             Self::Signal(_)
             | Self::KillChild
             | Self::Hold(_)
+            | Self::HoldForJob(_)
             | Self::Pause(_)
             | Self::Redeliver
             | Self::KeepPolling
@@ -148,6 +151,9 @@ impl fmt::Display for Effect {
             Self::Hold(None) => write!(f, "hold"),
             Self::Hold(Some(HoldCondition { message, stage, .. })) => {
                 write!(f, "hold until {message} has reached {stage}")
+            }
+            Self::HoldForJob(message) => {
+                write!(f, "hold until {message} has finished or is blocked")
             }
             Self::Redeliver => write!(f, "redelivery"),
             Self::LoseRequest => write!(f, "lost request"),

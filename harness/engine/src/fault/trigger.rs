@@ -109,7 +109,8 @@ impl Trigger {
             }
             None => (text, 1),
         };
-        let (stage, message) = match rest.rsplit_once(" of ") {
+        // A call pattern in quotes can contain the word `of`.
+        let (stage, message) = match rest.rsplit_once(" of ").filter(|_| !rest.ends_with('"')) {
             Some((stage, message)) => (stage, Some(MessageName::new(message))),
             None => (rest, None),
         };

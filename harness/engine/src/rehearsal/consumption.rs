@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use rehearsal_core::ids::StageName;
+use rehearsal_core::ids::{Incarnation, StageName};
 use rehearsal_manifest::Manifest;
 
 use super::coordinator::Coordinator;
 use super::dependencies::Dependencies;
 use super::error::RehearsalError;
+use super::processes::Processes;
 use super::resources::Resources;
 
 /// Reads the consumption mode, which says whether the system's consumers are running.
@@ -15,6 +16,7 @@ pub struct ConsumptionMode {
     manifest: Arc<Manifest>,
     coordinator: Coordinator,
     dependencies: Arc<Dependencies>,
+    processes: Processes,
 }
 
 impl ConsumptionMode {
@@ -23,6 +25,7 @@ impl ConsumptionMode {
             manifest: Arc::clone(&resources.manifest),
             coordinator: resources.coordinator.clone(),
             dependencies: Arc::clone(&resources.dependencies),
+            processes: resources.processes.clone(),
         }
     }
 
@@ -90,10 +93,22 @@ impl ConsumptionMode {
         paused_at > resumed_at.unwrap_or_default()
     }
 
-    /// Returns the configured limit on in-flight messages.
-    pub(super) fn max_in_flight(&self) -> Option<u32> {
-        let consumption = self.manifest.consumption.as_ref()?;
-        let lookup = |name: &str| self.dependencies.settings().get(name).cloned();
-        consumption.in_flight.render(&lookup).ok()?.parse().ok()
+    /// Returns the configured limit on in-flight messages, and each instance that has another limit.
+    pub(super) fn max_in_flight(&self) -> (Option<u32>, Vec<(u32, u32)>) {
+        let Some(consumption) = &self.manifest.consumption else {
+            return (None, Vec::new());
+        };
+        let limit_of = |process: Option<&Incarnation>| {
+            let limit = self.processes.render_for(&consumption.in_flight, process);
+            limit.parse::<u32>().ok()
+        };
+        let (usual, running) = (
+            limit_of(None),
+            self.processes.running(&consumption.role, None),
+        );
+        let own = running
+            .iter()
+            .filter_map(|it| Some((it.instance, limit_of(Some(it))?)));
+        (usual, own.filter(|(_, it)| Some(*it) != usual).collect())
     }
 }

@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use rehearsal_checker::check::{Ledger, ORPHANED_ATTEMPTS};
 use rehearsal_checker::history::{CountSource, Event};
+use rehearsal_checker::model::Delivery;
 use rehearsal_core::ids::{DependencyName, Incarnation};
 use rehearsal_manifest::protocol::ReceiveMode;
 use rehearsal_manifest::{Backlog, Manifest};
@@ -86,6 +87,17 @@ impl IdleWaiter {
         }
     }
 
+    /// Returns why waiting any longer is pointless.
+    fn hopeless(&self) -> Option<IdleError> {
+        let stop = self.observer.unexpected_stop().map(IdleError::Stopped);
+        stop.or_else(|| {
+            self.coordinator
+                .processes()
+                .crash_loop()
+                .map(IdleError::CrashLoop)
+        })
+    }
+
     pub(super) async fn wait(&self) -> Result<Result<(), IdleError>, RehearsalError> {
         let timeout = self.manifest.limits.idle;
         let started = Instant::now();
@@ -112,8 +124,8 @@ impl IdleWaiter {
             if let Some(error) = self.processes.failure() {
                 return Err(ProcessError::Failed(error).into());
             }
-            if let Some(stop) = self.observer.unexpected_stop() {
-                return Ok(Err(IdleError::Stopped(stop)));
+            if let Some(error) = self.hopeless() {
+                return Ok(Err(error));
             }
             let before = self.coordinator.history().last();
             let mut reasons = match self.reasons(&mut progress).await {
@@ -213,6 +225,7 @@ impl IdleWaiter {
     async fn reasons(&self, progress: &mut Progress) -> Result<Vec<Reason>, RehearsalError> {
         let starting = self.processes.starting();
         let mut reasons = self.coordinator.pending_work().reasons(&starting);
+        self.end_dead_lettered_deliveries(&reasons).await?;
         let (idle, waiting) = self.idle_timers(&reasons).await?;
         reasons.retain(|reason| !idle.contains(reason));
         reasons.extend(waiting);
@@ -237,6 +250,43 @@ impl IdleWaiter {
             reasons = self.backlogs(progress).await?;
         }
         Ok(reasons)
+    }
+
+    /// Ends the deliveries whose messages a queue has moved to its dead-letter queue. No call shows
+    /// that move, so a live consumer would otherwise seem to have them in flight forever.
+    async fn end_dead_lettered_deliveries(&self, reasons: &[Reason]) -> Result<(), RehearsalError> {
+        let pending = self.coordinator.pending_work();
+        let is_abandoned = |delivery: &Delivery| {
+            let is_finished = self.observer.ledger(|ledger| {
+                let account = delivery
+                    .message
+                    .as_ref()
+                    .and_then(|it| ledger.accounts.get(it));
+                account.is_some_and(|it| !it.terminals.is_empty())
+            });
+            // A slow job can outlast its last visibility timeout, and must still be waited for.
+            let quiet = if is_finished {
+                TIMER_IDLE_AFTER
+            } else {
+                CONSUMER_IDLE_AFTER
+            };
+            pending.is_routine_for(&delivery.owner, quiet) && !pending.is_held(&delivery.owner.role)
+        };
+        // One delivery is enough to tell that the system is still busy.
+        let in_flight = reasons
+            .iter()
+            .filter(|it| matches!(it, Reason::InFlight { .. }));
+        let deliveries = in_flight.flat_map(|it| pending.invisible_deliveries(it));
+        let abandoned: Option<Vec<Delivery>> = deliveries
+            .map(|it| is_abandoned(&it).then_some(it))
+            .collect();
+        if let Some(abandoned) = abandoned.filter(|it| !it.is_empty())
+            && self.unsettled_queues().await?.is_empty()
+            && self.queues.count_messages().await?.1 > 0
+        {
+            self.coordinator.redelivery().record_orphans(&abandoned);
+        }
+        Ok(())
     }
 
     /// Returns all pending work, except for consumers that have not polled again.
@@ -390,10 +440,12 @@ impl IdleWaiter {
     pub(super) async fn record_idle(&self) -> Result<(), RehearsalError> {
         if let Some(mode) = self.consumption.mode().await? {
             self.record_orphaned_attempts(&mode).await?;
-            let configured = self.consumption.max_in_flight();
-            self.coordinator
-                .history()
-                .append(Event::Consumption { mode, configured });
+            let (configured, overridden) = self.consumption.max_in_flight();
+            self.coordinator.history().append(Event::Consumption {
+                mode,
+                configured,
+                overridden,
+            });
         }
         self.coordinator.history().append(Event::Idle);
         Ok(())

@@ -81,7 +81,9 @@ pub use consumption::ConsumptionMode;
 pub use error::{BacklogError, RehearsalError};
 pub use rehearsal_proxy::call::Conflict;
 
-pub use coordinator::{AnsweredCall, DeliveryOrder, ExpireError, Hit, RecordedCall, SurveyedCall};
+pub use coordinator::{
+    AnsweredCall, DeliveryOrder, ExpireError, Hit, LooseEnds, RecordedCall, SurveyedCall,
+};
 pub use correlation::search;
 pub use dependencies::DependencyError;
 pub use environment::{Environment, EnvironmentError, EnvironmentOptions, clean_cache};
@@ -352,6 +354,11 @@ impl Rehearsal {
         }
         for message in plan.messages() {
             self.contents.declare(&self.coordinator, message)?;
+        }
+        for (stage, pattern) in plan.watched() {
+            self.coordinator
+                .faults()
+                .watch(stage.clone(), pattern.clone());
         }
         for fault in plan.faults() {
             self.inject(fault.clone()).await;
@@ -853,6 +860,23 @@ impl Rehearsal {
                 (reached && !self.coordinator.log().has_faults_in_progress()).then_some(())
             })
             .await;
+    }
+
+    /// Waits until a process keeps crashing without a fault.
+    pub async fn wait_for_crash_loop(&self) -> IdleError {
+        let crashing = || self.coordinator.processes().crash_loop();
+        IdleError::CrashLoop(self.coordinator.wait_until(crashing).await)
+    }
+
+    /// Returns the faults that have not taken effect, and the outages and holds that have not ended.
+    pub fn loose_ends(&self) -> LooseEnds {
+        self.coordinator.faults().loose_ends()
+    }
+
+    /// Returns whether nothing has happened since the last [snapshot](Self::snapshot).
+    pub fn is_still_idle(&self) -> bool {
+        let snapshot = self.snapshot.as_ref();
+        snapshot.is_some_and(|(at, _)| self.observer.unchanged_since(*at))
     }
 
     /// Waits until the visibility timeout of a message has been extended `times` times.

@@ -432,6 +432,9 @@ pub enum IdleError {
     /// The consumers stopped, so the system will never become idle.
     #[error("{0}")]
     Stopped(String),
+    /// A process keeps crashing without a fault. The checker reports the exits, with their output.
+    #[error("the {0} keeps crashing without a fault, so the run stopped early")]
+    CrashLoop(RoleName),
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use indexmap::IndexMap;
-use rehearsal_core::ids::{DependencyName, MessageName, RoleName};
-use rehearsal_manifest::protocol::Capability;
+use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
+use rehearsal_manifest::protocol::{CallPattern, Capability};
 use rehearsal_manifest::{Manifest, Process, Provide};
 
 use super::coordinator::DeliveryOrder;
@@ -36,6 +36,7 @@ pub struct Plan {
     instances: BTreeMap<RoleName, u32>,
     messages: IndexMap<MessageName, PlannedMessage>,
     faults: Vec<Fault>,
+    watched: BTreeMap<StageName, CallPattern>,
     dedicated: BTreeSet<DependencyName>,
     stop_expected: bool,
     /// Messages that the harness itself puts on a queue.
@@ -93,6 +94,17 @@ impl Plan {
             .partition_point(|other| fault.is_continuous() || !other.is_continuous());
         self.faults.insert(index, fault);
         Ok(())
+    }
+
+    /// Defines `stage` for this rehearsal. A message reaches it after each successful call that
+    /// matches `pattern`, from any process.
+    pub fn watch(&mut self, stage: StageName, pattern: CallPattern) {
+        self.watched.insert(stage, pattern);
+    }
+
+    /// Returns the stages that [`Self::watch`] has defined.
+    pub fn watched(&self) -> &BTreeMap<StageName, CallPattern> {
+        &self.watched
     }
 
     /// Gives a dependency a server that no other rehearsal uses.

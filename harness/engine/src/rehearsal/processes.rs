@@ -26,6 +26,7 @@ use rehearsal_manifest::Address;
 use rehearsal_manifest::Process;
 use rehearsal_manifest::Ready;
 use rehearsal_manifest::Restart;
+use rehearsal_manifest::Template;
 use rehearsal_manifest::protocol::ReceiveMode;
 use rehearsal_process::Child;
 use rehearsal_process::ExitOutcome;
@@ -459,6 +460,22 @@ impl Processes {
 
     pub(super) fn overrides(&self) -> &Overrides {
         &self.0.overrides
+    }
+
+    /// Renders a template of settings with the values that `process` was started with. A rule that
+    /// reads a setting must expect what the process was told.
+    pub(super) fn render_for(&self, template: &Template, process: Option<&Incarnation>) -> String {
+        let lookup = |name: &str| {
+            let own = process
+                .into_iter()
+                .flat_map(|it| self.0.overrides.settings_of(it));
+            let own = own
+                .filter(|(it, _)| *it == name)
+                .last()
+                .map(|(_, value)| value);
+            own.or(self.0.dependencies.settings().get(name)).cloned()
+        };
+        template.render(&lookup).unwrap_or_default()
     }
 
     /// Returns the run's driver, which also starts the operator commands.

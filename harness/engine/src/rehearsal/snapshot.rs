@@ -20,6 +20,7 @@ use super::dependencies::Dependencies;
 use super::error::RehearsalError;
 use super::observer::Observer;
 use super::operator::Operator;
+use super::processes::Processes;
 use super::queue_admin::QueueAdmin;
 use super::resources::Resources;
 
@@ -50,6 +51,7 @@ pub(super) struct Snapshotter {
     manifest: Arc<Manifest>,
     coordinator: Coordinator,
     dependencies: Arc<Dependencies>,
+    processes: Processes,
     observer: Arc<Observer>,
     queues: Arc<QueueAdmin>,
     operator: Arc<Operator>,
@@ -66,6 +68,7 @@ impl Snapshotter {
             manifest: Arc::clone(&resources.manifest),
             coordinator: resources.coordinator.clone(),
             dependencies: Arc::clone(&resources.dependencies),
+            processes: resources.processes.clone(),
             observer,
             queues,
             operator,
@@ -193,9 +196,19 @@ impl Snapshotter {
             return Ok(());
         };
         let messages = self.observer.evidence(check::exhausted);
-        let lookup = |name: &str| self.dependencies.settings().get(name).cloned();
-        let raw_limit = exhausted.limit.render(&lookup).unwrap_or_default();
-        for message in messages.into_keys() {
+        for (message, at) in messages {
+            let process = self.coordinator.history().read(|entries| {
+                match &entries
+                    .get(entries.partition_point(|it| it.seq < at))?
+                    .event
+                {
+                    Event::Stage { incarnation, .. } => Some(incarnation.clone()),
+                    _ => None,
+                }
+            });
+            let raw_limit = self
+                .processes
+                .render_for(&exhausted.limit, process.as_ref());
             let Ok(limit) = raw_limit.trim().parse() else {
                 self.coordinator.record_ambiguous(format!(
                     "invalid attempt limit `{raw_limit}`: expected a number"

@@ -21,6 +21,21 @@ pub(crate) fn row_lines(text: &FeatureText, start: usize, rows: usize) -> Vec<us
         .collect()
 }
 
+/// Returns the line numbers of `description`, which follows the heading at byte offset `start`.
+pub(crate) fn description_lines(
+    text: &FeatureText,
+    start: usize,
+    description: Option<&str>,
+) -> Vec<usize> {
+    let first = text.line(start) + 1;
+    let mut source = (first..).zip(text.lines_from(first));
+    let lines = description.unwrap_or_default().lines().map(str::trim);
+    lines
+        .filter(|line| !line.is_empty())
+        .map_while(|line| Some(source.find(|(_, it)| it.trim() == line)?.0))
+        .collect()
+}
+
 /// Lints a file that parsed successfully.
 pub(crate) fn problems(text: &Arc<FeatureText>, feature: &gherkin::Feature) -> Vec<Problem> {
     let mut lint = Lint {
@@ -83,7 +98,12 @@ impl Lint<'_> {
             match &examples.table {
                 Some(table) if table.rows.len() > 1 => {
                     self.check_table(table);
+                    let problem_count = self.problems.len();
                     self.check_placeholders(scenario, &table.rows[0]);
+                    // A misspelled placeholder also leaves its column unused.
+                    if problem_count == self.problems.len() {
+                        self.check_columns(scenario, table);
+                    }
                 }
                 _ => self.add(self.text.line(examples.span.start), ProblemKind::NoRows),
             }
@@ -100,6 +120,25 @@ impl Lint<'_> {
             if cells != expected {
                 self.add(line, ProblemKind::UnevenRow { cells, expected });
             }
+        }
+    }
+
+    /// Checks that each column is used. A column of expected values that no step reads checks nothing.
+    fn check_columns(&mut self, scenario: &gherkin::Scenario, examples: &gherkin::Table) {
+        let texts = scenario.steps.iter().flat_map(|step| {
+            let cells = step.table.iter().flat_map(|it| it.rows.iter().flatten());
+            cells.chain([&step.value]).chain(&step.docstring)
+        });
+        let used: Vec<&str> = texts
+            .chain([&scenario.name])
+            .flat_map(|it| placeholders(it))
+            .collect();
+        let line = row_lines(self.text, examples.span.start, 1)[0];
+        for name in examples.rows[0]
+            .iter()
+            .filter(|it| !used.contains(&it.as_str()))
+        {
+            self.add(line, ProblemKind::UnusedColumn { name: name.clone() });
         }
     }
 
@@ -135,21 +174,17 @@ impl Lint<'_> {
     /// parser would treat that step as free-form description text.
     fn check_description(&mut self, start: usize, description: Option<&str>) {
         const KEYWORDS: [&str; 5] = ["Given", "When", "Then", "And", "But"];
-        if description.is_none() {
-            return;
-        }
-        let first = self.text.line(start);
         let text = Arc::clone(self.text);
-        for (number, line) in (first + 1..).zip(text.lines_from(first + 1)) {
-            let line = line.trim();
+        for number in description_lines(&text, start, description) {
+            let line = text.lines_from(number).next().unwrap_or_default();
             let word = line.split_whitespace().next().unwrap_or_default();
-            if KEYWORDS.contains(&word) || word.starts_with(['@', '|', '*']) || word.ends_with(':')
-            {
-                break;
-            }
             let keyword = KEYWORDS.iter().find(|keyword| {
+                let is_shouted = word.chars().all(char::is_uppercase);
                 strsim::damerau_levenshtein(keyword, word) == 1 && word.len() >= 4
-                    || (keyword.eq_ignore_ascii_case(word) && word.chars().all(char::is_uppercase))
+                    || keyword.eq_ignore_ascii_case(word) && is_shouted
+                    || word
+                        .split_once(':')
+                        .is_some_and(|(it, _)| keyword.eq_ignore_ascii_case(it))
             });
             if let Some(keyword) = keyword {
                 self.add(
@@ -317,6 +352,22 @@ mod tests {
             [4, 8, 12]
         );
         assert_eq!(found[1].1, "the `Examples` table has no column `limits`");
+    }
+
+    #[test]
+    fn reports_a_column_that_nothing_uses() {
+        let text = "Feature: F\n  Scenario Outline: S <case>\n    Given <limit>\n    Examples:\n      | case | limit | left |\n      | a | 1 | 2 |\n";
+        assert_eq!(
+            found(text),
+            [(5, "no step uses the column `left`".to_owned())]
+        );
+    }
+
+    #[test]
+    fn reports_a_colon_after_a_keyword() {
+        let text =
+            "Feature: F\n  Scenario: S\n    Note: slow\n    And: a fault\n    When it runs\n";
+        assert_eq!(found(text).iter().map(|it| it.0).collect::<Vec<_>>(), [4]);
     }
 
     #[test]

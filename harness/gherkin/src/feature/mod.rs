@@ -84,6 +84,20 @@ impl Expander<'_> {
             scenario: self.lines(scenario.span),
             rule: rule.map(|rule| self.lines(rule.span)),
         };
+        let own = [
+            (self.feature.span, &self.feature.description),
+            (scenario.span, &scenario.description),
+        ];
+        let sections = (self.feature.background.iter())
+            .chain(rule.and_then(|rule| rule.background.as_ref()))
+            .map(|it| (it.span, &it.description))
+            .chain(rule.map(|it| (it.span, &it.description)))
+            .chain(own);
+        let description: Vec<usize> = sections
+            .flat_map(|(span, text)| {
+                lint::description_lines(self.text, span.start, text.as_deref())
+            })
+            .collect();
         let expand = |row: &ExampleRow<'_>, tags: Tags, line: usize, line_ranges: LineRanges| {
             let own_steps = self.steps(&scenario.steps, row);
             Scenario {
@@ -95,6 +109,7 @@ impl Expander<'_> {
                 tags: tags.0,
                 steps: background.iter().cloned().chain(own_steps).collect(),
                 line_ranges,
+                description: description.clone(),
             }
         };
         if scenario.examples.is_empty() {
@@ -298,7 +313,7 @@ mod tests {
     #[test]
     fn expands_each_example_row() {
         let feature = parse_feature(
-            "\u{feff}@all\r\nFeature: Limits\r\n  Background:\r\n    Given a deployment\r\n\r\n  @outline\r\n  Scenario Outline: gives up\r\n    Given the limit is <limit>\r\n      | a | <limit> |\r\n\r\n    @some\r\n    Examples:\r\n      | limit | left |\r\n      # the default\r\n      | 3     | <limit> |\r\n      | 5     | 0 |\r\n",
+            "\u{feff}@all\r\nFeature: Limits\r\n  Background:\r\n    Given a deployment\r\n\r\n  @outline\r\n  Scenario Outline: gives up\r\n    Given the limit is <limit>\r\n      | <left> | <limit> |\r\n\r\n    @some\r\n    Examples:\r\n      | limit | left |\r\n      # the default\r\n      | 3     | <limit> |\r\n      | 5     | 0 |\r\n",
         );
         let [first, second] = feature.scenarios.as_slice() else {
             panic!("expected two rows")
@@ -308,7 +323,7 @@ mod tests {
         assert_eq!(first.tags, ["all", "outline", "some"]);
         assert_eq!(first.steps[0].text, "a deployment");
         assert_eq!(second.steps[1].text, "the limit is 5");
-        assert_eq!(second.steps[1].table.as_ref().unwrap().rows, [["a", "5"]]);
+        assert_eq!(second.steps[1].table.as_ref().unwrap().rows, [["0", "5"]]);
         assert_eq!(second.steps[1].table.as_ref().unwrap().lines, [9]);
         assert_eq!(second.line_ranges.scenario, 6..17);
         assert_eq!(second.line_ranges.examples, Some(12..17));

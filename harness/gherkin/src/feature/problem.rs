@@ -28,6 +28,24 @@ impl Problem {
         }
     }
 
+    /// Returns the texts that could replace [`Self::span`] to fix the error. The best is first.
+    pub fn replacements(&self) -> Vec<String> {
+        let written = &self.text.text[self.span.clone()];
+        match &self.kind {
+            // A replacement would put the values of one example in place of the placeholders.
+            ProblemKind::Undefined { nearest, .. } if !written.contains('<') => nearest.clone(),
+            ProblemKind::UnknownName { text, nearest, .. } if text == written => {
+                Vec::from_iter(nearest.clone())
+            }
+            ProblemKind::IgnoredStep { step } => Vec::from_iter(step.clone()),
+            ProblemKind::MisspelledKeyword { keyword } => {
+                let rest = written.split_once([' ', ':']).unwrap_or_default().1;
+                vec![format!("{keyword} {}", rest.trim_start())]
+            }
+            _ => Vec::new(),
+        }
+    }
+
     /// Returns the location as `FILE:LINE`, such as `features/a.feature:12`.
     pub fn location(&self) -> String {
         format!("{}:{}", self.text.path, self.text.line(self.span.start))
@@ -63,6 +81,14 @@ pub enum ProblemKind {
         /// The most similar column name.
         nearest: Option<String>,
     },
+    #[error("no step uses the column `{name}`")]
+    UnusedColumn { name: String },
+    /// A line of a description that reads like a step.
+    #[error("this line looks like a step, but it is part of a description and would be ignored")]
+    IgnoredStep {
+        /// The line with a keyword, if it is inside a scenario or a background.
+        step: Option<String>,
+    },
     #[error("this scenario has no steps")]
     NoSteps,
     /// A step with a misspelled keyword. The parser treats such a line as description text.
@@ -81,7 +107,7 @@ pub enum ProblemKind {
     Undefined {
         text: String,
         kind: StepKind,
-        /// Similar step expressions, best match first.
+        /// Complete steps, with their keyword, that are valid in its place. The best is first.
         nearest: Vec<String>,
     },
     #[error("ambiguous step `{text}`")]
@@ -156,6 +182,14 @@ impl ProblemKind {
             }
             Self::NoColumn { nearest, .. } => suggestion(nearest.as_deref())
                 .unwrap_or_else(|| "add the column to the `Examples` table".to_owned()),
+            Self::UnusedColumn { name } => {
+                format!("use `<{name}>` in a step or in the scenario's name, or remove the column")
+            }
+            Self::IgnoredStep { step: Some(step) } => format!("did you mean `{step}`?"),
+            Self::IgnoredStep { step: None } => {
+                "move it into a `Scenario:` or a `Background:`, or start the line with `#`"
+                    .to_owned()
+            }
             Self::NoSteps => "add a step, or remove the scenario".to_owned(),
             Self::MisspelledKeyword { keyword } => format!("did you mean `{keyword} …`?"),
             Self::MisspelledHeading { keyword } => format!("did you mean `{keyword}: …`?"),
@@ -171,7 +205,7 @@ impl ProblemKind {
                 };
                 format!(
                     "{suggestion}run `rehearse steps` to list all steps, or `rehearse steps \
-                     WORD` to search"
+                     WORDS` to search"
                 )
             }
             Self::Ambiguous { expressions, .. } => {
@@ -216,9 +250,10 @@ impl ProblemKind {
             Self::Syntax { .. }
             | Self::MisspelledKeyword { .. }
             | Self::MisspelledHeading { .. }
+            | Self::IgnoredStep { .. }
             | Self::NoFeature => "this line",
             Self::UnsupportedLanguage | Self::Check { .. } => "here",
-            Self::UnevenRow { .. } => "this row",
+            Self::UnevenRow { .. } | Self::UnusedColumn { .. } => "this row",
             Self::NoRows => "these examples",
             Self::NoExamples | Self::NoSteps => "this scenario",
             Self::NoColumn { .. } => "this placeholder",

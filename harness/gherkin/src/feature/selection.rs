@@ -81,6 +81,13 @@ impl FromStr for PathFilter {
 #[derive(Clone, Debug)]
 pub struct TagExpression(TagOperation);
 
+impl TagExpression {
+    /// Returns whether a scenario with these tags is selected. The tags have no `@`.
+    pub fn matches(&self, tags: &[String]) -> bool {
+        self.0.eval(tags)
+    }
+}
+
 impl FromStr for TagExpression {
     type Err = SelectionError;
 
@@ -207,9 +214,7 @@ impl Selection {
     }
 
     fn matches(&self, scenario: &Scenario) -> bool {
-        self.tags
-            .iter()
-            .all(|TagExpression(tags)| tags.eval(&scenario.tags))
+        self.tags.iter().all(|tags| tags.matches(&scenario.tags))
             && (self.names.is_empty()
                 || self.names.iter().any(|name| name.is_match(&scenario.name)))
     }

@@ -43,6 +43,28 @@ impl Arguments {
         &self.values
     }
 
+    /// Returns whether the step says `all messages`.
+    pub(crate) fn means_all_messages(&self) -> bool {
+        self.values.contains(&Value::Messages(Vec::new()))
+    }
+
+    /// Replaces `all messages` with `messages`.
+    pub(crate) fn set_all_messages(&mut self, messages: &[MessageName]) {
+        for value in &mut self.values {
+            if *value == Value::Messages(Vec::new()) {
+                *value = Value::Messages(messages.to_vec());
+            }
+        }
+    }
+
+    /// Returns the messages that the step names.
+    pub fn messages(&self) -> impl Iterator<Item = &MessageName> {
+        self.values.iter().flat_map(|value| match value {
+            Value::Messages(messages) => messages.as_slice(),
+            _ => &[],
+        })
+    }
+
     /// Returns the value at a 0-based position, for code that inspects steps without running them.
     ///
     /// # Panics
@@ -84,7 +106,7 @@ arguments! {
     Duration: "duration"; Value::Duration(duration) => *duration;
     Signal: "signal"; Value::Signal(signal) => *signal;
     MessageName: "message"; Value::Messages(messages) => messages.first()?.clone();
-    Vec<MessageName>: "message", "messages"; Value::Messages(messages) => messages.clone();
+    Vec<MessageName>: "message", "messages", "how_many"; Value::Messages(messages) => messages.clone();
     ProcessRef: "process"; Value::Process(process) => process.clone();
     RoleName: "process"; Value::Process(process) => process.role.clone();
     StageName: "stage"; Value::Name(name) => StageName::new(name.as_str());

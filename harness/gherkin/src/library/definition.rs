@@ -129,6 +129,8 @@ pub struct StepDefinition {
     /// The source location of the definition.
     pub location: &'static Location<'static>,
     pub category: StepCategory,
+    /// Whether the step keeps its own time limits, so that those of steps and scenarios do not apply.
+    pub is_untimed: bool,
 }
 
 impl StepDefinition {
@@ -163,6 +165,7 @@ impl StepDefinition {
             group: String::new(),
             location: Location::caller(),
             category: StepCategory::Plain,
+            is_untimed: false,
         }
     }
 
@@ -223,6 +226,12 @@ impl StepDefinition {
     /// Marks the step as one that sends messages into the system.
     pub fn submission(mut self) -> Self {
         self.category = StepCategory::Submission;
+        self
+    }
+
+    /// Exempts the step from the time limits of steps and scenarios.
+    pub fn untimed(mut self) -> Self {
+        self.is_untimed = true;
         self
     }
 

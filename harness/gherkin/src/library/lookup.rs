@@ -1,7 +1,7 @@
 //! The result of looking up a step's text in the step library.
 
 use super::arguments::Arguments;
-use super::parameter::ValueError;
+use super::parameter::{Parameters, ValueError};
 
 /// The result of a step lookup.
 pub(crate) enum Lookup {
@@ -10,10 +10,8 @@ pub(crate) enum Lookup {
         step: usize,
         arguments: Arguments,
     },
-    /// No definition matches. `nearest` lists similar expressions, best match first.
-    Undefined {
-        nearest: Vec<String>,
-    },
+    /// No definition matches.
+    Undefined,
     /// A definition matches, but it requires a different keyword (`Given`, `When` or `Then`).
     WrongKind {
         step: usize,
@@ -30,29 +28,40 @@ pub(crate) enum Lookup {
     },
 }
 
+/// A name is a misspelling of another one from this Jaro-Winkler similarity on.
+const MIN_TYPO_SIMILARITY: f64 = 0.88;
+
 impl Lookup {
-    /// Returns whether an invalid value has too many words for a name or message list.
-    pub(super) fn is_value_too_long(&self) -> bool {
-        let Self::InvalidValue { kind, text, .. } = self else {
-            return false;
-        };
-        let single_word_kinds = ["process", "dependency", "message", "messages"];
-        let is_list_word = |word: &str| word.starts_with('M') || word == "and" || word == "to";
-        single_word_kinds.contains(&kind.as_str())
-            && text
-                .split_whitespace()
-                .filter(|word| !is_list_word(word))
-                .count()
-                > 2
+    /// Returns whether this is a match in which a list of messages was written as `all messages`.
+    pub(super) fn means_all_messages(&self) -> bool {
+        matches!(self, Self::Match { arguments, .. } if arguments.means_all_messages())
     }
 
-    /// Returns whether an invalid value is one word and resembles a known name.
-    pub(super) fn is_typo(&self) -> bool {
+    /// Returns whether an invalid value is a misspelling of a known name.
+    pub(crate) fn is_typo(&self) -> bool {
+        matches!(self, Self::InvalidValue { text, reason: ValueError::Unknown { nearest: Some(name), .. }, .. }
+            if strsim::jaro_winkler(text, name) >= MIN_TYPO_SIMILARITY
+                && text.split(' ').count() <= name.split([' ', '-']).count())
+    }
+
+    /// Returns whether an invalid value is a wrong value in the right step. Otherwise the author
+    /// meant another step, which only happens to fit around the value. `is_catch_all` is whether
+    /// the expression has nothing but parameters and very common words.
+    pub(super) fn is_wrong_value(&self, is_catch_all: bool, names: &Parameters) -> bool {
         let Self::InvalidValue { text, reason, .. } = self else {
             return false;
         };
-        let has_suggestion =
-            matches!(reason, ValueError::Unknown { nearest, .. } if nearest.is_some());
-        has_suggestion && !text.contains(' ')
+        match reason {
+            ValueError::Unknown { .. } => {
+                let is_other_name = names.all().any(|(_, known)| known.contains(text));
+                !is_other_name && (self.is_typo() || !is_catch_all && !text.contains(' '))
+            }
+            ValueError::Format(_) => {
+                let is_value = |word: &str| word.contains(|it: char| it.is_ascii_digit());
+                // A value such as `at least 2` or `2 parsecs` has at most two other words.
+                let others = text.split(' ').filter(|it| !is_value(it)).count();
+                is_value(text) && others <= if is_catch_all { 0 } else { 2 }
+            }
+        }
     }
 }

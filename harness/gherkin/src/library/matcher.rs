@@ -294,9 +294,7 @@ impl MatchResult {
         match self {
             Self::Valid(arguments) => Lookup::Match { step, arguments },
             Self::Invalid { first, .. } => first,
-            Self::NoMatch => Lookup::Undefined {
-                nearest: Vec::new(),
-            },
+            Self::NoMatch => Lookup::Undefined,
         }
     }
 }

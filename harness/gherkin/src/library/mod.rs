@@ -2,29 +2,28 @@
 
 pub(crate) mod arguments;
 pub(crate) mod definition;
+mod equivalents;
 pub(crate) mod error;
 pub(crate) mod lookup;
 mod matcher;
 pub(crate) mod parameter;
+pub(crate) mod search;
 pub(crate) mod signature;
-pub(crate) mod similarity;
 #[cfg(test)]
 mod tests;
+pub(crate) mod words;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 
 use self::arguments::Arguments;
 use self::definition::{Step, StepCategory};
+use self::equivalents::Equivalents;
 use self::error::{DefinitionError, DefinitionErrors};
 use self::lookup::Lookup;
 use self::matcher::{MatchResult, Matcher, WordFilter};
 use self::parameter::{Parameters, Value};
 use crate::scenario::StepKind;
 use crate::{Scenario, StepText};
-
-/// A catch-all expression has only parameters, so it matches almost any text. Errors suggest
-/// another definition instead if it is at least this similar.
-const MIN_PREFERRED_SIMILARITY: f64 = 0.5;
 
 /// An error found by checking a whole scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +39,19 @@ pub struct ScenarioIssue {
     pub help: Option<String>,
 }
 
+impl ScenarioIssue {
+    /// Creates an error about the step with this 0-based index.
+    pub fn at_step(step: usize, message: impl Into<String>, help: impl Into<String>) -> Self {
+        Self {
+            step: Some(step),
+            row: None,
+            line: None,
+            message: message.into(),
+            help: Some(help.into()),
+        }
+    }
+}
+
 type Check = Box<dyn Fn(&Scenario, &[(&str, &Arguments)]) -> Vec<ScenarioIssue> + Send + Sync>;
 
 /// The step definitions that features can use.
@@ -47,6 +59,7 @@ pub struct StepLibrary<W> {
     names: Parameters,
     steps: Vec<Step<W>>,
     checks: Vec<Check>,
+    equivalents: Equivalents,
 }
 
 impl<W> StepLibrary<W> {
@@ -56,6 +69,7 @@ impl<W> StepLibrary<W> {
             names,
             steps: Vec::new(),
             checks: Vec::new(),
+            equivalents: Equivalents::default(),
         }
     }
 
@@ -63,6 +77,14 @@ impl<W> StepLibrary<W> {
     #[must_use]
     pub fn with(mut self, definitions: impl IntoIterator<Item = Step<W>>) -> Self {
         self.steps.extend(definitions);
+        self
+    }
+
+    /// Adds groups of phrases that mean the same, such as `is killed` and `crashes`. If a step matches
+    /// no definition as it is written, it may match with other phrases from their groups.
+    #[must_use]
+    pub fn with_equivalents(mut self, groups: impl IntoIterator<Item = Vec<String>>) -> Self {
+        self.equivalents.extend(groups);
         self
     }
 
@@ -108,6 +130,7 @@ impl<W> StepLibrary<W> {
             steps: self.steps,
             matchers,
             checks: self.checks,
+            equivalents: self.equivalents,
         };
         compiled.find_duplicates(&mut errors);
         if errors.is_empty() {
@@ -124,6 +147,7 @@ pub struct CompiledLibrary<W> {
     steps: Vec<Step<W>>,
     matchers: Vec<Matcher>,
     checks: Vec<Check>,
+    equivalents: Equivalents,
 }
 
 impl<W> CompiledLibrary<W> {
@@ -137,15 +161,17 @@ impl<W> CompiledLibrary<W> {
         self.names.all()
     }
 
-    /// Returns the pattern of each parameter type that the definitions use.
-    pub fn parameters(&self) -> BTreeMap<String, String> {
-        let mut parameters = BTreeMap::new();
-        for matcher in &self.matchers {
-            for parameter in &matcher.parameters {
-                parameters.insert(parameter.kind().to_owned(), parameter.strict());
-            }
+    /// Returns the definition that a step matches, with the values of its parameters.
+    pub fn definition_of(&self, step: &StepText) -> Option<(&Step<W>, Arguments)> {
+        match self.find_valid(step.kind, &step.text)? {
+            Lookup::Match { step, arguments } => Some((&self.steps[step], arguments)),
+            _ => None,
         }
-        parameters
+    }
+
+    /// Returns whether `{kind}` accepts any text in quotes besides its names.
+    pub fn accepts_quoted(&self, kind: &str) -> bool {
+        self.names.accepts_quoted(kind)
     }
 
     /// Returns the description that the manifest gives for `name`, if any. `kind` is a parameter
@@ -168,11 +194,7 @@ impl<W> CompiledLibrary<W> {
 
     /// Returns a step's category and the process or dependency that it targets.
     pub fn category(&self, step: &StepText) -> (StepCategory, Option<String>) {
-        let Lookup::Match {
-            step: index,
-            arguments,
-        } = self.find(step.kind, &step.text)
-        else {
+        let Some((definition, arguments)) = self.definition_of(step) else {
             return (StepCategory::Plain, None);
         };
         let mut values = arguments.values().iter();
@@ -181,7 +203,7 @@ impl<W> CompiledLibrary<W> {
             Value::Name(name) => Some(name.clone()),
             _ => None,
         });
-        (self.steps[index].category, target)
+        (definition.category, target)
     }
 
     fn matching(&self, text: &str) -> Vec<&Matcher> {
@@ -193,57 +215,73 @@ impl<W> CompiledLibrary<W> {
     }
 
     pub(crate) fn find(&self, kind: StepKind, text: &str) -> Lookup {
-        let matching = self.matching(text);
-        let same_kind: Vec<&Matcher> = matching
-            .iter()
-            .copied()
-            .filter(|matcher| self.steps[matcher.step].allows(kind))
+        let found = self.find_valid(kind, text);
+        let found = found.or_else(|| {
+            Some(Lookup::WrongKind {
+                step: self.find_any(text)?,
+            })
+        });
+        found.unwrap_or_else(|| self.diagnose_unmatched(kind, text))
+    }
+
+    /// Looks for the definitions that match `text` or a wording with the same meaning.
+    fn find_valid(&self, kind: StepKind, text: &str) -> Option<Lookup> {
+        self.find_exact(text, |step| step.allows(kind)).or_else(|| {
+            // Another tense must not turn an action into an assertion, as in `crashes 3 times`.
+            // A custom step's handler matches the written text again, so it has no other wordings.
+            let is_meant = |step: &Step<W>| {
+                step.allows(kind)
+                    && (step.kind == StepKind::Then) == (kind == StepKind::Then)
+                    && step.regex.is_none()
+            };
+            let mut wordings = self.equivalents.wordings(text);
+            wordings.find_map(|it| match self.find_exact(&it, is_meant)? {
+                // The range of an invalid value would not be that of the written text.
+                Lookup::InvalidValue { .. } => None,
+                found => Some(found),
+            })
+        })
+    }
+
+    /// Returns the index of a definition that matches `text` with any keyword.
+    pub(crate) fn find_any(&self, text: &str) -> Option<usize> {
+        let first = |text: &str| self.matching(text).first().map(|matcher| matcher.step);
+        let built_in = |text: String| first(&text).filter(|it| self.steps[*it].regex.is_none());
+        first(text).or_else(|| self.equivalents.wordings(text).find_map(built_in))
+    }
+
+    fn find_exact(&self, text: &str, is_allowed: impl Fn(&Step<W>) -> bool) -> Option<Lookup> {
+        let matching = self.matching(text).into_iter();
+        let mut found: Vec<(usize, Lookup)> = matching
+            .filter(|it| is_allowed(&self.steps[it.step]))
+            .map(|it| (it.step, it.values(text, &it.strict).into_lookup(it.step)))
             .collect();
-        match same_kind.as_slice() {
-            [matcher] => {
-                return matcher
-                    .values(text, &matcher.strict)
-                    .into_lookup(matcher.step);
-            }
-            [] => {}
-            [first, others @ ..] if others.iter().all(|other| other.step == first.step) => {
-                return first.values(text, &first.strict).into_lookup(first.step);
-            }
-            several => {
-                return Lookup::Ambiguous {
-                    steps: several.iter().map(|matcher| matcher.step).collect(),
-                };
-            }
+        found.dedup_by_key(|(step, _)| *step);
+        // A definition that spells out `all messages` is the more specific one.
+        if !found.iter().all(|(_, it)| it.means_all_messages()) {
+            found.retain(|(_, it)| !it.means_all_messages());
         }
-        if let [matcher, ..] = matching.as_slice() {
-            return Lookup::WrongKind { step: matcher.step };
+        if found.len() > 1 {
+            let steps = found.into_iter().map(|(step, _)| step).collect();
+            return Some(Lookup::Ambiguous { steps });
         }
-        self.diagnose_unmatched(kind, text)
+        found.pop().map(|(_, it)| it)
     }
 
     /// Explains why `text` matches no definition: either one of its values is invalid, or the step
     /// is undefined.
     fn diagnose_unmatched(&self, kind: StepKind, text: &str) -> Lookup {
-        let similar = || similarity::nearest(&self.steps, &self.names, (kind, text));
-        let undefined = || Lookup::Undefined {
-            nearest: similar().into_iter().map(|(_, it)| it.to_owned()).collect(),
-        };
-        let Some((candidate, invalid)) = self.find_lenient(kind, text) else {
-            return undefined();
-        };
-        // An expression that consists only of parameters matches almost any text, so a similar
-        // definition may be a better guess at what the user meant.
-        let is_catch_all = similarity::is_catch_all(&candidate.expression);
-        let candidate_expression = self.steps[candidate.step].expression.as_str();
-        let is_better_match = |(similarity, candidate): &(f64, &str)| {
-            *similarity >= MIN_PREFERRED_SIMILARITY && *candidate != candidate_expression
-        };
-        if invalid.is_value_too_long()
-            || is_catch_all && similar().first().is_some_and(is_better_match)
-        {
-            return undefined();
-        }
-        invalid
+        let wrong = self.find_lenient(kind, text).filter(|(matcher, invalid)| {
+            // A number at the end makes even `the batch size is 3` a specific sentence.
+            let ends_in_number = text
+                .rsplit(' ')
+                .next()
+                .is_some_and(|it| it.parse::<f64>().is_ok());
+            let is_setting = kind == StepKind::Given && ends_in_number;
+            let is_catch_all = words::is_catch_all(&matcher.expression);
+            is_catch_all && is_setting || invalid.is_wrong_value(is_catch_all, &self.names)
+        });
+        wrong.map_or(Lookup::Undefined, |(_, invalid)| invalid)
     }
 
     /// Finds the best definition that would match if the step's values were valid. Also returns the
@@ -253,6 +291,12 @@ impl<W> CompiledLibrary<W> {
             .iter()
             .filter(|matcher| self.steps[matcher.step].allows(kind))
             .filter_map(|matcher| match matcher.values(text, &matcher.lenient) {
+                // Such an expression fits any text if several of its values may be wrong.
+                MatchResult::Invalid { count: 2.., .. }
+                    if words::is_catch_all(&matcher.expression) =>
+                {
+                    None
+                }
                 MatchResult::Invalid { count, first } => Some((count, matcher, first)),
                 _ => None,
             })
@@ -322,7 +366,15 @@ impl<W> CompiledLibrary<W> {
             }
             let is_other = |matcher: &&Matcher| {
                 let other = &self.steps[matcher.step];
-                matcher.step != index && other.regex.is_none() && other.allows(step.kind)
+                let lookup = || {
+                    matcher
+                        .values(text, &matcher.strict)
+                        .into_lookup(matcher.step)
+                };
+                matcher.step != index
+                    && other.regex.is_none()
+                    && other.allows(step.kind)
+                    && !lookup().means_all_messages()
             };
             if let Some(other) = matching.find(is_other) {
                 errors.push(DefinitionError::Overlap {

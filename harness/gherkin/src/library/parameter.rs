@@ -25,6 +25,10 @@ pub struct Parameters {
     kinds: BTreeMap<String, Vec<String>>,
     /// The descriptions of the names that have one. The key is `(kind, name)`.
     docs: BTreeMap<(String, String), String>,
+    /// Further text by which a search finds a name. It is never shown.
+    keywords: BTreeMap<(String, String), String>,
+    /// The kinds that also accept any text in quotes.
+    open: BTreeSet<String>,
 }
 
 impl Parameters {
@@ -58,6 +62,37 @@ impl Parameters {
         let key = (kind.to_owned(), name.to_owned());
         self.docs.insert(key, doc.to_owned());
         self
+    }
+
+    /// Adds text by which a search finds `name`, such as the query that defines it.
+    #[must_use]
+    pub fn with_keywords(mut self, kind: &str, name: &str, keywords: String) -> Self {
+        self.keywords
+            .insert((kind.to_owned(), name.to_owned()), keywords);
+        self
+    }
+
+    /// Lets `{kind}` accept text in quotes too. The value keeps its quotes.
+    #[must_use]
+    pub fn with_quoted_values(mut self, kind: &str) -> Self {
+        self.open.insert(kind.to_owned());
+        self
+    }
+
+    pub(super) fn accepts_quoted(&self, kind: &str) -> bool {
+        self.open.contains(kind)
+    }
+
+    /// Returns the keywords of a name, or nothing.
+    pub(super) fn keywords(&self, kind: &str, name: &str) -> &str {
+        let keywords = self.keywords.get(&(kind.to_owned(), name.to_owned()));
+        keywords.map_or("", String::as_str)
+    }
+
+    /// Returns the description and the keywords of a name.
+    pub(super) fn searchable(&self, kind: &str, name: &str) -> String {
+        let doc = self.doc(kind, name).unwrap_or_default();
+        format!("{doc} {}", self.keywords(kind, name))
     }
 
     /// Returns the description of a name, if it has one.
@@ -99,7 +134,8 @@ pub enum Value {
     Duration(Duration),
     /// `{signal}`
     Signal(Signal),
-    /// `{message}` and `{messages}`
+    /// `{message}` and `{messages}`. The list for `all messages` is empty until the scenario is
+    /// planned.
     Messages(Vec<MessageName>),
     /// `{process}`
     Process(ProcessRef),
@@ -124,6 +160,8 @@ const MATCH_NOTHING: &str = r"[^\s\S]";
 const MESSAGE: &str = r"M\d+";
 /// The pattern of `{messages}`.
 pub const MESSAGES: &str = r"M\d+(?: to M\d+)?(?:, M\d+(?: to M\d+)?)*(?: and M\d+(?: to M\d+)?)?";
+const ALL_MESSAGES: &str = "all messages";
+const QUOTED: &str = r#""[^"]*"|'[^']*'"#;
 const DURATION: &str = r"\d+(?:\.\d+)? ?(?:ms|milliseconds?|s|seconds?|m|minutes?|h|hours?)";
 
 /// A parameter type that is defined by a pattern and a parser.
@@ -170,7 +208,7 @@ fn built_in() -> [ParameterType; 7] {
         ParameterType {
             kind: "string",
             display_name: "quoted string",
-            pattern: r#""[^"]*"|'[^']*'"#.to_owned(),
+            pattern: QUOTED.to_owned(),
             expected: "a string in quotes",
             parse: |text| Some(Value::Text(unquoted(text).to_owned())),
         },
@@ -199,10 +237,13 @@ fn built_in() -> [ParameterType; 7] {
         ParameterType {
             kind: "messages",
             display_name: "list of messages",
-            pattern: MESSAGES.to_owned(),
+            pattern: format!("(?:{MESSAGES}|{ALL_MESSAGES})"),
             expected: "a list such as `M1`, `M1 to M5` or `M1, M2 and M4`, without duplicates and with at \
              most 10000 messages per range",
-            parse: |text| parse_messages(text).map(Value::Messages),
+            parse: |text| {
+                let all = (text == ALL_MESSAGES).then(Vec::new);
+                all.or_else(|| parse_messages(text)).map(Value::Messages)
+            },
         },
     ]
 }
@@ -212,7 +253,11 @@ fn built_in() -> [ParameterType; 7] {
 pub(super) enum Parameter {
     Pattern(ParameterType),
     Signal,
-    Name { kind: String, known: Vec<String> },
+    Name {
+        kind: String,
+        known: Vec<String>,
+        accepts_quoted: bool,
+    },
 }
 
 impl Parameter {
@@ -227,6 +272,7 @@ impl Parameter {
                 None => Self::Name {
                     kind: kind.to_owned(),
                     known: parameters.names(kind)?.to_vec(),
+                    accepts_quoted: parameters.accepts_quoted(kind),
                 },
             },
         )
@@ -259,7 +305,17 @@ impl Parameter {
         match self {
             Self::Pattern(parameter_type) => parameter_type.pattern.clone(),
             Self::Signal => alternatives(Signal::iterator().map(Signal::as_str)),
-            Self::Name { kind, known } => {
+            Self::Name {
+                known,
+                accepts_quoted: true,
+                ..
+            } => {
+                format!(
+                    "(?:{}|{QUOTED})",
+                    alternatives(known.iter().map(String::as_str))
+                )
+            }
+            Self::Name { kind, known, .. } => {
                 let instance = if kind == "process" { r"(?:-\d+)?" } else { "" };
                 alternatives(known.iter().map(String::as_str)) + instance
             }
@@ -292,7 +348,11 @@ impl Parameter {
                 let known = Signal::iterator().map(|signal| signal.as_str().to_owned());
                 unknown(text, known)
             }),
-            Self::Name { kind, known } => {
+            Self::Name {
+                accepts_quoted: true,
+                ..
+            } if unquoted(text) != text => Ok(Value::Name(text.to_owned())),
+            Self::Name { kind, known, .. } => {
                 let value = if kind == "process" {
                     parse_process(text, known).map(Value::Process)
                 } else {

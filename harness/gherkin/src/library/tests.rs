@@ -61,7 +61,7 @@ fn distinguishes_invalid_value_from_undefined_step() {
     };
     assert_eq!((kind.as_str(), text.as_str()), ("stage", "procesing"));
     let unknown = library.find(StepKind::When, "the worker is killed softly");
-    assert!(matches!(unknown, Lookup::Undefined { nearest, .. } if !nearest.is_empty()));
+    assert!(matches!(unknown, Lookup::Undefined));
 }
 
 #[test]

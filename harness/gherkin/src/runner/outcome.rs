@@ -249,6 +249,22 @@ impl ScenarioOutcome {
             .retain(|it| !it.rule.starts_with(Self::GATE_WARNING));
     }
 
+    /// Puts `excuses` first, and makes the failures recorded so far inconclusive. Does nothing if there
+    /// are no excuses.
+    pub(crate) fn excuse(&mut self, excuses: Vec<Evidence>) {
+        if excuses.is_empty() {
+            return;
+        }
+        self.evidence.splice(..0, excuses);
+        let verdicts = self.evidence.iter_mut().map(|it| &mut it.verdict);
+        let steps = self.steps.iter_mut().filter_map(|it| it.exit.as_mut());
+        for verdict in verdicts.chain(steps).filter(|it| **it == Exit::Failed) {
+            *verdict = Exit::Inconclusive;
+        }
+        let worst = self.evidence.iter().map(|it| it.verdict).max();
+        self.verdict = worst.unwrap_or(Exit::Inconclusive);
+    }
+
     /// Reclassifies all failures recorded so far as harness errors.
     ///
     /// Call this if the harness could not match some traffic to a message, because that can make a
@@ -322,6 +338,9 @@ pub struct CloseResult {
     pub ambiguous: bool,
     /// If set, the scenario's results cannot be trusted, and this text explains why.
     pub invalid_reason: Option<String>,
+    /// The ways in which the scenario did not do what it says, if they can explain its failed step.
+    /// That step is then inconclusive.
+    pub excuses: Vec<Evidence>,
 }
 
 impl CloseResult {

@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, HashSet};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
+use rehearsal_core::ids::MessageName;
+
 use super::event::ScenarioId;
 use super::outcome::ScenarioOutcome;
 use super::world::ScenarioInfo;
@@ -14,8 +16,11 @@ use crate::library::definition::Handler;
 use crate::library::lookup::Lookup;
 use crate::{
     Arguments, CompiledLibrary, Inputs, Problem, ProblemKind, Problems, Scenario, ScenarioIssue,
-    Step, StepError, StepIssue, StepText,
+    Step, StepError, StepIssue, StepText, Suggestion,
 };
+
+/// More suggestions than this are no longer a hint, but a list to study.
+const MAX_SUGGESTIONS: usize = 3;
 
 /// The validated scenarios of a run.
 pub struct Plan<W> {
@@ -38,6 +43,7 @@ pub(crate) struct PlannedStep<W> {
     pub(crate) expression: String,
     pub(crate) arguments: Arguments,
     pub(crate) run: Handler<W>,
+    pub(crate) is_untimed: bool,
 }
 
 impl<W> PlannedStep<W> {
@@ -47,6 +53,7 @@ impl<W> PlannedStep<W> {
             expression: self.expression.clone(),
             arguments: self.arguments.clone(),
             run: Arc::clone(&self.run),
+            is_untimed: self.is_untimed,
         }
     }
 }
@@ -63,56 +70,12 @@ impl<W> Plan<W> {
         seed: u64,
     ) -> Result<Self, Problems> {
         let mut problems: Vec<Problem> = Vec::new();
-        let mut planned = Vec::new();
+        let (mut planned, mut reported) = (Vec::new(), HashSet::new());
         for (number, scenario) in scenarios.iter().enumerate() {
-            let mut steps = Vec::new();
-            let mut expressions = Vec::new();
-            for step in &scenario.steps {
-                match library.find(step.kind, &step.text) {
-                    Lookup::Match {
-                        step: index,
-                        arguments,
-                    } => {
-                        let definition = &library.steps()[index];
-                        let issues = definition.validate(Inputs::new(&arguments, step));
-                        problems.extend(issues.into_iter().map(|issue| {
-                            let StepIssue { row, message, help } = issue;
-                            check_problem(scenario, Some(step), row, message, help)
-                        }));
-                        expressions.push(definition.expression.as_str());
-                        steps.push(PlannedStep {
-                            expression: definition.expression.clone(),
-                            text: step.clone(),
-                            arguments,
-                            run: Arc::clone(&definition.run),
-                        });
-                    }
-                    other => problems.push(problem(scenario, step, library, other)),
-                }
-            }
-            if steps.len() < scenario.steps.len() {
-                continue;
-            }
-            let pairs: Vec<(&str, &Arguments)> = expressions
-                .iter()
-                .copied()
-                .zip(steps.iter().map(|step| &step.arguments))
-                .collect();
-            for ScenarioIssue {
-                step,
-                row,
-                line,
-                message,
-                help,
-            } in library.check_scenario(scenario, &pairs)
-            {
-                let step = step.and_then(|step| scenario.steps.get(step));
-                if step.is_some() {
-                    problems.push(check_problem(scenario, step, row, message, help));
-                } else {
-                    let kind = ProblemKind::Check { message, help };
-                    let line = line.unwrap_or(scenario.line);
-                    problems.push(Problem::at_line(&scenario.text, line, kind));
+            let (steps, found) = match_scenario(scenario, library);
+            for problem in ignored_steps(scenario, library).into_iter().chain(found) {
+                if reported.insert((problem.location(), problem.kind.to_string())) {
+                    problems.push(with_suggestions(problem, scenario, &steps, library));
                 }
             }
             let info = Arc::new(info(ScenarioId(number), scenario, seed));
@@ -124,8 +87,6 @@ impl<W> Plan<W> {
                 reused: BTreeMap::new(),
             });
         }
-        let mut reported = HashSet::new();
-        problems.retain(|problem| reported.insert((problem.location(), problem.kind.to_string())));
         Err(Problems { problems })
     }
 
@@ -173,6 +134,147 @@ impl<W> Plan<W> {
     pub fn infos(&self) -> impl Iterator<Item = &Arc<ScenarioInfo>> {
         self.scenarios.iter().map(|scenario| &scenario.info)
     }
+}
+
+/// Matches the steps of `scenario`. Returns those that have a definition, and all problems.
+fn match_scenario<W>(
+    scenario: &Scenario,
+    library: &CompiledLibrary<W>,
+) -> (Vec<PlannedStep<W>>, Vec<Problem>) {
+    let (mut steps, mut problems) = (Vec::<PlannedStep<W>>::new(), Vec::new());
+    for step in &scenario.steps {
+        let (definition, mut arguments) = match library.find(step.kind, &step.text) {
+            Lookup::Match { step, arguments } => (&library.steps()[step], arguments),
+            other => {
+                problems.push(problem(scenario, step, library, other));
+                continue;
+            }
+        };
+        let mut issues = Vec::new();
+        if arguments.means_all_messages() {
+            match messages_of(&steps) {
+                Ok(messages) => arguments.set_all_messages(&messages),
+                Err(error) => issues.push(error.into()),
+            }
+        }
+        issues.extend(definition.validate(Inputs::new(&arguments, step)));
+        problems.extend(issues.into_iter().map(|StepIssue { row, message, help }| {
+            check_problem(scenario, Some(step), row, message, help)
+        }));
+        steps.push(PlannedStep {
+            expression: definition.expression.clone(),
+            text: step.clone(),
+            arguments,
+            run: Arc::clone(&definition.run),
+            is_untimed: definition.is_untimed,
+        });
+    }
+    if steps.len() < scenario.steps.len() {
+        return (steps, problems);
+    }
+    let pairs = steps
+        .iter()
+        .map(|it| (it.expression.as_str(), &it.arguments));
+    for issue in library.check_scenario(scenario, &pairs.collect::<Vec<_>>()) {
+        let ScenarioIssue {
+            step,
+            row,
+            line,
+            message,
+            help,
+        } = issue;
+        let step = step.and_then(|step| scenario.steps.get(step));
+        problems.push(if step.is_some() {
+            check_problem(scenario, step, row, message, help)
+        } else {
+            let kind = ProblemKind::Check { message, help };
+            Problem::at_line(&scenario.text, line.unwrap_or(scenario.line), kind)
+        });
+    }
+    (steps, problems)
+}
+
+/// Returns what `all messages` means after the steps `earlier`.
+fn messages_of<W>(earlier: &[PlannedStep<W>]) -> Result<Vec<MessageName>, StepError> {
+    let mut seen = HashSet::new();
+    let named = earlier.iter().flat_map(|it| it.arguments.messages());
+    let named: Vec<MessageName> = named.filter(|it| seen.insert(*it)).cloned().collect();
+    // A custom step can declare messages, and an assertion must not silently leave them out.
+    if named.is_empty() || earlier.iter().any(|it| it.arguments.is_custom()) {
+        let error = StepError::invalid("cannot tell which messages `all messages` means here");
+        return Err(error.with_help("declare them in an earlier step, or list them: `M1 to M5`"));
+    }
+    Ok(named)
+}
+
+/// Reports the lines of the descriptions that would be valid steps.
+fn ignored_steps<W>(scenario: &Scenario, library: &CompiledLibrary<W>) -> Vec<Problem> {
+    let problems = scenario.description.iter().filter_map(|line| {
+        let written = &scenario.text.text[scenario.text.span(*line)];
+        let (first, rest) = written.split_once(' ')?;
+        let is_keyword = ["given", "when", "then", "and", "but"].contains(&&*first.to_lowercase());
+        let text = if is_keyword { rest } else { written };
+        let kind = library.steps()[library.find_any(text)?].kind;
+        let step = (*line > scenario.line_ranges.scenario.start).then(|| format!("{kind} {text}"));
+        Some(Problem::at_line(
+            &scenario.text,
+            *line,
+            ProblemKind::IgnoredStep { step },
+        ))
+    });
+    problems.collect()
+}
+
+/// If `problem` is an undefined step, adds the most similar steps that are valid in its place.
+/// `matched` has the steps of `scenario` that are defined.
+fn with_suggestions<W>(
+    mut problem: Problem,
+    scenario: &Scenario,
+    matched: &[PlannedStep<W>],
+    library: &CompiledLibrary<W>,
+) -> Problem {
+    let written = scenario.steps.iter().find(|it| it.span == problem.span);
+    let (ProblemKind::Undefined { nearest, .. }, Some(written)) = (&mut problem.kind, written)
+    else {
+        return problem;
+    };
+    let earlier = matched.iter().take_while(|it| it.text.line < written.line);
+    let position = earlier.clone().count();
+    let latest = earlier
+        .filter_map(|it| it.arguments.messages().next())
+        .last();
+    let problems_with = |step: Option<StepText>| {
+        let mut steps: Vec<StepText> = matched.iter().map(|it| it.text.clone()).collect();
+        steps.splice(position..position, step);
+        match_scenario(
+            &Scenario {
+                steps,
+                ..scenario.clone()
+            },
+            library,
+        )
+        .1
+    };
+    // Another undefined step may be the one that declares or submits the messages.
+    let is_alone = matched.len() + 1 == scenario.steps.len();
+    let others = problems_with(None).len();
+    let is_valid = |suggestion: &Suggestion| {
+        let step = StepText {
+            text: suggestion.text.clone(),
+            ..written.clone()
+        };
+        if !is_alone {
+            return library.accepts(&step);
+        }
+        let problems = problems_with(Some(step));
+        problems.len() <= others && problems.iter().all(|it| it.span != written.span)
+    };
+    let found = library.search(Some(written.kind), &written.text, latest, is_valid);
+    let found = found.into_iter().take(MAX_SUGGESTIONS);
+    *nearest = found
+        .map(|it| format!("{} {}", written.keyword, it.text))
+        .collect();
+    problem
 }
 
 fn info(id: ScenarioId, scenario: &Scenario, seed: u64) -> ScenarioInfo {
@@ -234,10 +336,10 @@ fn problem<W>(
     let text = step.text.clone();
     let mut span = step.span.clone();
     let kind = match lookup {
-        Lookup::Undefined { nearest } => ProblemKind::Undefined {
+        Lookup::Undefined => ProblemKind::Undefined {
             text,
             kind: step.kind,
-            nearest,
+            nearest: Vec::new(),
         },
         Lookup::WrongKind { step: index } => ProblemKind::WrongKind {
             text,

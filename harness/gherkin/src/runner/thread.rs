@@ -16,6 +16,9 @@ use super::project::Limits;
 use super::world::{Context, World};
 use crate::Inputs;
 
+/// The time limit of a step that keeps its own. `Duration::MAX` would overflow a deadline.
+const NO_LIMIT: Duration = Duration::from_hours(24 * 365);
+
 /// Returns a record for each step, marked as not run.
 pub(super) fn steps<W>(scenario: &PlannedScenario<W>) -> Vec<StepRecord> {
     let steps = scenario.steps.iter().map(|step| &step.text);
@@ -129,11 +132,15 @@ impl<W: World> ScenarioRun<'_, W> {
 
     async fn run_steps(&mut self, world: &mut W, context: &Context<W::Shared>) {
         for step in &self.scenario.steps {
-            world.preview_step(&step.expression, &step.arguments, step.text.table.as_ref());
+            world.preview_step(&step.expression, &step.arguments, &step.text);
         }
         for (position, step) in self.scenario.steps.iter().enumerate() {
             let started = Instant::now();
-            let limit = self.limits.step.min(self.time_left());
+            let limit = if step.is_untimed {
+                NO_LIMIT
+            } else {
+                self.limits.step.min(self.time_left())
+            };
             let text = self.outcome.steps[position].text.clone();
             self.enter_phase(&format!("step `{text}`"), limit);
             self.emit(RunEvent::StepStarted {
@@ -146,6 +153,9 @@ impl<W: World> ScenarioRun<'_, W> {
             let step_future =
                 async { (step.run)(world, Inputs::new(&step.arguments, &step.text)).await };
             let ended = guarded(step_future, limit, context.interrupt.raised()).await;
+            if step.is_untimed {
+                self.limits.scenario += started.elapsed();
+            }
             let evidence = match ended {
                 Guarded::Completed(Ok(())) => None,
                 Guarded::Completed(Err(error)) => Some(error.into()),
@@ -242,7 +252,9 @@ impl<W: World> ScenarioRun<'_, W> {
                 excerpt,
                 ambiguous,
                 invalid_reason,
+                excuses,
             }) => {
+                self.outcome.excuse(excuses);
                 // List ambiguous calls first, because they may explain the failed steps.
                 let mut earlier = Vec::new();
                 if ambiguous {

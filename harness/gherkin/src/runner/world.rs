@@ -13,7 +13,7 @@ use rehearsal_run::Interrupt;
 
 use super::event::{Message, RunEvent, ScenarioId, Update};
 use super::outcome::{CloseResult, Evidence, ScenarioOutcome};
-use crate::{Arguments, StepError, Table};
+use crate::{Arguments, StepError, StepText};
 
 /// The state that a scenario's steps act on.
 ///
@@ -35,8 +35,8 @@ pub trait World: Sized + 'static {
 
     /// Lets the world prepare for a step that will run later. It is called once for each step of
     /// the scenario, before any step runs.
-    fn preview_step(&mut self, expression: &str, arguments: &Arguments, table: Option<&Table>) {
-        let _ = (expression, arguments, table);
+    fn preview_step(&mut self, expression: &str, arguments: &Arguments, step: &StepText) {
+        let _ = (expression, arguments, step);
     }
 
     /// Runs the final checks after the last step, and returns the problems that they find. An empty

@@ -3,11 +3,13 @@
 use std::env;
 use std::fmt::Write as _;
 use std::num::NonZeroUsize;
-use std::panic::Location;
+use std::panic::{AssertUnwindSafe, Location};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use futures::FutureExt as _;
 use miette::{IntoDiagnostic as _, Report, miette};
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_gherkin as gherkin;
@@ -99,6 +101,9 @@ impl Harness {
     /// function of a test target that has `harness = false` in `Cargo.toml`. This method accepts
     /// libtest's command-line arguments and returns the same exit codes as `rehearse`.
     ///
+    /// `--tags EXPRESSION` or `REHEARSE_TAGS` selects scenarios by tag. `--check` validates the
+    /// selected scenarios without running them.
+    ///
     /// ```no_run
     /// fn main() -> std::process::ExitCode {
     ///     rehearsal::Harness::new("rehearsal.yaml").run_features("features")
@@ -179,7 +184,8 @@ impl Harness {
     ///
     /// # Panics
     ///
-    /// Panics if the verdict is different or the manifest is invalid.
+    /// Panics if the verdict is different, the manifest is invalid or `body` panics. To expect a wrong
+    /// value, check it with a step through [`Rehearsal::run_steps`].
     #[track_caller]
     pub fn test_expecting(
         &self,
@@ -188,12 +194,28 @@ impl Harness {
     ) -> Outcome {
         let body = Mutex::new(Some(body));
         let step = StepDefinition::when(TEST_STEP).example(format!("When {TEST_STEP}"));
+        let panicked = Arc::new(AtomicBool::new(false));
+        let flag = Arc::clone(&panicked);
         let step = step.run(async move |world: &mut ScenarioWorld| {
             let body = body.lock().unwrap_or_else(PoisonError::into_inner).take();
             let body = body.expect("the scenario runs once");
-            serve(world, async |mut handle| body(&mut handle).await).await
+            let run = async |mut handle| {
+                let finished = AssertUnwindSafe(async { body(&mut handle).await }).catch_unwind();
+                if let Err(panic) = finished.await {
+                    flag.store(true, Ordering::Relaxed);
+                    std::panic::resume_unwind(panic);
+                }
+            };
+            serve(world, run).await
         });
-        self.run_test(verdict, step)
+        let outcome = self.run_test(verdict, step);
+        // A bug in the test, such as a failed `unwrap`, looks just like a failed assertion.
+        assert!(
+            !panicked.load(Ordering::Relaxed),
+            "the test panicked, which never counts as the expected verdict {verdict:?}: {}",
+            outcome.reasons().join("\n")
+        );
+        outcome
     }
 
     /// Finds the crash points of the system, injects a fault at each one in its own deployment, and

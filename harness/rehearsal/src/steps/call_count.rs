@@ -9,10 +9,9 @@ use rehearsal_manifest::protocol::CallPattern;
 use rehearsal_manifest::protocol::sqs::SQS;
 use rehearsal_manifest::{Manifest, StageTrigger};
 
-use super::call_fault::check_supported;
 use super::count::Count;
 use super::parameters::CallText;
-use super::{ScenarioWorld, Step, StepResult, total};
+use super::{ScenarioWorld, Step, StepResult, call_fault, total};
 
 const COUNT: &str = "the {process} made {count} call(s) of/to {call}";
 const RATE: &str = "the {process} made at most {int} call(s) of/to {call} in any second";
@@ -122,10 +121,7 @@ fn parse_pattern(manifest: &Manifest, text: &str) -> Result<CallPattern, StepErr
         Some((action, queue)) if SQS.actions().contains(&action) => format!("{action} {queue}"),
         _ => text.to_owned(),
     };
-    let pattern =
-        CallPattern::parse(&text).map_err(|error| StepError::invalid(error.to_string()))?;
-    check_supported(manifest, &pattern)?;
-    Ok(pattern)
+    call_fault::parse_pattern(manifest, &text)
 }
 
 async fn matching_calls(

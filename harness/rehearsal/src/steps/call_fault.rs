@@ -3,13 +3,16 @@
 use std::sync::Arc;
 
 use rehearsal_core::call::Side;
+use rehearsal_core::ids::StageName;
 use rehearsal_core::message_filter::MessageFilter;
 use rehearsal_engine::fault::{Effect, Fault, Point};
-use rehearsal_gherkin::{ProcessRef, StepDefinition, StepError};
+use rehearsal_gherkin::{
+    Arguments, ProcessRef, ScenarioIssue, StepDefinition, StepError, StepIssue, Table, Value,
+};
 use rehearsal_manifest::protocol::{CallPattern, Capability};
 use rehearsal_manifest::{Manifest, nearest};
 
-use super::fault::{CHILD, KILL, PROCESS, arm, check_code, fault_step};
+use super::fault::{AT_STAGE, CHILD, KILL, PROCESS, arm, check_code, fault_step};
 use super::parameters::Frequency;
 use super::{Step, StepResult};
 
@@ -17,11 +20,13 @@ use super::{Step, StepResult};
 pub(super) fn process_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         definition(PROCESS, "is killed before")
+            .with_synonyms("crashes dies")
             .doc("Sends SIGKILL just before the process makes a matching call for the message. The \
              pattern is part of a SQL statement, an SQS action, or an HTTP method and route.")
             .example("Given the worker is killed before \"update parcels\" of M3 once")
             .read_and_run(manifest, at_call(Some(Side::Before), |()| KILL), arm),
         definition(PROCESS, "is killed after")
+            .with_synonyms("crashes dies")
             .doc("Sends SIGKILL after the call has taken effect but before the process sees the reply.")
             .example("Given the worker is killed after \"DeleteMessage\" of M3 once")
             .read_and_run(manifest, at_call(Some(Side::After), |()| KILL), arm),
@@ -33,6 +38,10 @@ pub(super) fn process_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
             .doc("Sends the signal after the call has taken effect but before the process sees the reply.")
             .example("Given the worker gets SIGTERM after \"commit of update parcels\" of M1 once")
             .read_and_run(manifest, at_call(Some(Side::After), Effect::Signal), arm),
+        definition(PROCESS, "is held before")
+            .doc("Blocks the process just before a matching call, until a step releases it.")
+            .example("Given the worker is held before \"update parcels\" of M1 once")
+            .read_and_run(manifest, at_call(Some(Side::Before), |()| Effect::Hold(None)), arm),
         definition(PROCESS, "is paused for {duration} before")
             .doc("Suspends the process (SIGSTOP) just before the call and resumes it (SIGCONT) after \
              the duration.")
@@ -50,27 +59,6 @@ pub(super) fn process_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
 /// determines whether it is injected before or after the call.
 pub(super) fn network_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
-        definition(PROCESS, "loses its request at")
-            .doc("Drops the request before it reaches the dependency, then closes the connection.")
-            .example("Given the worker loses its request at \"DeleteMessage\" of M1 once")
-            .read_and_run(manifest, at_call(None, |()| Effect::LoseRequest), arm),
-        definition(PROCESS, "loses the reply at")
-            .doc("Lets the call take effect, then closes the connection without a reply.")
-            .example("Given the worker loses the reply at \"commit of update parcels\" of M1 once")
-            .read_and_run(manifest, at_call(None, |()| Effect::LoseReply), arm),
-        definition(PROCESS, "gets error {word} at")
-            .doc("Replies with an error instead of forwarding the call. The error is an HTTP status, \
-             an SQS error name or an SQLSTATE.")
-            .example("Given the worker gets error 503 at \"POST /parcels\" of M1 the first 2 times")
-            .read_and_run(manifest, at_call(None, Effect::ErrorReply), arm),
-        definition(PROCESS, "is delayed by {duration} at")
-            .doc("Delays the request by the duration.")
-            .example("Given the worker is delayed by 2s at \"POST /parcels\" of M1 once")
-            .read_and_run(manifest, at_call(None, Effect::Delay), arm),
-        definition(PROCESS, "sends a duplicate request at")
-            .doc("Delivers the request to the dependency twice. Not supported for databases.")
-            .example("Given the worker sends a duplicate request at \"POST /parcels\" of M1 once")
-            .read_and_run(manifest, at_call(None, |()| Effect::Duplicate), arm),
         definition(PROCESS, "gets a fake success reply to")
             .doc("Discards the call and reports success, as if the system had skipped the call. SQL \
              statements are run and then rolled back. `COMMIT` is replaced with `ROLLBACK`. \
@@ -141,7 +129,7 @@ fn definition(subject: &str, effect: &str) -> StepDefinition {
     fault_step(
         subject,
         effect,
-        &format!("{preposition} {{string}} of {{target}}"),
+        &format!("{preposition} {{pattern}} of {{target}}"),
     )
 }
 
@@ -154,8 +142,7 @@ fn at_call<Param>(
 + Clone {
     move |manifest, ProcessRef { role, instance }, param, call, target, frequency| {
         let effect = effect(param);
-        let pattern =
-            CallPattern::parse(&call).map_err(|error| StepError::invalid(error.to_string()))?;
+        let pattern = parse_pattern(manifest, &call[1..call.len() - 1])?;
         check(manifest, &pattern, &effect)?;
         let side = side.or(effect.side()).unwrap_or(Side::Before);
         let point = Point::Call {
@@ -168,8 +155,74 @@ fn at_call<Param>(
     }
 }
 
+/// Parses a call pattern, and checks that some dependency can receive such a call.
+pub(super) fn parse_pattern(manifest: &Manifest, text: &str) -> Result<CallPattern, StepError> {
+    let pattern =
+        CallPattern::parse(text).map_err(|error| StepError::invalid(error.to_string()))?;
+    check_supported(manifest, &pattern)?;
+    Ok(pattern)
+}
+
+/// Returns the call patterns that a step uses in place of a stage, and whose hits must be recorded.
+pub(super) fn watched_stages(
+    expression: &str,
+    arguments: &Arguments,
+    table: Option<&Table>,
+) -> Vec<StageName> {
+    // A fault in a process matches its calls by itself.
+    if expression.contains("{pattern}")
+        || expression.contains("{process}") && expression.contains(AT_STAGE)
+    {
+        return Vec::new();
+    }
+    let names = arguments.values().iter().filter_map(|value| match value {
+        Value::Name(name) => Some(StageName::new(name.as_str())),
+        _ => None,
+    });
+    let rows = table.and_then(Table::pairs).unwrap_or_default().into_iter();
+    let triggers = rows.filter(|(key, _)| matches!(*key, "from" | "until"));
+    let names = names.chain(triggers.filter_map(|(_, it)| leading_pattern(it)));
+    names.filter(|it| quoted_pattern(it).is_some()).collect()
+}
+
+/// Returns the call pattern if a scenario wrote one, in quotes, in place of `stage`.
+pub(super) fn quoted_pattern(stage: &StageName) -> Option<&str> {
+    let quoted = |quote| stage.as_str().strip_prefix(quote)?.strip_suffix(quote);
+    quoted('"').or_else(|| quoted('\''))
+}
+
+/// Returns the quoted call pattern with which the trigger of an outage starts, if it does.
+pub(super) fn leading_pattern(trigger: &str) -> Option<StageName> {
+    let end = trigger.strip_prefix('"')?.find('"')?;
+    Some(StageName::new(&trigger[..end + 2]))
+}
+
+/// Checks the call patterns that the steps of a scenario use in place of a stage.
+pub(super) fn check_patterns(
+    manifest: &Manifest,
+    steps: &[(&str, &Arguments)],
+) -> Vec<ScenarioIssue> {
+    let mut issues = Vec::new();
+    for (step, (expression, arguments)) in steps.iter().enumerate() {
+        for stage in watched_stages(expression, arguments, None) {
+            if let Err(error) = parse_pattern(manifest, quoted_pattern(&stage).unwrap_or_default())
+            {
+                let StepIssue { row, message, help } = error.into();
+                issues.push(ScenarioIssue {
+                    step: Some(step),
+                    row,
+                    line: None,
+                    message,
+                    help,
+                });
+            }
+        }
+    }
+    issues
+}
+
 /// Checks that the manifest has a dependency that can receive a matching call.
-pub(super) fn check_supported(manifest: &Manifest, pattern: &CallPattern) -> StepResult {
+fn check_supported(manifest: &Manifest, pattern: &CallPattern) -> StepResult {
     let protocol = pattern.protocol();
     let is_supported = manifest
         .dependencies
@@ -209,7 +262,7 @@ pub(super) fn check_supported(manifest: &Manifest, pattern: &CallPattern) -> Ste
 }
 
 /// Checks that a call can match `pattern`, and that `effect` can be applied to such a call.
-fn check(manifest: &Manifest, pattern: &CallPattern, effect: &Effect) -> StepResult {
+pub(super) fn check(manifest: &Manifest, pattern: &CallPattern, effect: &Effect) -> StepResult {
     check_supported(manifest, pattern)?;
     let protocol = pattern.protocol();
     match effect {

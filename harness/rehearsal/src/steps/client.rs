@@ -84,6 +84,7 @@ pub(super) fn submissions() -> Vec<Step> {
                 Ok(())
             }),
         StepDefinition::when("the client submits {messages} again")
+            .with_synonyms("retries repeats resubmits request same")
             .submission()
             .doc("Submits the messages again with the same idempotency keys. Each response must \
              contain a job ID.")
@@ -107,6 +108,7 @@ pub(super) fn submissions() -> Vec<Step> {
                 Ok(())
             }),
         StepDefinition::when("the client submits {message} {int} times at once")
+            .alias("{message} is submitted {int} times at once")
             .submission()
             .doc("Sends N concurrent submissions with the same idempotency key.")
             .example("When the client submits M1 20 times at once")

@@ -13,6 +13,12 @@ pub(super) struct Count {
 }
 
 impl Count {
+    /// At least one.
+    pub(super) const SOME: Self = Self {
+        min: 1,
+        max: i64::MAX,
+    };
+
     pub(super) const fn exactly(value: i64) -> Self {
         let (min, max) = (value, value);
         Self { min, max }
@@ -60,7 +66,8 @@ impl FromStr for Count {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let count = Self::parse_bounds(text).map_err(|_| ParseCountError)?;
-        if count.min < 0 || count.max < count.min {
+        // `at least 0` holds for any count, so it would check nothing.
+        if count.min < 0 || count.max < count.min || (count.min, count.max) == (0, i64::MAX) {
             return Err(ParseCountError);
         }
         Ok(count)
@@ -83,7 +90,11 @@ impl Count {
             return Ok(Self { min, max });
         }
         let number = text.strip_prefix("exactly ").unwrap_or(text);
-        Ok(Self::exactly(number.parse()?))
+        Ok(Self::exactly(if number == "no" {
+            0
+        } else {
+            number.parse()?
+        }))
     }
 }
 
@@ -110,7 +121,7 @@ mod tests {
         assert!(accepts("10 to 20", 20) && !accepts("10 to 20", 21) && !accepts("10 to 20", 9));
         assert!(accepts("at most 20", 0) && !accepts("at most 20", 21));
         assert!(accepts("at least 10", 10) && !accepts("at least 10", 9));
-        for invalid in ["ten", "5 to 1", "-1", "at most -1", "-2 to 3"] {
+        for invalid in ["ten", "5 to 1", "-1", "at most -1", "-2 to 3", "at least 0"] {
             assert!(invalid.parse::<Count>().is_err(), "{invalid}");
         }
     }

@@ -14,14 +14,14 @@ use rehearsal_manifest::protocol::{Capability, Protocol, Unsupported};
 use rehearsal_manifest::{Manifest, Pattern, StageTrigger, nearest};
 
 use super::parameters::Frequency;
-use super::{ScenarioWorld, Step, StepResult};
+use super::{ScenarioWorld, Step, StepResult, call_fault};
 
 /// The words that a fault step can start with.
 pub(super) const PROCESS: &str = "the {process}";
 pub(super) const CHILD: &str = "a child of the {process}";
 
 /// The part of a step expression that says where the fault is injected.
-const AT_STAGE: &str = "at {stage} of {target}";
+pub(super) const AT_STAGE: &str = "at {stage} of {target}";
 
 const KILLED: &str = "is killed";
 
@@ -47,6 +47,11 @@ pub(super) fn effects(manifest: &Arc<Manifest>) -> Vec<Step> {
             .doc("Blocks the process at the stage until a step releases it.")
             .example("Given the worker is held at processing of M1 once")
             .read_and_run(manifest, at_stage(|()| Effect::Hold(None)), arm),
+        definition(PROCESS, "is paused for {duration}")
+            .with_synonyms("hangs freezes stalls sleeps while during")
+            .doc("Suspends the process (SIGSTOP) at the stage, and resumes it after the duration.")
+            .example("Given the worker is paused for 2s at processing of M1 once")
+            .read_and_run(manifest, at_stage(Effect::Pause), arm),
         definition(PROCESS, "loses its request")
             .with_synonyms("dropped drop lost")
             .doc("Drops the stage's call before it reaches the dependency, then closes the connection.")
@@ -58,6 +63,7 @@ pub(super) fn effects(manifest: &Arc<Manifest>) -> Vec<Step> {
             .example("Given the worker loses the reply at committed of M1 once")
             .read_and_run(manifest, at_stage(|()| Effect::LoseReply), arm),
         definition(PROCESS, "gets error {word}")
+            .with_synonyms("fails failure rejected")
             .doc("Replies with an error instead of forwarding the stage's call. The error is an HTTP \
              status, an SQS error name or an SQLSTATE.")
             .example("Given the worker gets error InternalError at deleted of any message every time")
@@ -79,7 +85,8 @@ pub(super) fn effects(manifest: &Arc<Manifest>) -> Vec<Step> {
     ]
 }
 
-pub(super) fn other_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
+/// Returns the steps that hold a process until another message has got somewhere.
+pub(super) fn holds(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         StepDefinition::given(
             "the {process} is held at {stage} of {message} until {message} has reached {stage}",
@@ -100,7 +107,32 @@ pub(super) fn other_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
                 world.arm(fault)
             },
         ),
+        StepDefinition::given(
+            "the {process} is held at {stage} of {message} until {message} has finished or is blocked",
+        )
+        .also(StepKind::When)
+        .with_synonyms("race overtakes concurrently waits lock")
+        .doc(
+            "Blocks the process until the job of the second message has reached a terminal state, \
+             waits for a database lock, or has done nothing for `limits.observe`. That job needs \
+             another instance or thread.",
+        )
+        .example("Given the worker is held at processing of M1 until M2 has finished or is blocked")
+        .read_and_run(
+            manifest,
+            |manifest: &Manifest, process: ProcessRef, at: StageName, held: MessageName, other: MessageName| {
+                let fault = Frequency::ONCE.fault(Effect::HoldForJob(other), point(manifest, process, at)?, MessageFilter::Only(vec![held]));
+                validate(manifest, fault)
+            },
+            arm,
+        ),
+    ]
+}
+
+pub(super) fn other_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
+    vec![
         StepDefinition::given("the visibility timeout of {target} expires at {stage} {times}")
+            .with_synonyms("redelivered again")
             .alias("the visibility timeout of {target} expires {times} at {stage}")
             .alias("the visibility timeout of {target} expires at {stage}")
             .alias("the visibility timeout of {target} expires at {stage}, {times}")
@@ -111,6 +143,12 @@ pub(super) fn other_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
             )
             .example("Given the visibility timeout of M1 expires at processing once")
             .read_and_run(manifest, parse_redelivery, arm),
+        StepDefinition::given("the queue delivers {target} twice")
+            .alias("{target} is/are delivered twice")
+            .with_synonyms("redelivers again duplicate")
+            .doc("Ends the message's visibility timeout when its consumer first reaches a stage with it.")
+            .example("Given the queue delivers M1 twice")
+            .read_and_run(manifest, parse_second_delivery, arm),
         StepDefinition::given("the {process} is killed at {int} of its first {int} stages")
             .doc(
                 "Sends SIGKILL on N of the first M times that the process reaches any stage. \
@@ -222,7 +260,7 @@ fn at_stage<Param>(
 + Clone {
     move |manifest, process, param, stage, target, frequency| {
         let effect = effect(param);
-        if effect == Effect::Delay(Duration::ZERO) {
+        if let Effect::Delay(Duration::ZERO) | Effect::Pause(Duration::ZERO) = effect {
             return Err(StepError::invalid("the delay must be greater than zero"));
         }
         let point = point(manifest, process, stage)?;
@@ -241,8 +279,9 @@ fn parse_hold(
 ) -> Result<(Fault, MessageName), StepError> {
     // The held process may already have reached the awaited stage with this message. Count only
     // future hits then, or the hold would end immediately.
+    let defined = manifest.stages.get(&stage);
     let is_same_process =
-        awaited == held_message && manifest.stages[&stage].roles.contains(&process.role);
+        awaited == held_message && defined.is_none_or(|it| it.roles.contains(&process.role));
     let effect = Effect::Hold(Some(HoldCondition {
         message: awaited.clone(),
         stage,
@@ -265,6 +304,20 @@ fn parse_redelivery(
     )
 }
 
+fn parse_second_delivery(manifest: &Manifest, target: MessageFilter) -> Result<Fault, StepError> {
+    let mut processes = manifest.processes.iter();
+    let Some((role, _)) = processes.find(|(_, it)| !it.consumes.is_empty() && it.instances > 0)
+    else {
+        return Err(
+            StepError::invalid("no process of the manifest consumes a queue")
+                .with_help("add `consumes` to the worker"),
+        );
+    };
+    check_has_stages(manifest, role)?;
+    let point = Point::AnyStage { role: role.clone() };
+    Ok(Frequency::ONCE.fault(Effect::Redeliver, point, target))
+}
+
 /// Returns the fault location for a stage, after checking that the process has that stage.
 pub(crate) fn point(
     manifest: &Manifest,
@@ -272,6 +325,16 @@ pub(crate) fn point(
     stage: StageName,
 ) -> Result<Point, StepError> {
     let ProcessRef { role, instance } = process;
+    if let Some(pattern) = call_fault::quoted_pattern(&stage) {
+        // `validate` moves a fault that changes the request to the other side of the call.
+        let (side, pattern) = (Side::After, call_fault::parse_pattern(manifest, pattern)?);
+        return Ok(Point::Call {
+            role,
+            instance,
+            side,
+            pattern,
+        });
+    }
     let owners = &manifest.stages[&stage].roles;
     if !owners.contains(&role) {
         let owners: Vec<&str> = owners.iter().map(RoleName::as_str).collect();
@@ -308,11 +371,19 @@ fn check_has_stages(manifest: &Manifest, role: &RoleName) -> StepResult {
     Err(StepError::invalid(format!("the {role} has no stages")))
 }
 
-/// Checks that the fault can be injected at its stage, and returns the fault unchanged.
-pub(crate) fn validate(manifest: &Manifest, fault: Fault) -> Result<Fault, StepError> {
-    if let Point::Stage { stage, .. } = &fault.scope.point {
-        check_effect(manifest, stage, &fault.effect)?;
-        check_reachable(manifest, stage, &fault)?;
+/// Checks that the fault can be injected at its stage, and returns the fault.
+pub(crate) fn validate(manifest: &Manifest, mut fault: Fault) -> Result<Fault, StepError> {
+    match &mut fault.scope.point {
+        Point::Call { side, pattern, .. } => {
+            call_fault::check(manifest, pattern, &fault.effect)?;
+            *side = fault.effect.side().unwrap_or(*side);
+        }
+        Point::Stage { stage, .. } if call_fault::quoted_pattern(stage).is_none() => {
+            let stage = stage.clone();
+            check_effect(manifest, &stage, &fault.effect)?;
+            check_reachable(manifest, &stage, &fault)?;
+        }
+        _ => {}
     }
     if let Effect::Delay(delay) = fault.effect {
         let step = manifest.limits.step;

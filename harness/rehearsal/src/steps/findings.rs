@@ -36,11 +36,10 @@ pub(super) fn collect_evidence(result: &CheckResult, outcome: &ScenarioOutcome) 
                 violation.text,
                 entries.join(", ")
             );
-            let is_ambiguous = result.is_ambiguous(violation);
-            let exit = if is_ambiguous {
-                Exit::HarnessError
-            } else {
+            let exit = if result.blames_system(violation) {
                 Exit::Failed
+            } else {
+                Exit::HarnessError
             };
             Evidence::new(exit, message)
                 .with_rule(violation.rule.id())
@@ -49,15 +48,10 @@ pub(super) fn collect_evidence(result: &CheckResult, outcome: &ScenarioOutcome) 
         .collect();
     let errors = result.errors.iter();
     // Harness errors come first because they may explain the violations.
-    let to_evidence = |exit, finding: &Finding| {
-        Evidence::new(exit, &finding.text)
-            .with_finding(finding.kind.id())
-            .with_entries(finding.evidence.clone())
-    };
     let errors = errors.map(|error| to_evidence(Exit::HarnessError, error));
     evidence.splice(0..0, errors);
     // Report inconclusive findings, such as an unconfirmed fault, only if all steps passed. If the
-    // scenario stopped early, such findings are expected and would only add noise.
+    // scenario stopped early, such findings are expected. `excuse` picks those that matter then.
     if result.verdict == Verdict::Inconclusive && outcome.verdict == Exit::Passed {
         evidence.extend(
             result
@@ -70,6 +64,12 @@ pub(super) fn collect_evidence(result: &CheckResult, outcome: &ScenarioOutcome) 
     let is_reported = |message: &str| outcome.evidence.iter().any(|one| one.message == message);
     evidence.retain(|one| !is_reported(&one.message));
     merge_duplicates(evidence)
+}
+
+pub(super) fn to_evidence(verdict: Exit, finding: &Finding) -> Evidence {
+    Evidence::new(verdict, &finding.text)
+        .with_finding(finding.kind.id())
+        .with_entries(finding.evidence.clone())
 }
 
 /// Returns the checker's warnings.

@@ -88,10 +88,12 @@ async fn holder(
     let holder = world.running().await?.holder_of(message);
     match holder {
         Some(holder) if holder.role == process.role => Ok(holder),
-        Some(holder) => Err(StepError::failed(format!(
+        Some(holder) => Err(StepError::inconclusive(format!(
             "{message} is held by {holder}, which is not an instance of the {}",
             process.role
         ))),
-        None => Err(StepError::failed(format!("{message} is not in flight"))),
+        None => Err(StepError::inconclusive(format!(
+            "{message} is not in flight"
+        ))),
     }
 }

@@ -13,6 +13,7 @@ pub(super) fn definitions() -> Vec<Step> {
     vec![
         StepDefinition::given(DECLARE_MESSAGES)
             .alias("the/a message {message}")
+            .alias("{how_many} message(s)")
             .doc("Declares messages. By default, their content comes from the first entry of \
              `messages.kinds`.")
             .example("Given the messages M1 to M5")
@@ -55,6 +56,7 @@ pub(super) fn definitions() -> Vec<Step> {
                 submit(world, &world.declared(), Concurrency::Exactly(concurrency)).await
             }),
         StepDefinition::when("{messages} is/are submitted")
+            .alias("the client submits {messages}")
             .submission()
             .with_synonyms("submit send sent post posted enqueued")
             .doc("Submits these messages in order.")

@@ -8,7 +8,10 @@ mod client;
 mod consumption;
 mod count;
 mod enqueue;
+mod equivalents;
+mod excuse;
 mod expiry;
+mod exploration;
 mod fault;
 mod findings;
 mod instance;
@@ -16,6 +19,7 @@ mod message;
 mod observation;
 mod operator;
 mod outage;
+mod outcome;
 mod parameters;
 mod partition;
 mod process;
@@ -32,6 +36,7 @@ mod world;
 
 use std::sync::Arc;
 
+pub use exploration::finding_as_scenario;
 pub(crate) use fault::{point, validate};
 pub(crate) use message::{declare, submit_in_order};
 pub(crate) use outage::{end_outage, unconditional_outage};
@@ -39,17 +44,24 @@ pub(crate) use total::total_when_idle;
 pub(crate) use waiting::wait_for_stage;
 pub use world::ScenarioWorld;
 
-use self::checks::{declared, instances, submitted, tags};
+use self::checks::{declared, instances, order, submitted, tags};
 use self::enqueue::ENQUEUE_PREFIX;
 use self::message::DECLARE_MESSAGES;
 use rehearsal_core::ids::MessageName;
 use rehearsal_gherkin as gherkin;
-use rehearsal_gherkin::{StepCategory, StepError, StepLibrary};
+use rehearsal_gherkin::{StepCategory, StepError, StepKind, StepLibrary};
 use rehearsal_manifest::Manifest;
 
 pub(crate) type Step = gherkin::Step<ScenarioWorld>;
 type StepResult = Result<(), StepError>;
 type Messages = Vec<MessageName>;
+
+const TOTALS_GROUP: &str = "totals";
+
+/// Returns the built-in steps for this manifest.
+pub fn built_in_library(manifest: &Arc<Manifest>) -> StepLibrary<ScenarioWorld> {
+    step_library(manifest, Vec::new())
+}
 
 /// Returns the built-in steps for this manifest, followed by the `custom` steps.
 pub(crate) fn step_library(
@@ -57,8 +69,7 @@ pub(crate) fn step_library(
     custom: Vec<Step>,
 ) -> StepLibrary<ScenarioWorld> {
     let built_in = if custom.is_empty() {
-        let names = parameters::from_manifest(manifest);
-        StepLibrary::new(names).with(steps(manifest))
+        empty_library(manifest).with(steps(manifest))
     } else {
         checked_at_run_time(manifest)
     };
@@ -66,8 +77,15 @@ pub(crate) fn step_library(
         .filter(|step| step.category == StepCategory::Submission)
         .map(|step| step.definition.expression)
         .collect();
+    let definitions: Vec<_> = steps(manifest).map(|step| step.definition).collect();
     built_in
         .with(custom)
+        .with_check(move |scenario, steps| order::check(&definitions, scenario, steps))
+        .with_check({
+            let manifest = Arc::clone(manifest);
+            move |_, steps| call_fault::check_patterns(&manifest, steps)
+        })
+        .with_check(|_, steps| exploration::check(steps))
         .with_check(declared::check)
         .with_check(move |_, steps| submitted::check(&submissions, steps))
         .with_check(|scenario, _| tags::check(scenario))
@@ -85,6 +103,7 @@ pub(crate) fn checked_at_run_time(manifest: &Arc<Manifest>) -> StepLibrary<Scena
         step.with_precondition(|world, expression, arguments, table| {
             declared::check_now(world, expression, arguments, table)?;
             instances::check_now(world, arguments, table)?;
+            world.watch_calls(expression, arguments, table)?;
             world.check_attempts_recorded(&call_count::counted_dependencies(
                 world.manifest(),
                 expression,
@@ -93,7 +112,12 @@ pub(crate) fn checked_at_run_time(manifest: &Arc<Manifest>) -> StepLibrary<Scena
             ))
         })
     });
-    StepLibrary::new(parameters::from_manifest(manifest)).with(steps)
+    empty_library(manifest).with(steps)
+}
+
+fn empty_library(manifest: &Manifest) -> StepLibrary<ScenarioWorld> {
+    StepLibrary::new(parameters::from_manifest(manifest))
+        .with_equivalents(equivalents::groups(manifest))
 }
 
 /// Returns the steps with their group headings, in display order.
@@ -103,6 +127,7 @@ fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
         ("settings", setting::values(manifest)),
         ("messages", message::definitions()),
         ("faults", faults(fault::effects(manifest))),
+        ("faults", faults(fault::holds(manifest))),
         ("faults", faults(fault::other_faults(manifest))),
         ("faults", faults(fault::recoveries())),
         ("faults", faults(call_fault::process_faults(manifest))),
@@ -133,14 +158,21 @@ fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
         ("settings", setting::preflight()),
         (ORDER, process::lifecycle()),
         (ORDER, time::definitions()),
-        ("totals", total::definitions(manifest)),
+        (TOTALS_GROUP, total::definitions(manifest)),
+        (TOTALS_GROUP, total::single_totals(manifest)),
+        (TOTALS_GROUP, outcome::definitions(manifest)),
         ("calls", call_count::definitions(manifest)),
         ("operator", operator::definitions()),
         ("operator", observation::idle_steps()),
+        ("exploration", exploration::definitions(manifest)),
     ];
     groups.into_iter().flat_map(|(heading, definitions)| {
         definitions.into_iter().map(move |mut step| {
             heading.clone_into(&mut step.definition.group);
+            // `Given M1 is submitted` is a common way to set the scene.
+            if step.category == StepCategory::Submission && !step.allows(StepKind::Given) {
+                step.definition.also.push(StepKind::Given);
+            }
             let aliases: Vec<String> = std::iter::once(&step.expression)
                 .chain(&step.aliases)
                 .filter_map(|expression| once_or_twice_alias(expression))

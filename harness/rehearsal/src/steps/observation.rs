@@ -19,6 +19,9 @@ pub(super) fn live_steps() -> Vec<Step> {
             .example("Then the client state of M1 becomes \"succeeded\" within 10s")
             .run(async |world: &mut ScenarioWorld, name: String, message: MessageName, expected: String, timeout: Duration| {
                 let actual = poll(world, &name, &message, &expected, timeout).await?;
+                if actual != expected {
+                    world.record_missed_deadline();
+                }
                 check_equal(&name, &message, &expected, &actual, &format!(" within {timeout:?}"))
             }),
         StepDefinition::when("the {observation} of {message} becomes {string}")

@@ -12,11 +12,11 @@ use rehearsal_engine::fault::{CallFilter, Effect, Fault, Point, Times, Trigger, 
 use rehearsal_gherkin::{
     Argument, StepDefinition, StepError, StepIssue, StepKind, Table, parse_messages,
 };
-use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::Capability;
+use rehearsal_manifest::{Manifest, Stage};
 
 use super::total::check_total;
-use super::{ScenarioWorld, Step, StepResult};
+use super::{ScenarioWorld, Step, StepResult, call_fault};
 
 /// The steps that stop a dependency's server. A scenario with one of these steps gets its own
 /// server instead of sharing one with other scenarios.
@@ -153,7 +153,6 @@ pub(super) fn server_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
             .read_and_run(manifest, outage_parser(|()| Effect::Freeze), start_outage),
         definition("crashes", "Kills the dependency's server. When the outage ends, the server restarts with the data \
          that it had acknowledged. The scenario gets a dedicated server.")
-            .alias("the {dependency} dies")
             .with_synonyms("crash kill sigkill")
             .example("When the database crashes")
             .read_and_run(manifest, outage_parser(|()| Effect::Crash), start_outage),
@@ -458,15 +457,23 @@ fn parse_trigger(
     text: &str,
     names: &TriggerNames,
 ) -> Result<Trigger, StepError> {
+    let mut names = names.clone();
+    if let Some(stage) = call_fault::leading_pattern(text) {
+        call_fault::parse_pattern(
+            manifest,
+            call_fault::quoted_pattern(&stage).unwrap_or_default(),
+        )?;
+        names.stages.push(stage);
+    }
     let trigger =
-        Trigger::parse(text, names).map_err(|error| StepError::invalid(error.to_string()))?;
+        Trigger::parse(text, &names).map_err(|error| StepError::invalid(error.to_string()))?;
     match &trigger {
         Trigger::Total { total, label, .. } => check_total(manifest, total, label.as_deref())?,
         Trigger::StageReached {
             stage,
             message: Some(_),
             ..
-        } if manifest.stages[stage].is_global() => {
+        } if manifest.stages.get(stage).is_some_and(Stage::is_global) => {
             return Err(StepError::invalid(format!(
                 "stage `{stage}` is not associated with a message"
             ))

@@ -1,32 +1,34 @@
 //! The step parameters that this crate adds: names from the manifest, `{target}`, `{times}`,
 //! `{count}` and `{call}`.
 
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use regex::Regex;
+use rehearsal_core::call::Side;
 use rehearsal_core::message_filter::MessageFilter;
 use rehearsal_engine::fault::{Effect, Fault, Point, Times};
+use rehearsal_explore::FaultKind;
 use rehearsal_gherkin::{
     Argument, Inputs, MESSAGES, ParameterType, Parameters, Value, parse_messages,
 };
-use rehearsal_manifest::Manifest;
+use rehearsal_manifest::{Manifest, Observation, Pattern, StageTrigger, built_in_totals};
 
 use super::count::Count;
+use super::exploration::DAMAGE;
 
 const TIMES: &str = r"(?:if reached|(?:every time|each time|once|twice|(?:the first )?\d+ times?|the (?:first|second|third|\d+(?:st|nd|rd|th)) time)(?:, if reached)?)";
 /// The suffix of `{times}` that lets the scenario pass even if the fault never triggers.
 const OPTIONAL_SUFFIX: &str = "if reached";
 const ONCE_OR_TWICE: &str = r"(?:at least |at most |exactly )?(?:once|twice)";
-const COUNT: &str = r"(?:at least \d+|at most \d+|exactly \d+|\d+ to \d+|\d+)";
+const COUNT: &str = r"(?:at least \d+|at most \d+|exactly \d+|\d+ to \d+|\d+|no)";
 const CALL: &str = r#"(?:"[^"]*"|'[^']*'|[A-Z][A-Za-z]+(?: of [A-Za-z0-9_-]+)?)"#;
 
 static COUNT_REGEX: LazyLock<Regex> = LazyLock::new(|| anchored(COUNT));
 static CALL_REGEX: LazyLock<Regex> = LazyLock::new(|| anchored(CALL));
 
 pub(super) fn from_manifest(manifest: &Manifest) -> Parameters {
-    let built_in = rehearsal_manifest::built_in_totals::ALL
-        .iter()
-        .map(ToString::to_string);
+    let built_in = built_in_totals::ALL.iter().map(ToString::to_string);
     let stages = manifest
         .stages
         .iter()
@@ -39,8 +41,24 @@ pub(super) fn from_manifest(manifest: &Manifest) -> Parameters {
         names.with_description(kind, name, doc)
     };
     let names = stages.chain(settings).fold(Parameters::new(), with_doc);
-    names
+    let with_keywords = |names: Parameters, (kind, name, keywords): (&str, String, String)| {
+        names.with_keywords(kind, &name, keywords)
+    };
+    let other_stages = manifest.stages.keys().map(ToString::to_string);
+    let other_stages = other_stages.filter(|it| !manifest.terminal.contains_key(it));
+    keywords(manifest)
+        .into_iter()
+        .fold(names, with_keywords)
         .with_types(parameter_types())
+        .with_quoted_values("stage")
+        .with("pattern", calls_of_stages(manifest).into_keys())
+        .with_quoted_values("pattern")
+        .with(
+            "outcome",
+            manifest.terminal.keys().cloned().chain(other_stages),
+        )
+        .with("fault", FaultKind::ALL)
+        .with("damage", DAMAGE.map(|(name, _)| name))
         .with("dependency", manifest.dependencies.keys())
         .with("stage", manifest.stages.keys())
         .with("setting", manifest.settings.keys())
@@ -53,8 +71,120 @@ pub(super) fn from_manifest(manifest: &Manifest) -> Parameters {
         .with("observation", manifest.observations.keys())
 }
 
-fn parameter_types() -> [ParameterType; 6] {
+/// Returns the words by which a search finds each name, as `(kind, name, words)`. They come from the
+/// definition of the name, so `results` finds the total that counts the rows of that table.
+fn keywords(manifest: &Manifest) -> Vec<(&'static str, String, String)> {
+    let mut all = Vec::new();
+    for (name, stage) in &manifest.stages {
+        if let StageTrigger::Call {
+            side,
+            dependency,
+            pattern,
+        } = &stage.trigger
+        {
+            let side = if *side == Side::Before {
+                "before"
+            } else {
+                "after"
+            };
+            all.push((
+                "stage",
+                name.to_string(),
+                format!("{side} {dependency} {}", pattern.describe()),
+            ));
+        }
+    }
+    let calls = calls_of_stages(manifest).into_iter();
+    all.extend(calls.map(|(call, stages)| ("pattern", call, stages)));
+    for (name, total) in &manifest.totals {
+        let query = total.reported.as_ref().map_or("", |it| &it.query);
+        all.push((
+            "total",
+            name.clone(),
+            format!("{} row table", first_table(query)),
+        ));
+    }
+    for (name, words) in [
+        (built_in_totals::LEFT_IN_QUEUE, "remain empty drained"),
+        (built_in_totals::DEAD_LETTERS, "dlq"),
+        (
+            built_in_totals::EXTERNAL_REQUESTS,
+            "call write send provider service partner",
+        ),
+        (
+            built_in_totals::EXTERNAL_REPETITIONS,
+            "duplicate deduplicated idempotent",
+        ),
+    ] {
+        all.push(("total", name.to_owned(), words.to_owned()));
+    }
+    for (name, observation) in &manifest.observations {
+        if let Observation::Query { query, .. } = observation {
+            all.push(("observation", name.clone(), first_table(&query.query)));
+        }
+    }
+    for (name, dependency) in &manifest.dependencies {
+        let mut routes = dependency.routes().iter();
+        let words = if dependency.protocol.is_database() {
+            "database db sql"
+        } else if routes.any(|it| it.is_write(&it.method)) {
+            "external service provider api third party"
+        } else if dependency.protocol.is_service() {
+            "service"
+        } else {
+            "queue broker"
+        };
+        all.push((
+            "dependency",
+            name.to_string(),
+            format!("{words} {}", dependency.protocol),
+        ));
+    }
+    all
+}
+
+/// Returns the calls that define stages, as quoted call patterns, each with the names of its stages.
+/// They are the only calls that are known before a run, so hints and completions offer these.
+fn calls_of_stages(manifest: &Manifest) -> BTreeMap<String, String> {
+    let mut calls: BTreeMap<String, String> = BTreeMap::new();
+    for (name, stage) in &manifest.stages {
+        let StageTrigger::Call { pattern, .. } = &stage.trigger else {
+            continue;
+        };
+        let call = match pattern {
+            Pattern::Statement(sql) => sql.to_lowercase(),
+            Pattern::Transaction(sql) => format!("commit of {}", sql.to_lowercase()),
+            Pattern::Action { action, .. } => action.clone(),
+            Pattern::Request { method, path } => format!("{method} {path}"),
+            Pattern::Command { command, .. } => command.clone(),
+            Pattern::Row { .. } => continue,
+        };
+        // A call pattern has other wildcards than a stage, and no literal values.
+        if !call.contains(['*', '{', '$', '=', '\'', '"']) {
+            let stages = calls.entry(format!("\"{call}\"")).or_default();
+            *stages = format!("{stages} {name}");
+        }
+    }
+    calls
+}
+
+/// Returns the first table that an SQL query reads, or nothing.
+fn first_table(query: &str) -> String {
+    let mut words = query
+        .split_whitespace()
+        .skip_while(|it| !it.eq_ignore_ascii_case("from"));
+    words.nth(1).unwrap_or_default().to_owned()
+}
+
+fn parameter_types() -> [ParameterType; 7] {
     [
+        ParameterType {
+            kind: "how_many",
+            display_name: "number of messages",
+            pattern: r"\d+".to_owned(),
+            expected: "a number from 1 to 10000",
+            parse: |text| parse_messages(&format!("M1 to M{text}")).map(Value::Messages),
+        },
         ParameterType {
             kind: "target",
             display_name: "fault target",
@@ -76,7 +206,7 @@ fn parameter_types() -> [ParameterType; 6] {
             kind: "count",
             display_name: "count",
             pattern: COUNT.to_owned(),
-            expected: "`4`, `2 to 4` (in ascending order), `at most 4` or `at least 2`",
+            expected: "`4`, `2 to 4` (in ascending order), `at most 4` or `at least 2`; `at least 0` cannot fail",
             parse: |text| {
                 let is_count = COUNT_REGEX.is_match(text) && text.parse::<Count>().is_ok();
                 is_count.then(|| Value::Text(text.to_owned()))

@@ -100,28 +100,21 @@ pub(super) fn crashes() -> Vec<Step> {
                 },
             ),
         StepDefinition::then("the {process} crashed {count} time(s)")
+            .alias("the {process} was killed {count} time(s)")
             .also(StepKind::When)
             .doc(
-                "Counts expected crashes. A crash is expected if the manifest says that the \
-                 message crashes the process, or after the step `is expected to crash`.",
+                "Counts how often the process died: of a signal that a fault or a step sent, or by \
+                 itself. A graceful exit after a stop request does not count.",
             )
             .example("Then the worker crashed 3 times")
-            .run(
-                async |world: &mut ScenarioWorld, role: RoleName, expected: Count| {
-                    check_exit_count(world, &role, (ExitCause::Expected, "crashes"), expected).await
-                },
-            ),
-        StepDefinition::then("the {process} was killed {count} time(s)")
-            .doc(
-                "Counts how often a fault or a step terminated the process with a signal. A \
-             graceful exit after a stop request does not count.",
-            )
-            .example("Then the worker was killed 3 times")
-            .run(
-                async |world: &mut ScenarioWorld, role: RoleName, expected: Count| {
-                    check_exit_count(world, &role, (ExitCause::Requested, "kills"), expected).await
-                },
-            ),
+            .run(check_crash_count),
+        StepDefinition::then("the {process} did not crash")
+            .alias("the {process} never crashed")
+            .doc("Checks that the process never died.")
+            .example("Then the worker did not crash")
+            .run(async |world: &mut ScenarioWorld, process: ProcessRef| {
+                check_crash_count(world, process, Count::exactly(0)).await
+            }),
     ]
 }
 
@@ -143,35 +136,35 @@ pub(super) fn lifecycle() -> Vec<Step> {
             .doc("Checks that a line of the process's output contains this text.")
             .example("Then the worker logged \"maxReceiveCount\"")
             .run(async |world: &mut ScenarioWorld, role: RoleName, expected_text: String| {
-                if expected_text.trim().is_empty() {
-                    return Err(StepError::invalid("the expected log text must not be empty"));
-                }
                 let logged = world.running().await?.observer().has_logged(&role, &expected_text);
                 ensure(logged, || format!("the {role} did not log {expected_text:?}"))
             }),
     ]
 }
 
-async fn check_exit_count(
+async fn check_crash_count(
     world: &mut ScenarioWorld,
-    role: &RoleName,
-    (expected_cause, label): (ExitCause, &str),
+    ProcessRef { role, instance }: ProcessRef,
     expected: Count,
 ) -> StepResult {
     world.wait_until_idle().await?;
     let exits = world.find_entries(|event| {
         matches!(event, Event::Exited { incarnation, cause, signal, .. }
-            if incarnation.role == *role
-                && *cause == expected_cause
-                && (expected_cause != ExitCause::Requested || signal.is_some()))
+        if incarnation.role == role
+            && instance.is_none_or(|it| it == incarnation.instance)
+            && match cause {
+                ExitCause::Expected | ExitCause::Unexpected => true,
+                ExitCause::Requested => signal.is_some(),
+                ExitCause::Shutdown => false,
+            })
     });
     // If the count is wrong, cite every exit before the final shutdown, because any of them may
     // explain the difference.
     let is_early_exit = |event: &Event| {
         matches!(event, Event::Exited { incarnation, cause, .. }
-            if incarnation.role == *role && *cause != ExitCause::Shutdown)
+            if incarnation.role == role && *cause != ExitCause::Shutdown)
     };
-    let result = expected.check(format!("{label} of the {role}"), exits.len());
+    let result = expected.check(format!("crashes of the {role}"), exits.len());
     result.map_err(|error| error.with_entries(world.find_entries(is_early_exit)))
 }
 

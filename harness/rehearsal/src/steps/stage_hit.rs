@@ -20,7 +20,16 @@ pub(super) fn counts() -> Vec<Step> {
             )
             .example("Then M1 reached accepted at least 2 times")
             .run(check_hits),
+        StepDefinition::then("{messages} reached {stage}")
+            .doc("Checks that each message reached the stage at least once.")
+            .example("Then M1 reached committed")
+            .run(
+                async |world: &mut ScenarioWorld, messages: Messages, stage: StageName| {
+                    check_hits(world, messages, stage, Count::SOME).await
+                },
+            ),
         StepDefinition::then("{messages} never reached {stage}")
+            .alias("{messages} did not reach {stage}")
             .doc(
                 "Checks that none of the messages reached the stage. If any of the messages was \
                  never submitted, the scenario is inconclusive.",
@@ -115,7 +124,8 @@ async fn check_not_after(
 
 fn check_captured(manifest: &Manifest, stage: &StageName, name: &str) -> StepResult {
     let Some(capture) = manifest.stages.get(stage).map(|stage| &stage.capture) else {
-        return Ok(());
+        return Err(StepError::invalid("a call pattern captures no values")
+            .with_help("define a stage with `capture` in the manifest"));
     };
     if capture.contains_key(name) {
         return Ok(());

@@ -25,7 +25,7 @@ fn each_example_matches_only_its_own_step() {
 /// Plans a scenario that ends with `steps`.
 fn plan(library: &CompiledLibrary<ScenarioWorld>, steps: &str) -> Result<(), String> {
     let text = format!(
-        "Feature: f\nScenario: s\nGiven the messages M1 to M3\nWhen M1 is submitted\n{steps}\n"
+        "Feature: f\nScenario: s\nGiven the messages M1 to M3\nWhen M1 is submitted\n{steps}\nWhen M2 is submitted\n"
     );
     let feature = rehearsal_gherkin::read(&FeatureText::new("test.feature", &text)).unwrap();
     let plan = Plan::new(&feature.scenarios, library, 0);
@@ -55,6 +55,23 @@ fn accepts_variants_of_counts_and_names() {
         "Then M1 was received once",
         "Then M1 reached processing at least twice",
         "Then the worker was killed exactly 3 times",
+        "Given the worker crashes at processing of M2",
+        "Given the worker is killed at \"POST /notifications\" of M2",
+        "When the partner is down",
+        "When M1 reaches \"insert into results\"",
+        "When M1 is completed",
+        "Then the worker does not crash",
+        "Then the queue is empty",
+        "Then no message is left in the queue",
+        "Then no message is quarantined",
+        "Then two messages were completed",
+        "Then there is one dead letter",
+        "Then no attempts are counted",
+        "Then all messages are completed",
+        "Then M1 is received twice",
+        "Then M1 is quarantined as \"outcome unknown\"",
+        "Then M1 is never replayed",
+        "Then M1 ends up in the dead-letter queue",
     ] {
         assert_eq!(plan(&library, step), Ok(()), "{step}");
     }
@@ -78,22 +95,76 @@ fn steps_that_stop_a_server_are_defined() {
 }
 
 #[test]
-fn suggests_checks_for_common_expectations() {
+fn rejects_steps_that_check_nothing_or_come_in_the_wrong_order() {
     let library = library();
-    for (step, expected) in [
-        ("Then the queue is empty", "the totals are"),
-        ("Then no messages are lost", "the totals are"),
-        ("When M1 is in the dead-letter queue", "finished as"),
-        ("When M1 is processed exactly once", "finished as"),
-        // After `Then`, these steps match `{messages} is {state}`, so the hint lists the states.
-        ("Then M1 is in the dead-letter queue", "`quarantined`"),
-        ("Then M1 is processed exactly once", "`completed`"),
+    for steps in [
+        "Then M1 was received at least 0 times",
+        "Then the worker logged \"\"",
+        "Then M1 reaches received 0 times within 1s",
+        "Given the attempt limit is 5",
+        "When the partner recovers",
+        "When the queue hangs\nAnd the partner recovers",
+        "When the held worker resumes",
+        "When the worker crashes 3 times",
+        "Then M1 never reached \"RecieveMessage\"",
+        "Then every test survives",
     ] {
-        let text = format!("Feature: f\nScenario: s\n{step}\n");
+        assert!(plan(&library, steps).is_err(), "{steps}");
+    }
+}
+
+#[test]
+fn first_hint_is_a_step_that_means_the_same() {
+    let library = library();
+    let wrong = [
+        (
+            "Given the worker crashes after committing the result of M1",
+            "the worker is killed at committed of M1",
+        ),
+        (
+            "Given the worker hangs for 5 seconds while processing M1",
+            "the worker is paused for 5 seconds at processing of M1",
+        ),
+        (
+            "Given the worker dies before deleting M1",
+            "the worker is killed before \"DeleteMessage\" of M1",
+        ),
+        (
+            "Given the external service is down",
+            "the partner goes down",
+        ),
+        ("Given maxReceiveCount is 3", "the max receive count is 3"),
+        (
+            "When the client retries the request",
+            "the client submits M1 again",
+        ),
+        (
+            "Then there is exactly one result for M1",
+            "M1 has exactly 1 completed",
+        ),
+        (
+            "Then the external provider is called once for M1",
+            "M1 has 1 external requests",
+        ),
+        ("Then M1 is sent to the queue twice", "M1 was sent twice"),
+        (
+            "Then no attempts are counted against any message",
+            "there are no attempts counted",
+        ),
+    ]
+    .into_iter()
+    .filter_map(|(step, expected)| {
+        let mut steps = vec!["Given the message M1", "When M1 is submitted"];
+        steps.insert(if step.starts_with("Given") { 1 } else { 2 }, step);
+        let text = format!("Feature: f\nScenario: s\n{}\n", steps.join("\n"));
         let feature = rehearsal_gherkin::read(&FeatureText::new("test.feature", &text)).unwrap();
         let problems = Plan::new(&feature.scenarios, &library, 0).err().unwrap();
-        let report = miette::Report::new(problems);
-        let hint = rehearsal_gherkin::report::diagnostic::diagnostic(&report, false, None);
-        assert!(hint.contains(expected), "{hint}");
-    }
+        let hints = problems.problems[0].replacements();
+        let first = hints
+            .first()
+            .and_then(|it| it.split_once(' '))
+            .map(|(_, text)| text);
+        (first != Some(expected)).then(|| format!("{step}: {hints:?}"))
+    });
+    assert_eq!(wrong.collect::<Vec<_>>().join("\n"), "");
 }

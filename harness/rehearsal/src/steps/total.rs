@@ -23,40 +23,61 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
             .example("When the system is idle")
             .run(async |world: &mut ScenarioWorld| world.snapshot().await.map(drop)),
         StepDefinition::then(TOTALS)
-            .with_synonyms("there are empty count counts left none no messages jobs number lost drained")
+            .with_synonyms("count counts number table")
             .doc("Compares totals with a table. Put a label in parentheses (`quarantined (attempt \
              limit)`), and add totals with `+` (`completed + quarantined`). Each value is a \
              number or a range such as `10 to 20`, `at most 20` or `at least 10`.")
             .example("Then the totals are")
             .read_and_run(manifest, |manifest: &Manifest, table: Option<Table>| expected_totals(manifest, table.as_ref()), compare),
         StepDefinition::then("{messages} has/have {count} {total}")
+            .with_synonyms("counter count number after for")
             .doc("Compares a total for each message with a number or a range.")
             .example("Then M3 has 3 attempts started")
             .run(check_per_message)
             .with_check(manifest, |manifest: &Manifest, _: Messages, _: Count, total: String| check_observed(manifest, &total)),
         StepDefinition::then("{messages} was/were received/delivered {count} time(s)")
-            .with_synonyms("delivered redelivered delivery retried again attempts redelivery")
+            .with_synonyms("redelivered delivery retried again redelivery")
             .doc("Counts how often a queue delivered each message. Accepts a number or a range such \
              as `2 to 4`, `at least 2` or `at most 4`.")
             .example("Then M3 was received 2 to 4 times")
             .run(check_deliveries),
-        StepDefinition::then("{messages} finished as {state}")
-            .alias("{messages} is/are {state}")
-            .with_synonyms("finished done finally processed exactly once dead-letter dlq")
-            .doc("Checks that each message is in this terminal state and no other. States from \
-             before the message's last replay are ignored.")
-            .example("Then M4 and M5 finished as completed")
-            .run(async |world: &mut ScenarioWorld, messages: Messages, terminal: String| {
-                world.check_declared(&messages)?;
-                let other = world.wait_until_idle().await?.observer().ledger(|ledger| {
-                    let finished = ledger.finished_as(&terminal);
-                    messages.iter().find(|message| !finished.contains(message)).cloned()
-                });
-                other.map_or(Ok(()), |message| {
-                    let error = StepError::failed(format!("{message} did not finish as {terminal}"));
-                    Err(error.with_entries(latest_entry(world, &message)))
-                })
-            }),
+    ]
+}
+
+/// Returns the steps that check one total without a table.
+pub(super) fn single_totals(manifest: &Arc<Manifest>) -> Vec<Step> {
+    let one = |total: String, count: Count| {
+        let terms = vec![(total.clone(), None)];
+        Ok::<_, StepError>(vec![Expected {
+            name: total,
+            terms,
+            count,
+        }])
+    };
+    let is_zero =
+        move |total: &'static str| move |_: &Manifest| one(total.to_owned(), Count::exactly(0));
+    vec![
+        StepDefinition::then("there is/are {count} {total}")
+            .alias("{count} {total}")
+            .with_synonyms("total number count has")
+            .doc("Compares one total with a number or a range.")
+            .example("Then there are no dead letters")
+            .read_and_run(
+                manifest,
+                move |_: &Manifest, count: Count, total: String| one(total, count),
+                compare,
+            ),
+        StepDefinition::then("the queue is empty")
+            .alias("no message(s) is/are left in queue")
+            .with_synonyms("drained nothing remains")
+            .doc("Checks that no queue holds a message. Dead-letter queues do not count.")
+            .example("Then the queue is empty")
+            .read_and_run(manifest, is_zero(built_in_totals::LEFT_IN_QUEUE), compare),
+        StepDefinition::then("the dead-letter queue is empty")
+            .with_synonyms("dlq nothing")
+            .doc("Checks that no dead-letter queue holds a message.")
+            .example("Then the dead-letter queue is empty")
+            .read_and_run(manifest, is_zero(built_in_totals::DEAD_LETTERS), compare),
     ]
 }
 
@@ -147,7 +168,7 @@ async fn check_deliveries(
 /// A manifest with `background.settle` but no queues may have a broker without a proxy. The total
 /// would always be zero, so this check fails. Without `settle`, the system has no queues and zero
 /// is correct.
-fn check_observable(world: &ScenarioWorld, total: &str) -> StepResult {
+pub(super) fn check_observable(world: &ScenarioWorld, total: &str) -> StepResult {
     let queue_totals = [
         built_in_totals::LEFT_IN_QUEUE,
         built_in_totals::DEAD_LETTERS,
@@ -238,7 +259,7 @@ fn expected_total(manifest: &Manifest, name: &str, value: &str) -> Result<Expect
         StepError::invalid(format!(
             "invalid value `{value}` for total `{name}`: expected a non-negative integer or a range"
         ))
-        .with_help("use a value such as `4`, `10 to 20`, `at most 20` or `at least 10`")
+        .with_help("use a value such as `4`, `10 to 20`, `at most 20` or `at least 10`; `at least 0` cannot fail")
     })?;
     let mut terms = Vec::new();
     for term in name.split(" + ") {
@@ -338,7 +359,7 @@ fn evidence_for(world: &ScenarioWorld, total: &str, subject: Option<&MessageName
 }
 
 /// Returns the latest history entry about the progress of a message.
-fn latest_entry(world: &ScenarioWorld, message: &MessageName) -> Vec<u64> {
+pub(super) fn latest_entry(world: &ScenarioWorld, message: &MessageName) -> Vec<u64> {
     let is_progress = |event: &Event| match event {
         Event::Stage {
             message: Some(subject),

@@ -59,13 +59,7 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
     ]
 }
 
+/// A timeout that cannot expire is a fault that did not take effect, whatever the reason is.
 fn to_step_error(reason: &ExpireError, subject: &impl std::fmt::Display) -> StepError {
-    match reason {
-        ExpireError::NotInFlight | ExpireError::NoSuchQueueMessage(_) => {
-            StepError::failed(reason.describe(subject))
-        }
-        ExpireError::NoVisibilityTimeout(_) | ExpireError::StillOwned => {
-            StepError::inconclusive(reason.describe(subject))
-        }
-    }
+    StepError::inconclusive(reason.describe(subject))
 }

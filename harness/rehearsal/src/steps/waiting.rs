@@ -3,11 +3,13 @@
 
 use std::time::Duration;
 
-use rehearsal_core::ids::StageName;
-use rehearsal_engine::rehearsal::RehearsalError;
+use rehearsal_core::ids::{MessageName, StageName};
+use rehearsal_engine::rehearsal::{Rehearsal, RehearsalError};
 use rehearsal_gherkin::{StepDefinition, StepError, StepKind};
+use tokio::time::Instant;
 
 use super::parameters::Occurrences;
+use super::world::not_idle_error;
 use super::{Messages, ScenarioWorld, Step, StepResult, ensure};
 
 /// How often to poll a condition that produces no event, such as an observation's value.
@@ -43,7 +45,8 @@ pub(super) fn definitions() -> Vec<Step> {
                 expect_within(world, messages, stage, times, timeout).await
             }),
         StepDefinition::when("{duration} pass/passes/elapse/elapses")
-            .with_synonyms("sleep wait later seconds")
+            .alias("I wait {duration}")
+            .with_synonyms("sleep later")
             .doc("Lets the system run for this long. The duration must be shorter than \
              `limits.step`. If you can wait for an event instead, the scenario is faster and more \
              reliable.")
@@ -98,8 +101,13 @@ pub(crate) async fn wait_for_stage(
         world.report_progress(&format!("waiting for {message} to reach {stage}"));
         let timeout = world.wait_timeout();
         let rehearsal = world.running().await?;
-        let reached = rehearsal.wait_for_stage(message, &stage, times);
-        if tokio::time::timeout(timeout, reached).await.is_err() {
+        if !reaches(
+            rehearsal,
+            (message, &stage, times),
+            Instant::now() + timeout,
+        )
+        .await?
+        {
             let hits = rehearsal.stage_hits(message, &stage);
             return Err(StepError::timed_out(format!(
                 "{message} reached {stage} only {hits} of {times} times within {timeout:?}"
@@ -107,6 +115,20 @@ pub(crate) async fn wait_for_stage(
         }
     }
     Ok(())
+}
+
+/// Returns whether `message` reaches `stage` that many `times` before `deadline`.
+async fn reaches(
+    rehearsal: &Rehearsal,
+    (message, stage, times): (&MessageName, &StageName, usize),
+    deadline: Instant,
+) -> Result<bool, StepError> {
+    let reached =
+        tokio::time::timeout_at(deadline, rehearsal.wait_for_stage(message, stage, times));
+    tokio::select! {
+        reached = reached => Ok(reached.is_ok()),
+        crash_loop = rehearsal.wait_for_crash_loop() => Err(not_idle_error(&crash_loop)),
+    }
 }
 
 /// Waits for a stage with an explicit deadline. Missing the deadline fails the scenario.
@@ -118,13 +140,13 @@ async fn expect_within(
     timeout: Duration,
 ) -> StepResult {
     world.check_declared(&messages)?;
-    let deadline = tokio::time::Instant::now() + timeout;
+    let deadline = Instant::now() + timeout;
     for message in &messages {
         world.report_progress(&format!("waiting for {message} to reach {stage}"));
         let rehearsal = world.running().await?;
-        let reached = rehearsal.wait_for_stage(message, &stage, times);
-        if tokio::time::timeout_at(deadline, reached).await.is_err() {
+        if !reaches(rehearsal, (message, &stage, times), deadline).await? {
             let hits = rehearsal.stage_hits(message, &stage);
+            world.record_missed_deadline();
             return Err(StepError::failed(format!(
                 "{message} reached {stage} only {hits} of {times} times within {timeout:?}"
             )));

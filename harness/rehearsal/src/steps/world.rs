@@ -19,18 +19,21 @@ use rehearsal_core::excerpt::TIMELINE_FILE;
 use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
 use rehearsal_engine::fault::{Effect, Fault};
 use rehearsal_engine::rehearsal::{
-    Blame, ClientResponse, Environment, ExpectedExit, IdleError, OperatorOutput, Plan, Rehearsal,
-    RehearsalInfo, Snapshot,
+    Blame, ClientResponse, Environment, ExpectedExit, IdleError, LooseEnds, OperatorOutput, Plan,
+    Rehearsal, RehearsalInfo, Snapshot,
 };
 use rehearsal_gherkin::{
     Arguments, CloseResult, Context, Evidence, Notes, ScenarioInfo, ScenarioOutcome, StepError,
-    Table, World,
+    StepKind, StepText, Table, World,
 };
 use rehearsal_manifest::Manifest;
 use rehearsal_run::Exit;
 
 use super::call_count::counted_dependencies;
+use super::call_fault::{parse_pattern, quoted_pattern, watched_stages};
 use super::count::Count;
+use super::excuse::{self, Failure};
+use super::exploration::Explorer;
 use super::findings::{collect_evidence, collect_warnings, conclusion, excerpt_lines};
 use super::outage::STOPS_SERVER;
 
@@ -54,6 +57,11 @@ pub struct ScenarioWorld {
     has_custom_code: bool,
     /// The user's `cucumber::World`, kept between custom steps.
     custom_state: Option<Box<dyn Any>>,
+    /// The keyword of each step of the scenario.
+    step_kinds: Vec<StepKind>,
+    /// Whether a step failed because the time that it states has passed.
+    has_missed_deadline: bool,
+    explorer: Explorer,
 }
 
 impl ScenarioWorld {
@@ -137,6 +145,75 @@ impl ScenarioWorld {
         let message =
             format!("cannot count calls to `{name}`: refused connections are not recorded");
         Err(StepError::invalid(message).with_help("reset the connections instead of refusing them"))
+    }
+
+    /// Records the hits of the call patterns that a step uses in place of a stage.
+    pub(super) fn watch_calls(
+        &mut self,
+        expression: &str,
+        arguments: &Arguments,
+        table: Option<&Table>,
+    ) -> Result<(), StepError> {
+        for stage in watched_stages(expression, arguments, table) {
+            if self.plan.watched().contains_key(&stage) {
+                continue;
+            }
+            let pattern =
+                parse_pattern(self.manifest(), quoted_pattern(&stage).unwrap_or_default())?;
+            if self.rehearsal.is_some() {
+                let error =
+                    format!("cannot use {stage} as a stage: its earlier calls were not recorded");
+                return Err(StepError::invalid(error).with_help("define a stage in the manifest"));
+            }
+            self.plan.watch(stage, pattern);
+        }
+        Ok(())
+    }
+
+    pub(super) fn record_missed_deadline(&mut self) {
+        self.has_missed_deadline = true;
+    }
+
+    pub(super) fn explorer(&mut self) -> &mut Explorer {
+        &mut self.explorer
+    }
+
+    /// Returns the loose ends that can explain why a step or the final wait has failed.
+    fn excuses(&self, rehearsal: &Rehearsal, outcome: &ScenarioOutcome) -> LooseEnds {
+        let Some(cause) = outcome.cause().filter(|it| it.verdict == Exit::Failed) else {
+            return LooseEnds::default();
+        };
+        let later = cause.step.map_or(&[][..], |it| &self.step_kinds[it + 1..]);
+        let failure = if cause.timed_out {
+            Failure::Timeout
+        } else if later.iter().any(|it| *it != StepKind::Then) {
+            Failure::Other
+        } else if self.has_missed_deadline {
+            Failure::Timeout
+        } else if rehearsal.is_still_idle() {
+            let has_unfinished = rehearsal
+                .observer()
+                .ledger(|it| !it.unsettled(None).is_empty());
+            Failure::FinalState { has_unfinished }
+        } else {
+            Failure::Other
+        };
+        let submitted: BTreeSet<MessageName> =
+            (rehearsal.history()).read(|it| check::submitted(it).into_iter().cloned().collect());
+        failure.excuses(rehearsal.loose_ends(), &submitted)
+    }
+
+    /// Reports each call pattern that stands in for a stage, and that matched nothing because of a
+    /// typo. An assertion that it was never reached could not fail.
+    fn misspelled_patterns(&self, rehearsal: &Rehearsal) -> Vec<Evidence> {
+        let (observer, roles) = (rehearsal.observer(), || self.manifest().processes.keys());
+        let misspelled = self.plan.watched().iter().filter_map(|(stage, pattern)| {
+            let is_unused = roles().all(|it| observer.call_times(it, None, pattern).is_empty());
+            let meant = roles().find_map(|it| observer.suggest_pattern(it, None, pattern));
+            let message = format!("no call matched {stage}; did you mean \"{}\"?", meant?);
+            is_unused.then(|| Evidence::new(Exit::Inconclusive, message))
+        });
+        misspelled.collect()
     }
 
     /// Records that custom Rust code runs in this scenario.
@@ -403,9 +480,18 @@ impl ScenarioWorld {
             .with_history(path)
     }
 
-    fn close_result(&self, rehearsal: &Rehearsal, outcome: &ScenarioOutcome) -> CloseResult {
+    fn close_result(
+        &self,
+        rehearsal: &Rehearsal,
+        outcome: &ScenarioOutcome,
+        excuses: LooseEnds,
+    ) -> CloseResult {
         let result = rehearsal.check();
         let mut close_result = CloseResult::empty().with_history(rehearsal.history().path());
+        close_result.excuses = self.misspelled_patterns(rehearsal);
+        close_result
+            .excuses
+            .extend(excuse::to_evidence(excuses, &result));
         for (name, values) in self
             .last_snapshot
             .iter()
@@ -439,7 +525,9 @@ impl ScenarioWorld {
         let excerpt = rehearsal
             .history()
             .read(|entries| excerpt_lines(entries, outcome, &close_result.evidence));
-        let passed = outcome.verdict == Exit::Passed && close_result.evidence.is_empty();
+        let passed = outcome.verdict == Exit::Passed
+            && close_result.evidence.is_empty()
+            && close_result.excuses.is_empty();
         self.environment.record_reached_stages(rehearsal.history());
         let all_evidence = outcome.evidence.iter().chain(&close_result.evidence);
         let cited: Vec<u64> = all_evidence.flat_map(|one| &one.entries).copied().collect();
@@ -459,7 +547,7 @@ impl ScenarioWorld {
 /// The result is inconclusive if the scenario kept the system busy, for example by holding a call.
 /// It is a harness error if the time limit was too short or the manifest seems to be wrong. It is a
 /// failure if the system is stuck.
-fn not_idle_error(pending: &IdleError) -> StepError {
+pub(super) fn not_idle_error(pending: &IdleError) -> StepError {
     match pending {
         IdleError::NotIdle(not_idle) => match not_idle.blame() {
             Blame::Scenario => StepError::inconclusive(pending.to_string()),
@@ -470,6 +558,8 @@ fn not_idle_error(pending: &IdleError) -> StepError {
             Blame::System => StepError::timed_out(pending.to_string()),
         },
         IdleError::Stopped(_) => StepError::failed(pending.to_string()),
+        // The checker decides who is to blame for the exits, and shows the process's output.
+        IdleError::CrashLoop(_) => StepError::inconclusive(pending.to_string()),
     }
 }
 
@@ -507,10 +597,17 @@ impl World for ScenarioWorld {
             refused_dependencies: BTreeSet::new(),
             has_custom_code: false,
             custom_state: None,
+            step_kinds: Vec::new(),
+            has_missed_deadline: false,
+            explorer: Explorer::new(context),
         })
     }
 
-    fn preview_step(&mut self, expression: &str, arguments: &Arguments, table: Option<&Table>) {
+    fn preview_step(&mut self, expression: &str, arguments: &Arguments, step: &StepText) {
+        let table = step.table.as_ref();
+        self.step_kinds.push(step.kind);
+        // An invalid pattern was reported before the run, or is reported by its own step.
+        let _ = self.watch_calls(expression, arguments, table);
         let counted = counted_dependencies(self.manifest(), expression, arguments, table);
         self.counted.extend(counted);
         if STOPS_SERVER.contains(&expression) {
@@ -549,7 +646,11 @@ impl World for ScenarioWorld {
     }
 
     async fn close(&mut self, outcome: &ScenarioOutcome) -> CloseResult {
+        self.explorer.finish().await;
         let Some(mut rehearsal) = self.rehearsal.take() else {
+            if self.explorer.has_run() {
+                return CloseResult::empty();
+            }
             // The system never started, so a pass would be meaningless.
             let reason = "no step started the system, so nothing was tested";
             return if outcome.verdict == Exit::Passed {
@@ -563,8 +664,10 @@ impl World for ScenarioWorld {
             .map(|evidence| evidence.message.clone())
             .collect();
         let harness_error = rehearsal.history().write_error();
+        let excuses = self.excuses(&rehearsal, outcome);
         let concluded = match &harness_error {
             Some(_) => Exit::HarnessError,
+            None if excuses != LooseEnds::default() => Exit::Inconclusive,
             None => outcome.verdict,
         };
         rehearsal.conclude(conclusion(concluded), reasons);
@@ -574,7 +677,7 @@ impl World for ScenarioWorld {
         let invalid_reason = harness_error.map(|error| {
             format!("cannot check the scenario because its history is incomplete: {error}")
         });
-        self.close_result(&rehearsal, outcome)
+        self.close_result(&rehearsal, outcome, excuses)
             .with_invalid_reason(invalid_reason)
     }
 }

@@ -11,6 +11,10 @@ use std::num::NonZeroUsize;
 pub(super) struct TestOptions {
     pub(super) list: bool,
     pub(super) terse: bool,
+    /// Whether to validate the scenarios instead of running them.
+    pub(super) check: bool,
+    /// Tag expressions, all of which must match.
+    pub(super) tags: Vec<String>,
     pub(super) threads: Option<NonZeroUsize>,
     exact: bool,
     ignored: bool,
@@ -51,6 +55,8 @@ impl TestOptions {
             };
             match option.as_str() {
                 "--list" => arguments.list = true,
+                "--check" => arguments.check = true,
+                "--tags" => arguments.tags.push(value()?),
                 "--exact" => arguments.exact = true,
                 "--ignored" => arguments.ignored = true,
                 "--include-ignored" => arguments.include_ignored = true,
@@ -117,6 +123,7 @@ mod tests {
         let ignored = parse("--list --format terse --ignored");
         assert!(ignored.list && ignored.terse);
         assert!(ignored.selects("a::poison", true) && !ignored.selects("a::poison", false));
+        assert_eq!(parse("--tags @a --tags=@b").tags, ["@a", "@b"]);
         assert!(TestOptions::parse(["--nope".to_owned()].into_iter()).is_err());
     }
 }

@@ -10,6 +10,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::{env, fmt};
 
+use rehearsal_core::text::plural;
 use rehearsal_gherkin as gherkin;
 use rehearsal_gherkin::report::diagnostic::diagnostic;
 use rehearsal_gherkin::report::{
@@ -17,12 +18,15 @@ use rehearsal_gherkin::report::{
 };
 use rehearsal_gherkin::{
     PathFilter, Plan, Project, RunEvent, RunInfo, RunOptions, RunResult, Scenario, Selection,
-    new_run_id,
+    TagExpression, new_run_id,
 };
 use rehearsal_run::{Exit, Interrupt, Keep};
 
 use self::arguments::TestOptions;
 use self::progress::Progress;
+
+/// The environment variable that has the effect of `--tags`.
+const TAGS_VARIABLE: &str = "REHEARSE_TAGS";
 
 /// The configuration of a test target.
 #[derive(Clone, Debug)]
@@ -98,7 +102,11 @@ pub fn main<P: Project>(
     let listening = interrupt.listen();
     let mut target = target.clone();
     target.ci.get_or_insert_with(Ci::from_env);
-    let arguments = env::args().skip(1);
+    // nextest passes on no options of its own, and `cargo test` passes them to every target.
+    let tags = env::var(TAGS_VARIABLE).ok().filter(|it| !it.is_empty());
+    let arguments = env::args()
+        .skip(1)
+        .chain(tags.map(|it| format!("--tags={it}")));
     let exit = match listening {
         Ok(()) => run(
             &target,
@@ -147,14 +155,19 @@ fn try_run<P: Project>(
     out: &mut (dyn Write + Send),
 ) -> Result<Exit, (Exit, miette::Report)> {
     let invalid = |report: miette::Report| (Exit::Invalid, report);
-    let scenarios = read_scenarios(target).map_err(|error| invalid(error.into()))?;
     let name =
         |scenario: &Scenario| test_name(&scenario.text.path, &scenario.name, &target.features);
-    let (selected, others): (Vec<_>, Vec<_>) = scenarios
-        .into_iter()
-        .partition(|scenario| arguments.selects(&name(scenario), is_ignored(&scenario.tags)));
-    let exploration = target.exploration.as_ref();
-    let exploration = exploration.filter(|_| arguments.selects(ExploreTest::NAME, false));
+    let (selected, others) =
+        select(target, arguments, name).map_err(|error| invalid(error.into()))?;
+    if arguments.check {
+        plan(&project().map_err(invalid)?, &selected, target.seed)?;
+        let checked = plural(selected.len(), "scenario");
+        writeln!(out, "no problems found: {checked}").map_err(write_error)?;
+        return Ok(Exit::Passed);
+    }
+    // The exploration has no tags, so no expression selects it.
+    let exploration = (target.exploration.as_ref())
+        .filter(|_| arguments.tags.is_empty() && arguments.selects(ExploreTest::NAME, false));
     let filtered_out =
         others.len() + usize::from(target.exploration.is_some() && exploration.is_none());
     let names = |scenarios: &[Arc<Scenario>]| -> Vec<String> {
@@ -211,11 +224,7 @@ fn try_run<P: Project>(
     let mut exit = result.as_ref().map_or(Exit::Passed, |result| result.exit);
     if let Some(ExploreTest(run)) = exploration {
         let explored = (!interrupt.is_raised()).then(|| run(interrupt));
-        exit = exit.max(
-            explored
-                .as_ref()
-                .map_or(Exit::Interrupted, |(exit, _)| *exit),
-        );
+        exit = exit.max(explored.as_ref().map_or(Exit::Interrupted, |it| it.0));
         progress.record(running.len(), explored);
     }
     progress.end(filtered_out).map_err(write_error)?;
@@ -236,12 +245,24 @@ fn write_error(error: io::Error) -> (Exit, miette::Report) {
     )
 }
 
-fn read_scenarios(target: &Target) -> Result<Vec<Arc<Scenario>>, gherkin::SelectionError> {
+type Scenarios = Vec<Arc<Scenario>>;
+
+/// Returns the scenarios that `arguments` select, and the others.
+fn select(
+    target: &Target,
+    arguments: &TestOptions,
+    name: impl Fn(&Scenario) -> String,
+) -> Result<(Scenarios, Scenarios), gherkin::SelectionError> {
     let selection = Selection {
         paths: vec![PathFilter::Path(target.features.clone())],
         ..Selection::default()
     };
-    selection.select()
+    let tags = arguments.tags.iter().map(|it| it.parse());
+    let tags: Vec<TagExpression> = tags.collect::<Result<_, _>>()?;
+    Ok(selection.select()?.into_iter().partition(|scenario| {
+        tags.iter().all(|it| it.matches(&scenario.tags))
+            && arguments.selects(&name(scenario), is_ignored(&scenario.tags))
+    }))
 }
 
 fn plan<P: Project>(

@@ -65,6 +65,20 @@ fn run_with_exploration(arguments: &str, exploration: Option<Exit>) -> (Exit, St
 }
 
 #[test]
+fn selects_by_tag_and_checks_without_running() {
+    let (_, listed) =
+        run_with_exploration("--list|--format|terse|--tags|@ignore", Some(Exit::Failed));
+    assert_eq!(listed, "delivery/a::postponed: test\n");
+    assert_eq!(run_tests("--tags|@a and").0, Exit::Invalid);
+    // One of the scenarios would fail.
+    let checked = run_tests("--check|--tags=not @ignore");
+    assert_eq!(
+        checked,
+        (Exit::Passed, "no problems found: 4 scenarios\n".to_owned())
+    );
+}
+
+#[test]
 fn terse_list_prints_only_tests() {
     let (exit, all) = run_tests("--list|--format|terse");
     assert_eq!(exit, Exit::Passed);

@@ -30,6 +30,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
     let Event::Consumption {
         mode,
         configured: Some(configured),
+        overridden,
     } = &evidence.entries[last].event
     else {
         return Vec::new();
@@ -47,6 +48,8 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
         .into_iter()
         .filter(|incarnation| incarnation.role == consumption.role)
         .filter_map(|incarnation| {
+            let own = overridden.iter().find(|(it, _)| *it == incarnation.instance);
+            let configured = own.map_or(configured, |(_, limit)| limit);
             let poll = in_flight
                 .polls
                 .iter()

@@ -46,6 +46,7 @@ pub(super) fn ended_in(history: HistoryBuilder, mode: &str, configured: u32) -> 
         .then(Event::Consumption {
             mode: mode.to_owned(),
             configured: Some(configured),
+            overridden: Vec::new(),
         })
         .idle()
 }

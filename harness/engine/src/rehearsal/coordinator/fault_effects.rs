@@ -14,7 +14,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use rehearsal_checker::history::{Event, Tally};
@@ -32,6 +32,19 @@ use super::shared::Shared;
 use crate::fault::armed::ArmedFault;
 use crate::fault::inject::{Confirmation, Injection};
 use crate::fault::{Effect, HoldCondition, Point, inject, shutdown_hold};
+
+/// A heartbeat can wait for a lock while the awaited job is still running, so a lock wait counts
+/// only after this long without any work.
+const LOCK_SILENCE: Duration = Duration::from_millis(250);
+/// The shortest silence that means that a job has ended or is blocked. `limits.observe` can be zero.
+const MIN_SILENCE: Duration = Duration::from_secs(1);
+
+/// The job that an [`Effect::HoldForJob`] waits for.
+struct AwaitedJob {
+    message: MessageName,
+    /// Whether it is the held message, so that only a second delivery starts the job.
+    is_own: bool,
+}
 
 /// Applies triggered faults to a call and its process.
 pub(crate) struct FaultEffects {
@@ -104,8 +117,12 @@ impl FaultEffects {
             tokio::time::sleep(shutdown_hold(self.shared.manifest(), &process.role)).await;
         }
         self.delay(call, &grouped.delays, &mut pending).await;
-        self.wait_at_stage(call, &grouped.holds, triggered_at, &mut pending)
-            .await;
+        let held = self.wait_at_stage(call, &grouped.holds, triggered_at, &mut pending);
+        tokio::select! {
+            biased;
+            () = held => {}
+            () = self.wait_for_jobs(&grouped.awaited_jobs), if !grouped.awaited_jobs.is_empty() => {}
+        }
         if self.shared.is_exiting(&call.caller) {
             return None;
         }
@@ -195,6 +212,42 @@ impl FaultEffects {
                 (all || hold.is_released() || self.shared.is_exiting(&call.caller)).then_some(())
             })
             .await;
+    }
+
+    /// Waits until each of `jobs` has reached a terminal state, or has started and come to a halt.
+    async fn wait_for_jobs(&self, jobs: &[AwaitedJob]) {
+        let manifest = self.shared.manifest();
+        for AwaitedJob { message, is_own } in jobs {
+            let (mut effect, mut since) = (0, Instant::now());
+            loop {
+                let is_finished = self.shared.history().tally(|tally| {
+                    let mut terminal = manifest.terminal.values();
+                    terminal.any(|it| tally.last_hit(message, &it.stage) > 0)
+                });
+                let (latest, deliveries) = {
+                    let state = self.shared.state();
+                    let deliveries = state.journal.deliveries(|all| all.count_of(message));
+                    (state.activity.last_effect(), deliveries)
+                };
+                let has_started = deliveries > usize::from(*is_own);
+                if latest != effect || !has_started {
+                    (effect, since) = (latest, Instant::now());
+                }
+                let waits_for_lock = async || match self.shared.injector() {
+                    Some(injector) => injector.has_lock_waits().await,
+                    None => false,
+                };
+                // Only a database says that it blocks a job. Any other lock shows as silence.
+                if is_finished
+                    || since.elapsed() > LOCK_SILENCE
+                        && (since.elapsed() > manifest.limits.observe.max(MIN_SILENCE)
+                            || waits_for_lock().await)
+                {
+                    break;
+                }
+                tokio::time::sleep(LOCK_SILENCE / 10).await;
+            }
+        }
     }
 
     fn reached_since(&self, start: u64, until: &HoldCondition) -> bool {
@@ -412,6 +465,7 @@ struct GroupedFaults {
     delays: Vec<(FaultId, Duration)>,
     pauses: Vec<(FaultId, Duration)>,
     holds: Vec<(FaultId, Option<HoldCondition>)>,
+    awaited_jobs: Vec<AwaitedJob>,
     /// The faults that drop, answer, duplicate or modify the call. Only one disposition can be
     /// applied.
     dispositions: Vec<TriggeredFault>,
@@ -438,6 +492,13 @@ impl GroupedFaults {
                 Effect::Delay(delay) => grouped.delays.push((entry.fault, *delay)),
                 Effect::Pause(pause) => grouped.pauses.push((entry.fault, *pause)),
                 Effect::Hold(until) => grouped.holds.push((entry.fault, until.clone())),
+                Effect::HoldForJob(message) => {
+                    grouped.holds.push((entry.fault, None));
+                    grouped.awaited_jobs.push(AwaitedJob {
+                        is_own: entry.message.as_ref() == Some(message),
+                        message: message.clone(),
+                    });
+                }
                 // This effect makes a new call instead of changing the current one.
                 // `ForcedReceives` applies it.
                 Effect::KeepPolling => {}

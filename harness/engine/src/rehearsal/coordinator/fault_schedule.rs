@@ -18,6 +18,7 @@ use rehearsal_core::call::Side;
 use rehearsal_core::ids::{DependencyName, FaultId, Incarnation, MessageName, RoleName, StageName};
 use rehearsal_core::message_filter::MessageFilter;
 use rehearsal_manifest::StageTrigger;
+use rehearsal_manifest::protocol::CallPattern;
 
 use super::fault_log::FaultLog;
 use super::outages::Outages;
@@ -25,6 +26,18 @@ use super::shared::Shared;
 use super::survey::Survey;
 use crate::fault::armed::{DueTrigger, Phase};
 use crate::fault::{CallFilter, Effect, Fault, Point, Times, Trigger};
+use crate::rehearsal::tracking::lifecycles::Lifecycle;
+
+/// The ways in which a scenario has not yet done what it says.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LooseEnds {
+    /// The required faults that never took effect, each with the messages that it waits for.
+    pub unfired: Vec<(FaultId, Vec<MessageName>)>,
+    /// Descriptions of the outages that have not ended.
+    pub outages: Vec<String>,
+    /// Descriptions of the processes that are held or suspended, except permanently.
+    pub stopped: Vec<String>,
+}
 
 /// Moves each fault through its phases.
 pub(crate) struct FaultSchedule {
@@ -72,6 +85,43 @@ impl FaultSchedule {
         fault
     }
 
+    /// Records a hit of `stage` after each successful call that matches `pattern`.
+    pub(crate) fn watch(&self, stage: StageName, pattern: CallPattern) {
+        self.shared.state().faults.watched.push((stage, pattern));
+    }
+
+    /// Returns the faults and the states that a scenario has asked for, and that have not come about
+    /// or have not ended.
+    pub(crate) fn loose_ends(&self) -> LooseEnds {
+        let state = self.shared.state();
+        let mut ends = LooseEnds::default();
+        for armed in state.faults.all() {
+            let (fault, named) = (&armed.fault, armed.fault.scope.messages.named());
+            let is_for_all =
+                named.is_empty() && fault.outage().is_some_and(|it| it.one_in.is_none());
+            let is_unconfirmed = state.journal.fault_counts(armed.id).confirmed == 0;
+            // A refusal is confirmed only at its end.
+            if is_unconfirmed && !fault.optional && !armed.refuses_connections() {
+                let mut messages = named.to_vec();
+                if let Some(Trigger::StageReached { message, .. }) = &fault.trigger {
+                    messages.extend(message.clone());
+                }
+                ends.unfired.push((armed.id, messages));
+            } else if armed.is_active() && (is_for_all || !fault.until.is_empty()) {
+                // A lasting error for single messages is a condition that a system must cope with.
+                ends.outages.push(fault.to_string());
+            }
+        }
+        let held = state.interventions.held_at_stages();
+        ends.stopped
+            .extend(held.map(|it| format!("{it} is still held")));
+        let suspended = state.lifecycles.in_state(Lifecycle::Suspended);
+        let suspended = suspended.filter(|it| !state.journal.is_left_suspended(it));
+        ends.stopped
+            .extend(suspended.map(|it| format!("{it} is still suspended")));
+        ends
+    }
+
     /// Returns whether a fault is injected before or after its call. `None` means that the stage's
     /// definition decides.
     fn side_of(&self, fault: &Fault) -> Option<Side> {
@@ -79,7 +129,8 @@ impl FaultSchedule {
             _ if fault.effect == Effect::KeepPolling => return None,
             Point::Call { side, .. } => return Some(*side),
             Point::Exact { reply, .. } => return Some(reply.map_or(Side::Before, |_| Side::After)),
-            Point::Stage { stage, .. } => &self.shared.manifest().stages[stage],
+            // A call pattern in place of a stage has only one moment, which is after its call.
+            Point::Stage { stage, .. } => self.shared.manifest().stages.get(stage)?,
             _ => return fault.effect.side(),
         };
         let is_checkpoint = matches!(stage.trigger, StageTrigger::Checkpoint(_));
@@ -132,6 +183,7 @@ impl FaultSchedule {
     /// Ends a fault and returns it, without waiting for the dependency to recover. Returns `None`
     /// if the fault had already ended.
     pub(crate) fn deactivate(&self, id: FaultId) -> Option<Fault> {
+        self.outages.confirm_refusal(id);
         let mut state = self.shared.state();
         let armed = state.faults.get(id);
         if armed.has_ended() {

@@ -158,7 +158,9 @@ impl MessageTracker {
             let sender = correlator.take_anonymous_request(dependency, &performed.request.body);
             sender.filter(|_| !searched.is_empty())
         });
-        if performed.is_unmatched() {
+        // The checker reports the requests that a stub could not answer.
+        let provide = &self.shared.manifest().dependencies[dependency].provide;
+        if performed.is_unmatched() && !matches!(provide, rehearsal_manifest::Provide::Stub) {
             self.shared.record_ambiguous_once(&format!(
                 "`{dependency}` received `{request}`, which matches none of its routes; add the \
                  route to the manifest, with `write: false` if it changes nothing"

@@ -70,6 +70,7 @@ use crate::rehearsal::tracking::QueueNames;
 use crate::stage;
 
 pub use self::delivery_order::DeliveryOrder;
+pub use self::fault_schedule::LooseEnds;
 pub(crate) use self::pending_work::{CONSUMER_IDLE_AFTER, TIMER_IDLE_AFTER};
 pub use self::recording::RecordedCall;
 pub use self::redelivery::ExpireError;
@@ -422,7 +423,8 @@ impl Interceptor for Coordinator {
     }
 
     fn on_connect(&self, caller: &Caller, dependency: &DependencyName) -> ConnectionId {
-        let connection = self.0.shared.state().connections.next_connection();
+        let connection =
+            (self.0.shared.state().connections).connect(caller.incarnation(), dependency);
         self.0.shared.history().append(Event::Connected {
             connection,
             caller: caller.clone(),

@@ -3,8 +3,9 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use rehearsal_checker::history::Event;
+use rehearsal_checker::history::{Entry, Event};
 use rehearsal_core::ids::{DependencyName, FaultId, Incarnation};
+use rehearsal_core::text::plural;
 use rehearsal_proxy::dependency::ManagedServer;
 use rehearsal_proxy::intercept::ListenerControl;
 use tokio::net::TcpStream;
@@ -81,15 +82,14 @@ impl Outages {
                 self.probe_refusal(id, calls).await;
             }
             (Effect::Reset, _) if fault.scope.is_whole_dependency() => {
+                let open = self.shared.state().connections.count_open(calls);
                 let listeners = self.shared.state().connections.listeners_for(calls);
                 for (_, listener) in &listeners {
                     listener.reset_connections();
                 }
-                if !listeners.is_empty() {
-                    self.log.confirm(
-                        id,
-                        format!("reset the connections on {} proxies", listeners.len()),
-                    );
+                if open > 0 {
+                    self.log
+                        .confirm(id, format!("reset {}", plural(open, "connection")));
                 }
             }
             _ => {}
@@ -148,19 +148,36 @@ impl Outages {
         }
     }
 
-    /// Tries to connect to each affected listener, to confirm that the outage refuses connections.
-    /// A proxy cannot confirm this itself, because the kernel refuses the connection before the
-    /// proxy sees it.
+    /// Confirms an outage that refuses connections, just before it ends, if the system had work
+    /// while it lasted. The kernel refuses a connection before a proxy can see it, so there is no
+    /// direct evidence that a call met the outage.
+    pub(super) fn confirm_refusal(&self, id: FaultId) {
+        let (dependency, has_deliveries) = {
+            let mut state = self.shared.state();
+            let has_deliveries = state.journal.deliveries(|all| all.held().next().is_some());
+            let armed = state.faults.get(id);
+            let Some(calls) = armed.fault.outage().filter(|_| armed.refuses_connections()) else {
+                return;
+            };
+            (calls.dependency.clone(), has_deliveries)
+        };
+        let processes = self.shared.manifest().processes.values();
+        let is_polled = (processes.flat_map(|it| &it.consumes)).any(|(it, _)| *it == dependency);
+        let has_worked = || self.shared.history().read(|it| has_worked_during(it, id));
+        if has_deliveries || is_polled || has_worked() {
+            let evidence = format!("`{dependency}` refused connections while the system had work");
+            self.log.confirm(id, evidence);
+        }
+    }
+
+    /// Tries to connect to each affected listener, and records it if the connection is not refused.
     async fn probe_refusal(&self, id: FaultId, calls: &CallFilter) {
         let listeners = self.shared.state().connections.listeners_for(calls);
         for (address, _) in listeners {
             let connected = TcpStream::connect(address).await;
             let is_active = self.shared.state().faults.get(id).is_active();
             match connected {
-                Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
-                    self.log
-                        .confirm(id, format!("{address} refuses connections"));
-                }
+                Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {}
                 _ if !is_active => {}
                 Err(error) => self
                     .log
@@ -236,4 +253,26 @@ impl Outages {
             .indefinite_outages(None)
             .is_empty()
     }
+}
+
+/// Returns whether a message has moved, or a process has started, since `outage` began.
+fn has_worked_during(entries: &[Entry], outage: FaultId) -> bool {
+    let events = entries.iter().rev().map(|it| &it.event);
+    let mut during =
+        events.take_while(|it| !matches!(it, Event::Triggered { fault, .. } if *fault == outage));
+    during.any(|event| {
+        matches!(
+            event,
+            Event::Started { .. }
+                | Event::Submitting { .. }
+                | Event::Sent { .. }
+                | Event::Delivered { .. }
+                | Event::Deleted { .. }
+                | Event::VisibilityChanged { .. }
+                | Event::Stage {
+                    message: Some(_),
+                    ..
+                }
+        )
+    })
 }

@@ -217,6 +217,23 @@ impl ProcessTracker {
         self.shared.state().connections.proxy_ports(dependency)
     }
 
+    /// Returns a role that keeps crashing in the middle of its work, although no fault has triggered.
+    pub(crate) fn crash_loop(&self) -> Option<RoleName> {
+        let state = self.shared.state();
+        let is_triggered = |id| state.journal.fault_counts(id).triggered > 0;
+        if state.faults.all().any(|it| is_triggered(it.id)) {
+            return None;
+        }
+        let mut crashed: Vec<Incarnation> =
+            (state.journal).deliveries(|all| all.unexpected_exits().cloned().collect());
+        drop(state);
+        // The supervisor reports a process that exits before its first call.
+        crashed.retain(|it| self.has_called(it));
+        let mut by_role = crashed.chunk_by(|one, other| one.role == other.role);
+        let looping = by_role.find(|it| it.len() >= CRASHES_OF_A_LOOP)?;
+        Some(looping[0].role.clone())
+    }
+
     /// Describes which process was the first to stop consuming messages, and why.
     pub(crate) fn consumer_stop(&self) -> Option<String> {
         self.shared
@@ -225,6 +242,10 @@ impl ProcessTracker {
             .read(|model| model.stop_reason().map(str::to_owned))
     }
 }
+
+/// The first unexpected exit already decides the verdict. After this many, the work is unlikely to
+/// finish, so there is no point in waiting for it.
+const CRASHES_OF_A_LOOP: usize = 3;
 
 /// How long to wait for a process to exit after its connections have closed.
 const REAP_TIMEOUT: Duration = Duration::from_secs(1);

@@ -108,7 +108,7 @@ impl Redelivery {
     }
 
     /// Records that these deliveries have no owner, although their consumer is still running.
-    pub(super) fn record_orphans(&self, orphans: &[Delivery]) {
+    pub(crate) fn record_orphans(&self, orphans: &[Delivery]) {
         if !orphans.is_empty() {
             let receipts = orphans.iter().map(|it| it.receipt.clone()).collect();
             self.shared.history().append(Event::Orphaned { receipts });

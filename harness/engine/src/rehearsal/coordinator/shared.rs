@@ -56,6 +56,11 @@ pub(crate) trait Injector: Send + Sync {
         Box::pin(async { Ok(()) })
     }
 
+    /// Returns whether a statement waits for a lock in any database that can be asked.
+    fn has_lock_waits(&self) -> BoxFuture<'static, bool> {
+        Box::pin(async { false })
+    }
+
     /// Ends the visibility timeouts of deliveries that a consumer still owns. This happens even if
     /// the user passed `--real-time`. Returns the number of queue messages that became visible.
     fn force_visible(&self, deliveries: Vec<Delivery>) -> BoxFuture<'static, usize>;

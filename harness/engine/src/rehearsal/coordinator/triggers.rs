@@ -64,6 +64,9 @@ impl Triggers {
         let stages = hits.iter().filter(|hit| is_awaited(&hit.stage));
         let mut targets: Vec<Target> = stages.cloned().map(Target::Stage).collect();
         hits.retain(|hit| is_bound_here(&manifest.stages[&hit.stage]));
+        if let Some(reply) = reply.filter(|it| it.took_effect()) {
+            hits.extend(self.watched_hits(call, reply));
+        }
         if awaited.call && !is_checkpoint(&call.dependency) {
             targets.extend(self.targeted_call(call, side, reply));
         }
@@ -79,6 +82,33 @@ impl Triggers {
             targets.push(Target::Submission);
         }
         Matched { hits, targets }
+    }
+
+    /// Returns a hit for each call pattern that stands in for a stage and matches `call`.
+    fn watched_hits(&self, call: &Call, reply: &Reply) -> Vec<StageHit> {
+        let (manifest, watched) = (
+            self.shared.manifest(),
+            self.shared.state().faults.watched.clone(),
+        );
+        if watched.is_empty()
+            || call.caller.incarnation().is_none()
+            || is_checkpoint(&call.dependency)
+        {
+            return Vec::new();
+        }
+        let normalized = call.normalize(manifest, self.shared.queues());
+        let matching = watched
+            .into_iter()
+            .filter(|(_, it)| it.matches(&normalized));
+        let hits = matching.filter_map(|(stage, pattern)| {
+            let mut subjects = call.subjects_after(manifest, reply)?;
+            // A command without IDs belongs to the message in flight, but an empty poll does not.
+            if subjects.is_empty() && pattern.action().is_none() {
+                subjects.push(Subject::default());
+            }
+            Some(StageHit { stage, subjects })
+        });
+        hits.collect()
     }
 
     /// Returns a [`Target::Call`] if `call` matches the call pattern of an active fault at `side`.

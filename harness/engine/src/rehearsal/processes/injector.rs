@@ -125,6 +125,11 @@ impl Injector for Processes {
         Box::pin(async move { dependencies.wait_until_answering(&name).await })
     }
 
+    fn has_lock_waits(&self) -> BoxFuture<'static, bool> {
+        let dependencies = Arc::clone(&self.0.dependencies);
+        Box::pin(async move { dependencies.has_lock_waits().await.unwrap_or(false) })
+    }
+
     fn force_visible(&self, deliveries: Vec<Delivery>) -> BoxFuture<'static, usize> {
         let processes = self.clone();
         Box::pin(async move { processes.force_visible(deliveries, Duration::ZERO).await })

@@ -23,6 +23,8 @@ pub(crate) struct Connections {
     proxy_ports: BTreeMap<DependencyName, BTreeSet<u16>>,
     /// The addresses of each open connection, and the [`Gate`] that can block its traffic.
     sockets: BTreeMap<ConnectionId, (Endpoints, Arc<Gate>)>,
+    /// The process and the dependency of each open connection.
+    routes: BTreeMap<ConnectionId, (Incarnation, DependencyName)>,
     /// The open connections on which at least one call has been made.
     used: BTreeSet<ConnectionId>,
     /// The address and controls of each proxy's listening socket. There is one proxy for each pair
@@ -38,9 +40,25 @@ impl Connections {
         CallId(self.last_call)
     }
 
-    pub(crate) fn next_connection(&mut self) -> ConnectionId {
+    /// Registers a new connection. `from` is `None` for the harness's own client.
+    pub(crate) fn connect(
+        &mut self,
+        from: Option<&Incarnation>,
+        to: &DependencyName,
+    ) -> ConnectionId {
         self.last_connection += 1;
-        ConnectionId(self.last_connection)
+        let connection = ConnectionId(self.last_connection);
+        self.routes
+            .extend(from.map(|it| (connection, (it.clone(), to.clone()))));
+        connection
+    }
+
+    /// Returns the number of open connections whose process and dependency match `calls`.
+    pub(crate) fn count_open(&self, calls: &CallFilter) -> usize {
+        let routes = self.routes.values();
+        routes
+            .filter(|(from, to)| calls.matches_route(from, to))
+            .count()
     }
 
     pub(crate) fn open(&mut self, connection: ConnectionId, endpoints: Endpoints, gate: Arc<Gate>) {
@@ -50,6 +68,7 @@ impl Connections {
     pub(crate) fn close(&mut self, connection: ConnectionId) {
         self.sockets.remove(&connection);
         self.used.remove(&connection);
+        self.routes.remove(&connection);
     }
 
     /// Returns the two addresses of a connection while it is open.

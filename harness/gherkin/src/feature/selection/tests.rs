@@ -2,7 +2,7 @@
 
 use super::*;
 
-const FEATURE: &str = "Feature: F\n\n  @fast\n  Scenario: one\n    Given it\n\n  Scenario Outline: two\n    Given it\n    Examples:\n      | n |\n      | 1 |\n      | 2 |\n\n  @slow\n  Rule: R\n    Scenario: three\n      Given it\n";
+const FEATURE: &str = "Feature: F\n\n  @fast\n  Scenario: one\n    Given it\n\n  Scenario Outline: two\n    Given it <n>\n    Examples:\n      | n |\n      | 1 |\n      | 2 |\n\n  @slow\n  Rule: R\n    Scenario: three\n      Given it\n";
 
 fn selected(arrange: impl Fn(&mut Selection, &str)) -> Result<Vec<String>, SelectionError> {
     let directory = tempfile::tempdir().unwrap();

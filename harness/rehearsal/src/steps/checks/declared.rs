@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use rehearsal_core::ids::MessageName;
-use rehearsal_gherkin::{Arguments, Scenario, ScenarioIssue, Table, Value};
+use rehearsal_gherkin::{Arguments, Scenario, ScenarioIssue, Table};
 
 use crate::steps::{DECLARE_MESSAGES, ENQUEUE_PREFIX, ScenarioWorld, StepResult};
 
@@ -20,14 +20,15 @@ pub(in crate::steps) fn check(
             break;
         }
         if *expression == DECLARE_MESSAGES {
-            known.extend(messages_in_arguments(arguments));
+            known.extend(arguments.messages());
             continue;
         }
         if expression.starts_with(ENQUEUE_PREFIX) {
-            known.extend(messages_in_arguments(arguments));
+            known.extend(arguments.messages());
         }
-        let undeclared =
-            messages_in_arguments(arguments).filter(|message| !known.contains(message));
+        let undeclared = arguments
+            .messages()
+            .filter(|message| !known.contains(message));
         errors.extend(undeclared.map(|message| undeclared_error(step, None, message, &known)));
         let Some(table) = scenario
             .steps
@@ -55,7 +56,7 @@ pub(in crate::steps) fn check_now(
     if expression == DECLARE_MESSAGES || expression.starts_with(ENQUEUE_PREFIX) {
         return Ok(());
     }
-    world.check_declared(messages_in_arguments(arguments))?;
+    world.check_declared(arguments.messages())?;
     let mut rows = table.into_iter().flat_map(messages_in_table);
     rows.try_for_each(|(_, message)| world.check_declared([&message]))
 }
@@ -81,13 +82,6 @@ impl<'a> Declared<'a> {
             around.filter_map(|(known, name)| Some(((*known)?.abs_diff(target), *name)));
         distances.min().map(|(_, name)| name)
     }
-}
-
-fn messages_in_arguments(arguments: &Arguments) -> impl Iterator<Item = &MessageName> {
-    arguments.values().iter().flat_map(|value| match value {
-        Value::Messages(messages) => messages.as_slice(),
-        _ => &[],
-    })
 }
 
 /// Returns each message that a step's table mentions, with its row index. For example, `| from |

@@ -2,5 +2,6 @@
 
 pub(super) mod declared;
 pub(super) mod instances;
+pub(super) mod order;
 pub(super) mod submitted;
 pub(super) mod tags;

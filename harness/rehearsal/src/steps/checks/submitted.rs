@@ -2,7 +2,7 @@
 
 use rehearsal_gherkin::{Arguments, ScenarioIssue, Value};
 
-use crate::steps::DECLARE_MESSAGES;
+use crate::steps::{DECLARE_MESSAGES, exploration};
 
 /// Checks a scenario. `submissions` lists the expressions of the steps that submit messages.
 pub(in crate::steps) fn check(
@@ -13,8 +13,8 @@ pub(in crate::steps) fn check(
     let mut declared = false;
     for (step, (expression, arguments)) in steps.iter().enumerate() {
         // A custom step may submit messages, so `ScenarioWorld` does this check at the end of the
-        // scenario instead.
-        if arguments.is_custom() {
+        // scenario instead. An exploration submits its own.
+        if arguments.is_custom() || exploration::INJECTS.contains(expression) {
             return Vec::new();
         }
         declared |= *expression == DECLARE_MESSAGES;

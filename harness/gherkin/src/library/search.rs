@@ -1,0 +1,527 @@
+//! Finds the complete steps that come closest to a sentence.
+//!
+//! Every expression is filled in with the sentence's own values, and with the names that its words
+//! point to. Each result is then scored in both directions: how much of the sentence it covers, and
+//! how much of it the sentence asks for. Rare words count more than common ones. A word also counts,
+//! but less, if it is a synonym of the step, or occurs in the description of a name or of the step.
+
+use std::collections::{HashMap, HashSet};
+
+use regex::Regex;
+use rehearsal_core::ids::MessageName;
+
+use super::CompiledLibrary;
+use super::definition::Step;
+use super::parameter::Parameter;
+use super::signature::Inputs;
+use super::words::{Word, is_stop_word, stems, words_of_expression};
+use crate::{StepKind, StepText};
+
+/// How much a word of the sentence counts if it is only a synonym of the step, only in the
+/// description of a name, or only in the description of the step.
+const SYNONYM: f64 = 0.8;
+const NAME_DESCRIPTION: f64 = 0.6;
+const STEP_DESCRIPTION: f64 = 0.25;
+/// The weight of a word such as "the". It only breaks ties.
+const STOP_WORD_WEIGHT: f64 = 0.15;
+/// Results below this score, or below this share of the best score, have little to do with the
+/// sentence.
+const MIN_SCORE: f64 = 0.2;
+const MIN_SHARE_OF_BEST: f64 = 0.7;
+/// A hint lists a step a second time, with other names, only if that is almost as good.
+const MIN_SHARE_FOR_REPEAT: f64 = 0.95;
+const MAX_RESULTS: usize = 10;
+/// The number of values to try for one parameter. The combinations grow with its third power.
+const MAX_CHOICES: usize = 4;
+/// The longest value, in words, such as `the first 3 times, if reached`.
+const MAX_VALUE_WORDS: usize = 6;
+/// Values for a parameter that neither the sentence nor the step's example provides.
+const SPARE_VALUES: [&str; 2] = ["1", "2s"];
+
+const OPPOSITES: [(&str, &str); 2] = [("before", "after"), ("after", "before")];
+
+/// A complete step.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Suggestion {
+    /// The index of its definition in [`CompiledLibrary::steps`].
+    pub step: usize,
+    pub kind: StepKind,
+    /// The text after the keyword.
+    pub text: String,
+}
+
+/// The sentence to search for.
+struct Query {
+    /// The words as they are written. Text in quotes is one word.
+    words: Vec<String>,
+    /// The distinct stems, each with its weight.
+    terms: Vec<(String, f64)>,
+    /// For each stem, the number of steps and names that mention it.
+    frequency: HashMap<String, u32>,
+}
+
+/// Text that can stand at one position of an expression.
+#[derive(Clone, Default)]
+struct Choice {
+    text: String,
+    /// For each term of the query, how well this text covers it, from 0 to 1.
+    covers: Vec<f64>,
+    /// The weight of its words, and the part of that weight that the query asks for.
+    weight: f64,
+    wanted: f64,
+}
+
+impl Query {
+    fn new<W>(library: &CompiledLibrary<W>, text: &str) -> Self {
+        let steps =
+            (library.steps.iter()).map(|it| format!("{} {}", it.expression, it.synonyms.join(" ")));
+        let names = library.names.all().flat_map(|(_, names)| names.to_vec());
+        let mut frequency: HashMap<String, u32> = HashMap::new();
+        for text in steps.chain(names) {
+            for stem in stems(&text).into_iter().collect::<HashSet<_>>() {
+                *frequency.entry(stem).or_default() += 1;
+            }
+        }
+        let mut query = Self {
+            words: split_words(text),
+            terms: Vec::new(),
+            frequency,
+        };
+        for stem in stems(text) {
+            if query.terms.iter().all(|(it, _)| *it != stem) {
+                query.terms.push((stem.clone(), query.weight(&stem)));
+            }
+        }
+        query
+    }
+
+    /// Returns the weight of a word: 2 if only one step or name has it, and less if more do.
+    fn weight(&self, stem: &str) -> f64 {
+        if is_stop_word(stem) {
+            return STOP_WORD_WEIGHT;
+        }
+        // A number or a message says little about which step is meant.
+        if stem.contains(|it: char| it.is_ascii_digit()) {
+            return 1.0;
+        }
+        // A word that only descriptions have must not outweigh those of the steps themselves.
+        let frequency = self.frequency.get(stem);
+        frequency.map_or(1.0, |it| 2.0 / (1.0 + f64::from(*it).ln() / 3.0))
+    }
+
+    /// Returns whether `text` says the opposite of the query. Such a step is worse than no hint,
+    /// because it works and tests something else.
+    fn contradicts(&self, text: &str) -> bool {
+        let has = |word| self.words.iter().any(|it| it == word);
+        let mut asked = OPPOSITES
+            .into_iter()
+            .filter(|(one, other)| has(*one) && !has(*other));
+        asked.any(|(_, other)| text.split(' ').any(|it| it == other))
+    }
+
+    /// Returns for each term `share` if `text` has it, and 0 otherwise.
+    fn covered_by(&self, text: &str, share: f64) -> Vec<f64> {
+        let stems = stems(text);
+        let is_covered = |term: &str| stems.iter().any(|it| is_same_word(it, term));
+        let terms = self.terms.iter();
+        terms
+            .map(|(term, _)| if is_covered(term) { share } else { 0.0 })
+            .collect()
+    }
+
+    /// Rates `text`. `background` has the terms that are covered in its stead, such as by its
+    /// description.
+    fn choice(&self, text: String, background: &[f64]) -> Choice {
+        let direct = self.covered_by(&text, 1.0);
+        let (mut weight, mut wanted) = (0.0, 0.0);
+        let terms = self.terms.iter().zip(background).zip(&direct);
+        let indirect = terms.filter(|(((it, _), _), direct)| !is_stop_word(it) && **direct == 0.0);
+        let indirect = indirect.map(|((_, share), _)| *share).fold(0.0, f64::max);
+        for stem in stems(&text) {
+            let is_asked = self.terms.iter().any(|(it, _)| is_same_word(it, &stem));
+            weight += self.weight(&stem);
+            wanted += self.weight(&stem) * if is_asked { 1.0 } else { indirect };
+        }
+        Choice {
+            covers: strongest(&direct, background),
+            text,
+            weight,
+            wanted,
+        }
+    }
+
+    /// Returns the score from 0 to 1. An extra word matters less than a missing one, because
+    /// people leave out details.
+    fn score(&self, choice: &Choice) -> f64 {
+        let weights = self.terms.iter().map(|(_, weight)| weight);
+        let covered: f64 = weights
+            .clone()
+            .zip(&choice.covers)
+            .map(|(it, share)| it * share)
+            .sum();
+        let precision = choice.wanted / choice.weight.max(f64::EPSILON);
+        covered / weights.sum::<f64>().max(f64::EPSILON) * (0.3 + 0.7 * precision)
+    }
+}
+
+/// Builds and rates the sentences of a library for one query.
+struct Search<'a, W> {
+    library: &'a CompiledLibrary<W>,
+    query: Query,
+    /// The message that the scenario last spoke of. It is used if the query names none.
+    context: Option<&'a str>,
+    /// For each kind of name, how well the description of each name covers the query.
+    descriptions: HashMap<String, Vec<Vec<f64>>>,
+    /// The compiled pattern of each other kind.
+    patterns: HashMap<String, Regex>,
+}
+
+impl<W> Search<'_, W> {
+    /// Returns the values to try for the `nth` parameter of its kind in `step`, counted from 0.
+    /// `by_step` says which terms of the query the step covers by itself.
+    fn values(
+        &mut self,
+        step: &Step<W>,
+        (kind, nth): (&str, usize),
+        by_step: &[f64],
+    ) -> Vec<Choice> {
+        let (query, names) = (&self.query, &self.library.names);
+        let message = self.context.unwrap_or("M1");
+        let Some(parameter) = Parameter::resolve(kind, names) else {
+            return Vec::new();
+        };
+        let example = split_words(step.example.lines().next().unwrap_or_default());
+        if let Parameter::Name { known, .. } = &parameter {
+            let describe =
+                |name: &String| query.covered_by(&names.searchable(kind, name), NAME_DESCRIPTION);
+            let descriptions = self.descriptions.entry(kind.to_owned());
+            let descriptions = descriptions.or_insert_with(|| known.iter().map(describe).collect());
+            let rate = |(name, described): (&String, &Vec<f64>)| {
+                // A word that already points to the step is no reason to choose this name.
+                let own = described
+                    .iter()
+                    .zip(by_step)
+                    .map(|(it, step)| if it > step { *it } else { 0.0 });
+                query.choice(name.clone(), &own.collect::<Vec<_>>())
+            };
+            let mut rated: Vec<Choice> = known.iter().zip(&*descriptions).map(rate).collect();
+            rated.retain(|it| !query.contradicts(names.keywords(kind, &it.text)));
+            if names.accepts_quoted(kind) {
+                let quoted = query.words.iter().filter(|it| it.starts_with('"'));
+                rated.extend(quoted.map(|it| query.choice(it.clone(), by_step)));
+            }
+            // If the query points to no name, that of the example is likely to fit the step.
+            for choice in rated.iter_mut().filter(|it| example.contains(&it.text)) {
+                choice.wanted += (choice.weight - choice.wanted) * STEP_DESCRIPTION;
+            }
+            let rank = |it: &Choice| query.score(it) + it.wanted / it.weight / 100.0;
+            rated.sort_by(|one, other| rank(other).total_cmp(&rank(one)));
+            rated.truncate(MAX_CHOICES);
+            return rated;
+        }
+        let pattern = self.patterns.entry(kind.to_owned()).or_insert_with(|| {
+            let pattern = Regex::new(&format!("^(?:{})$", parameter.strict()));
+            pattern.expect("the pattern was validated with the library")
+        });
+        // `{word}` matches any word, but only one that looks like a value is meant as one.
+        let is_value = |text: &str| {
+            let is_plain = kind == "word" && text.chars().all(char::is_lowercase);
+            pattern.is_match(text) && parameter.parse(text).is_ok() && !is_plain
+        };
+        let numbers: Vec<String> = query.terms.iter().map(|(it, _)| it.clone()).collect();
+        let mut own = find_values(&query.words, &is_value);
+        own.extend(
+            own.is_empty()
+                .then(|| find_values(&numbers, &is_value))
+                .into_iter()
+                .flatten(),
+        );
+        own.retain(|it| {
+            kind.contains("message") || kind == "target" || !it.starts_with(['M', 'm'])
+        });
+        let is_invented = own.len() <= nth;
+        let spare = std::iter::once(message)
+            .chain(SPARE_VALUES)
+            .map(str::to_owned);
+        let values: Vec<String> = match own.get(nth) {
+            Some(value) => vec![value.clone()],
+            None if is_value(message) && kind != "word" => vec![message.to_owned()],
+            None => {
+                let mut values = find_values(example.get(1..).unwrap_or_default(), &is_value);
+                values.extend(spare.skip(1).filter(|it| is_value(it)));
+                values.retain(|it| !it.starts_with('M'));
+                values.into_iter().take(MAX_CHOICES).collect()
+            }
+        };
+        let nothing = vec![0.0; query.terms.len()];
+        let rate = |value: String| {
+            let mut choice = query.choice(value, &nothing);
+            if is_invented {
+                // An invented value covers a word of the query only by chance.
+                let is_context = Some(&*choice.text) == self.context;
+                choice.wanted = if is_context {
+                    choice.weight * SYNONYM
+                } else {
+                    0.0
+                };
+                choice.covers.clone_from(&nothing);
+            }
+            choice
+        };
+        values.into_iter().map(rate).collect()
+    }
+
+    /// Returns the sentences that `expression` of `step` can become.
+    fn sentences(&mut self, step: &Step<W>, expression: &str) -> Vec<Choice> {
+        let equivalents = self
+            .library
+            .equivalents
+            .exchange_one(&expression.replace('/', " "));
+        let literals = equivalents
+            .iter()
+            .flat_map(|it| it.split(' '))
+            .filter(|it| !it.contains('{'));
+        let mut synonyms: Vec<&str> = literals.filter(|it| !expression.contains(it)).collect();
+        synonyms.extend(step.synonyms.iter().map(String::as_str));
+        let synonyms = self.query.covered_by(&synonyms.join(" "), SYNONYM);
+        let described = self.query.covered_by(&step.doc, STEP_DESCRIPTION);
+        let mut sentences = vec![Choice {
+            covers: strongest(&synonyms, &described),
+            ..Choice::default()
+        }];
+        let (nothing, mut unasked) = (vec![0.0; synonyms.len()], 0.0);
+        let fixed = expression.split(' ').filter(|it| !it.contains('{'));
+        let fixed = self
+            .query
+            .covered_by(&fixed.collect::<Vec<_>>().join(" "), 1.0);
+        let (by_step, mut kinds) = (strongest(&fixed, &synonyms), Vec::new());
+        for word in words_of_expression(expression) {
+            let (choices, suffix) = match word {
+                Word::Parameter { kind, suffix } => {
+                    let nth = kinds.iter().filter(|it| **it == kind).count();
+                    kinds.push(kind);
+                    (self.values(step, (kind, nth), &by_step), suffix)
+                }
+                Word::Literal(words) => {
+                    let rate = |it: &&str| self.query.choice(it.replace("(s)", ""), &nothing);
+                    let best = words.iter().map(rate).max_by(|one, other| {
+                        self.query.score(one).total_cmp(&self.query.score(other))
+                    });
+                    unasked += best.as_ref().map_or(0.0, |it| it.weight - it.wanted);
+                    // The form of the word depends on the values, so `inflect` chooses it later.
+                    let text = words.join("/");
+                    (Vec::from_iter(best.map(|it| Choice { text, ..it })), "")
+                }
+            };
+            let longer = sentences.iter().flat_map(|start| {
+                choices.iter().map(|next| Choice {
+                    text: format!("{}\n{}{suffix}", start.text, next.text),
+                    covers: strongest(&start.covers, &next.covers),
+                    weight: start.weight + next.weight,
+                    wanted: start.wanted + next.wanted,
+                })
+            });
+            sentences = longer.collect();
+        }
+        // Each synonym in the query stands for about one word of the step that the query lacks.
+        let terms = self.query.terms.iter().zip(synonyms.iter().zip(&fixed));
+        let replaced =
+            terms.map(|((_, weight), (synonym, fixed))| weight * (synonym - fixed).max(0.0));
+        let replaced = replaced.sum::<f64>().min(unasked * SYNONYM);
+        for sentence in &mut sentences {
+            sentence.wanted += replaced;
+        }
+        sentences
+    }
+}
+
+impl<W> CompiledLibrary<W> {
+    /// Returns the steps that come closest to `text` and that `is_valid` accepts, best first.
+    ///
+    /// If `kind` is given, only steps for that keyword are returned. `message` is used if `text`
+    /// names no message. The default is M1.
+    pub fn search(
+        &self,
+        kind: Option<StepKind>,
+        text: &str,
+        message: Option<&MessageName>,
+        is_valid: impl Fn(&Suggestion) -> bool,
+    ) -> Vec<Suggestion> {
+        let mut search = Search {
+            library: self,
+            query: Query::new(self, text),
+            context: message.map(MessageName::as_str),
+            descriptions: HashMap::new(),
+            patterns: HashMap::new(),
+        };
+        let mut rated = Vec::new();
+        for (index, step) in self.steps.iter().enumerate() {
+            if kind.is_none_or(|it| step.allows(it)) {
+                for expression in std::iter::once(&step.expression).chain(&step.aliases) {
+                    if search.query.contradicts(expression) {
+                        continue;
+                    }
+                    for sentence in search.sentences(step, expression) {
+                        rated.push((
+                            search.query.score(&sentence),
+                            index,
+                            expression,
+                            sentence.text,
+                        ));
+                    }
+                }
+            }
+        }
+        rated.sort_by(|one, other| other.0.total_cmp(&one.0));
+        let mut found: Vec<(f64, &String, Suggestion)> = Vec::new();
+        for (score, step, expression, words) in rated {
+            let best = found.first().map_or(0.0, |(score, ..)| *score);
+            if score < MIN_SCORE.max(best * MIN_SHARE_OF_BEST) || found.len() == MAX_RESULTS {
+                break;
+            }
+            let is_repeat = match &*found
+                .iter()
+                .filter(|it| it.2.step == step)
+                .collect::<Vec<_>>()
+            {
+                [] => false,
+                [(first, same, _)] if kind.is_some() => {
+                    *same != expression || score < first * MIN_SHARE_FOR_REPEAT
+                }
+                _ => true,
+            };
+            let suggestion = Suggestion {
+                step,
+                kind: kind.unwrap_or(self.steps[step].kind),
+                text: inflect(expression, &words),
+            };
+            if !is_repeat
+                && found.iter().all(|it| it.2.text != suggestion.text)
+                && is_valid(&suggestion)
+            {
+                found.push((score, expression, suggestion));
+            }
+        }
+        found.into_iter().map(|(.., it)| it).collect()
+    }
+
+    /// Returns whether `step` is valid by itself, whatever the rest of its scenario does.
+    pub fn accepts(&self, step: &StepText) -> bool {
+        let found = self.definition_of(step);
+        found.is_some_and(|(it, arguments)| it.validate(Inputs::new(&arguments, step)).is_empty())
+    }
+}
+
+/// Joins the `words` of a filled-in `expression`, which have one line each. Chooses among forms
+/// such as `is/are` and `time(s)` by the number of the nearest value.
+fn inflect(expression: &str, words: &str) -> String {
+    let words: Vec<(Word<'_>, &str)> = words_of_expression(expression)
+        .zip(words.lines().skip(1))
+        .collect();
+    let is_plural = |(word, text): &(Word<'_>, &str)| {
+        let last = text.rsplit(' ').next().unwrap_or_default();
+        let is_list = text.contains(" M") || *text == "all messages";
+        let is_many = last == "no" || last.parse::<u32>().is_ok_and(|it| it != 1);
+        let is_long = last.ends_with('s') && text.starts_with(|it: char| it.is_ascii_digit());
+        matches!(word, Word::Parameter { .. }).then_some(is_list || is_many || is_long)
+    };
+    let mut plural = words.iter().find_map(is_plural).unwrap_or(false);
+    let inflected = words.iter().map(|word| {
+        plural = is_plural(word).unwrap_or(plural);
+        let Word::Literal(forms) = &word.0 else {
+            return word.1.to_owned();
+        };
+        let fitting = forms.iter().find(|it| it.ends_with('s') != plural);
+        let form = fitting.unwrap_or(&forms[0]);
+        form.replace("(s)", if plural { "s" } else { "" })
+    });
+    inflected.collect::<Vec<_>>().join(" ")
+}
+
+/// Returns the longest runs of `words` that `is_value` accepts, from left to right.
+fn find_values(words: &[String], is_value: &impl Fn(&str) -> bool) -> Vec<String> {
+    let (mut values, mut rest) = (Vec::new(), words);
+    while !rest.is_empty() {
+        let lengths = (1..=rest.len().min(MAX_VALUE_WORDS)).rev();
+        let found = lengths
+            .map(|it| (it, rest[..it].join(" ")))
+            .find(|(_, it)| is_value(it));
+        rest = &rest[found.as_ref().map_or(1, |(length, _)| *length)..];
+        values.extend(found.map(|(_, it)| it));
+    }
+    values
+}
+
+/// Splits `text` at the spaces that are outside double quotes.
+fn split_words(text: &str) -> Vec<String> {
+    let mut is_quoted = false;
+    let words = text.split(|letter: char| {
+        is_quoted ^= letter == '"';
+        letter == ' ' && !is_quoted
+    });
+    words
+        .filter(|it| !it.is_empty())
+        .map(str::to_owned)
+        .collect()
+}
+
+/// Returns whether two stems are equal, apart from a typo or a suffix in a long word.
+fn is_same_word(one: &str, other: &str) -> bool {
+    one == other || one.len().min(other.len()) > 4 && strsim::jaro_winkler(one, other) > 0.93
+}
+
+fn strongest(one: &[f64], other: &[f64]) -> Vec<f64> {
+    one.iter()
+        .zip(other)
+        .map(|(one, other)| one.max(*other))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use rehearsal_core::ids::{RoleName, StageName};
+
+    use super::*;
+    use crate::{Parameters, StepDefinition, StepLibrary};
+
+    fn best(text: &str) -> Option<String> {
+        let names = Parameters::new()
+            .with("process", ["api", "worker"])
+            .with("stage", ["packed", "shipped"])
+            .with_description("stage", "shipped", "The courier has the parcel.");
+        let kill = StepDefinition::given("the {process} is killed at {stage} of {message}")
+            .with_synonyms("dies")
+            .run(async |(): &mut (), _: RoleName, _: StageName, _: MessageName| Ok(()));
+        let count = StepDefinition::then("{messages} was/were sent {int} time(s)")
+            .run(async |(): &mut (), _: Vec<MessageName>, _: u64| Ok(()));
+        let library = StepLibrary::new(names)
+            .with([kill, count])
+            .compile()
+            .unwrap();
+        let found = library.search(None, text, None, |_| true);
+        found.into_iter().next().map(|it| it.text)
+    }
+
+    #[test]
+    fn finds_a_name_by_its_description() {
+        assert_eq!(
+            best("the worker dies when the courier gets M2").unwrap(),
+            "the worker is killed at shipped of M2"
+        );
+    }
+
+    #[test]
+    fn keeps_the_values_and_agrees_with_their_number() {
+        assert_eq!(
+            best("we send M1 and M2 twice").unwrap(),
+            "M1 and M2 were sent 2 times"
+        );
+        assert_eq!(best("sends it once").unwrap(), "M1 was sent 1 time");
+    }
+
+    #[test]
+    fn finds_nothing_for_unrelated_words() {
+        assert_eq!(best("the weather is fine"), None);
+        assert_eq!(best(""), None);
+    }
+}

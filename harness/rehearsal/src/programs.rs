@@ -1,0 +1,98 @@
+//! Finds the commands of a manifest whose program does not exist.
+
+use std::ffi::OsStr;
+use std::path::Path;
+
+use rehearsal_manifest::{Command, Manifest};
+
+/// The extensions of the scripts that an interpreter gets as its first argument.
+const SCRIPTS: [&str; 6] = ["py", "js", "mjs", "rb", "php", "sh"];
+
+/// Describes each missing program or script. `path` is the value of `PATH`.
+pub(crate) fn missing(manifest: &Manifest, path: &OsStr) -> Vec<String> {
+    let processes = manifest
+        .processes
+        .iter()
+        .map(|(role, it)| (format!("processes.{role}"), &it.command));
+    let operator = manifest
+        .operator
+        .iter()
+        .map(|(name, it)| (format!("operator.{name}"), &it.command));
+    let prepare = manifest.prepare.iter().map(|it| ("prepare".to_owned(), it));
+    let submits = manifest.messages.submits().filter_map(|it| it.command());
+    let messages = submits
+        .chain(&manifest.messages.setup)
+        .map(|it| ("messages".to_owned(), it));
+    let built = processes.chain(operator).chain(prepare).chain(messages);
+    // A build can create any file, so only its first program has to exist already.
+    let commands: Vec<_> = match manifest.build.first() {
+        Some(first) => vec![("build".to_owned(), first)],
+        None => built.collect(),
+    };
+    let describe = |(key, command): (String, &Command)| {
+        let file = missing_file(command, &manifest.root, path)?;
+        Some(format!("cannot find `{file}`, which `{key}` runs"))
+    };
+    commands.into_iter().filter_map(describe).collect()
+}
+
+fn missing_file(command: &Command, root: &Path, path: &OsStr) -> Option<String> {
+    // A word with a placeholder is known only in a rehearsal.
+    let word = |index: usize| command.words.get(index)?.render(&|_| None).ok();
+    let program = word(0)?;
+    let exists = if program.contains('/') {
+        root.join(&program).is_file()
+    } else {
+        let mut directories = std::env::split_paths(path);
+        command.environment.contains_key("PATH")
+            || directories.any(|it| root.join(it).join(&program).is_file())
+    };
+    let is_missing_script = |name: &String| {
+        let extension = Path::new(name).extension();
+        extension.is_some_and(|it| SCRIPTS.iter().any(|script| it == *script))
+            && !root.join(name).exists()
+    };
+    if exists {
+        word(1).filter(is_missing_script)
+    } else {
+        Some(program)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rehearsal_manifest::Template;
+
+    use super::*;
+
+    #[test]
+    fn finds_a_missing_program_or_script() {
+        let missing = |line: &str| {
+            let command = Command {
+                words: line
+                    .split(' ')
+                    .map(|it| Template::parse(it).unwrap())
+                    .collect(),
+                environment: [].into(),
+                inputs: None,
+                line: None,
+            };
+            missing_file(&command, Path::new("."), OsStr::new("/bin"))
+        };
+        for line in [
+            "sh -c true",
+            "${scratch}/tool",
+            "src/lib.rs",
+            "sh ${scratch}/a.py",
+        ] {
+            assert_eq!(missing(line), None, "{line}");
+        }
+        for (line, file) in [
+            ("shh", "shh"),
+            ("bin/sh", "bin/sh"),
+            ("sh wroker.py", "wroker.py"),
+        ] {
+            assert_eq!(missing(line).unwrap(), file);
+        }
+    }
+}

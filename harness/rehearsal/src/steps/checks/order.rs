@@ -1,0 +1,134 @@
+//! Rejects a step that cannot do its job at its place in the scenario, or that can never fail.
+
+use std::collections::BTreeSet;
+
+use rehearsal_core::ids::MessageName;
+use rehearsal_gherkin::{
+    Arguments, Scenario, ScenarioIssue, StepCategory, StepDefinition, StepKind, Value,
+};
+
+use crate::steps::TOTALS_GROUP;
+
+/// A step of the scenario, with its definition.
+struct Used<'a> {
+    definition: &'a StepDefinition,
+    arguments: &'a Arguments,
+}
+
+/// An error and its help.
+type Mistake = (&'static str, &'static str);
+
+pub(in crate::steps) fn check(
+    definitions: &[StepDefinition],
+    scenario: &Scenario,
+    steps: &[(&str, &Arguments)],
+) -> Vec<ScenarioIssue> {
+    // A custom step has no built-in definition. It can do anything, so the check ends there.
+    let used = steps
+        .iter()
+        .zip(&scenario.steps)
+        .map_while(|((expression, arguments), step)| {
+            let mut definitions = definitions.iter();
+            let definition =
+                definitions.find(|it| it.expression == *expression && it.allows(step.kind))?;
+            Some(Used {
+                definition,
+                arguments,
+            })
+        });
+    let used: Vec<Used<'_>> = used.collect();
+    let is_complete = used.len() == steps.len();
+    let issues = used.iter().enumerate().filter_map(|(index, step)| {
+        let (earlier, later) = (&used[..index], &used[index + 1..]);
+        let (message, help) = (step.is_vacuous())
+            .or_else(|| step.is_too_early(earlier, later))
+            .or_else(|| step.is_too_late(earlier, later).filter(|_| is_complete))?;
+        Some(ScenarioIssue::at_step(index, message, help))
+    });
+    issues.collect()
+}
+
+impl Used<'_> {
+    fn is(&self, category: StepCategory) -> bool {
+        self.definition.category == category
+    }
+
+    fn is_vacuous(&self) -> Option<Mistake> {
+        let (expression, values) = (self.definition.expression.as_str(), self.arguments.values());
+        let searches = [" logged ", " contains ", " warned "]
+            .iter()
+            .any(|it| expression.contains(it));
+        let is_always_true = |value: &Value| match value {
+            Value::Text(text) => searches && text.trim().is_empty(),
+            Value::Int(0) => expression.contains("{int} time") || expression.contains("next {int}"),
+            _ => false,
+        };
+        let is_any_share =
+            expression.starts_with("at most {int}%") && matches!(values[0], Value::Int(100..));
+        (is_any_share || values.iter().any(is_always_true)).then_some((
+            "with this value, the step checks nothing",
+            "use a value that a broken system would miss",
+        ))
+    }
+
+    fn is_too_early(&self, earlier: &[Self], later: &[Self]) -> Option<Mistake> {
+        let definition = self.definition;
+        let has = |steps: &[Self], category| steps.iter().any(|it| it.is(category));
+        let is_about_work =
+            definition.group == TOTALS_GROUP || self.arguments.messages().next().is_some();
+        // Without any submission, the scenario as a whole gets an error.
+        if definition.kind == StepKind::Then
+            && is_about_work
+            && !has(earlier, StepCategory::Submission)
+            && has(later, StepCategory::Submission)
+        {
+            return Some((
+                "no message is submitted before this step, so it checks nothing",
+                "move it below the step that submits the messages",
+            ));
+        }
+        // A process with `instances: 0` is started without having been stopped.
+        let ends_fault = self.is(StepCategory::FaultFollowUp)
+            && definition.kind == StepKind::When
+            && !definition.expression.ends_with("is started");
+        let is_outage = |it: &Self| it.definition.expression.contains("{dependency}");
+        let is_its_fault = |it: &Self| {
+            it.is(StepCategory::Fault)
+                && (!is_outage(self)
+                    || is_outage(it) && it.arguments.values()[0] == self.arguments.values()[0])
+        };
+        (ends_fault && !earlier.iter().any(is_its_fault)).then_some((
+            "this step ends a fault that no earlier step starts",
+            "add the fault above it, or remove the step",
+        ))
+    }
+
+    fn is_too_late(&self, earlier: &[Self], later: &[Self]) -> Option<Mistake> {
+        let definition = self.definition;
+        let submissions = || earlier.iter().filter(|it| it.is(StepCategory::Submission));
+        if definition.kind != StepKind::Given || submissions().next().is_none() {
+            return None;
+        }
+        if definition.also.is_empty() && self.is(StepCategory::Plain) {
+            return Some((
+                "this step sets up the system, which an earlier step has already started",
+                "move it above the first step that submits a message",
+            ));
+        }
+        let submitted: BTreeSet<&MessageName> = submissions()
+            .flat_map(|it| it.arguments.messages())
+            .collect();
+        let submits_all = submissions().any(|it| it.arguments.messages().next().is_none());
+        let mut targets = self.arguments.messages().peekable();
+        // An earlier fault can hold the message back, and a later action can bring it back.
+        let is_past = self.is(StepCategory::Fault)
+            && targets.peek().is_some()
+            && targets.all(|it| submits_all || submitted.contains(it))
+            && !earlier.iter().any(|it| it.is(StepCategory::Fault))
+            && later.iter().all(|it| it.definition.kind == StepKind::Then);
+        is_past.then_some((
+            "the message is already submitted, so it can pass this point before the fault is set",
+            "move the fault above the step that submits the message",
+        ))
+    }
+}

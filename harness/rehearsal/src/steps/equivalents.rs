@@ -1,0 +1,103 @@
+//! The phrases that mean the same in every step. `docs/reference/steps.md` lists them.
+
+use rehearsal_manifest::{Manifest, built_in_totals};
+
+const GROUPS: &[&[&str]] = &[
+    // Tense and number.
+    &["is", "are", "was", "were", "has been", "have been", "gets"],
+    &["has reached", "reached", "reaches", "reach"],
+    &[
+        "finished",
+        "finishes",
+        "finish",
+        "has finished",
+        "ends up",
+        "ends",
+    ],
+    &["made", "makes"],
+    &["exited", "exits"],
+    &["logged", "logs"],
+    &["did not", "does not", "do not"],
+    &["not", "never"],
+    // Synonyms.
+    &[
+        "is killed",
+        "was killed",
+        "crashes",
+        "crashed",
+        "dies",
+        "died",
+    ],
+    &["is restarted", "restarts"],
+    &["is stopped", "stops"],
+    &["is started", "starts"],
+    &["goes down", "is down", "is unavailable"],
+    &["recovers", "comes back", "is back"],
+    &["is in", "ends up in", "is moved to"],
+    &["dead-letter", "dead letter"],
+    &["each message", "every message", "all messages"],
+    &["of", "for"],
+    &["in queue", "in the queue"],
+    // Numbers.
+    &["1", "one"],
+    &["2", "two"],
+    &["3", "three"],
+    &["4", "four"],
+    &["5", "five"],
+];
+
+/// Returns the fixed groups, and the ways to write each total of the manifest.
+pub(super) fn groups(manifest: &Manifest) -> Vec<Vec<String>> {
+    let fixed = GROUPS
+        .iter()
+        .map(|it| it.iter().map(ToString::to_string).collect());
+    let totals = manifest.totals.keys().map(String::as_str);
+    let totals = totals.chain(built_in_totals::ALL.iter().copied());
+    fixed.chain(totals.filter_map(forms_of_total)).collect()
+}
+
+/// Returns the forms of a name that has a plural noun: its singular, and a sentence if a participle
+/// follows. `attempts started` is also `attempt started` and `attempts are started`.
+fn forms_of_total(name: &str) -> Option<Vec<String>> {
+    let words: Vec<&str> = name.split(' ').collect();
+    let noun = words.iter().position(|it| it.ends_with('s'))?;
+    let with = |form: &str| {
+        [&words[..noun], &[form], &words[noun + 1..]]
+            .concat()
+            .join(" ")
+    };
+    let (plural, singular) = (words[noun], words[noun].strip_suffix('s')?);
+    let mut forms = vec![name.to_owned(), with(singular)];
+    if words.get(noun + 1).is_some_and(|it| it.ends_with("ed")) {
+        forms.extend([
+            with(&format!("{plural} are")),
+            with(&format!("{singular} is")),
+        ]);
+    }
+    Some(forms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn derives_the_forms_of_a_total() {
+        let forms = |name| forms_of_total(name).map(|it| it.join(", "));
+        assert_eq!(forms("dead letters").unwrap(), "dead letters, dead letter");
+        assert_eq!(
+            forms("jobs failed").unwrap(),
+            "jobs failed, job failed, jobs are failed, job is failed"
+        );
+        assert_eq!(forms("completed"), None);
+    }
+
+    #[test]
+    fn reference_lists_every_group() {
+        let page = std::fs::read_to_string("../../docs/reference/steps.md").unwrap();
+        for group in GROUPS {
+            let row = format!("`{}`", group.join("`, `"));
+            assert!(page.contains(&row), "steps.md lacks {row}");
+        }
+    }
+}

@@ -1,0 +1,392 @@
+//! Steps that run a part of `rehearse explore`. They keep a finding as a scenario.
+//!
+//! The finding's own test would not do: a fix usually changes or removes its call. The steps
+//! therefore test the finding's fault at every call of its process, and look for the same damage.
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+use rehearsal_core::ids::RoleName;
+use rehearsal_engine::rehearsal::Environment;
+use rehearsal_explore::{
+    DamageKey, Exploration, ExploreError, FaultKind, Finding, Mark, Outcomes, Phase, Request,
+    findings,
+};
+use rehearsal_gherkin::{
+    Arguments, Context, RunOptions, ScenarioIssue, StepDefinition, StepError, StepIssue, Table,
+};
+use rehearsal_manifest::Manifest;
+use rehearsal_run::{Exit, Interrupt};
+use tokio::task::JoinHandle;
+
+use super::{ScenarioWorld, Step, StepResult};
+
+/// The steps that run an exploration: of one process, and of all.
+pub(super) const INJECTS: [&str; 2] = [
+    "the fault {fault} is injected at each call of the {process}",
+    "the fault {fault} is injected at each call",
+];
+/// The steps that check its results.
+const CHECKS: [&str; 2] = ["{string} is never {damage}", "every test survives"];
+
+/// The values of `{damage}`.
+pub(super) const DAMAGE: [(&str, Mark); 4] = [
+    ("lost", Mark::Lost),
+    ("duplicated", Mark::Duplicated),
+    ("stuck", Mark::Stuck),
+    ("wrong", Mark::WrongState),
+];
+
+/// The default of `--pairs`.
+const MAX_PAIRS: usize = 400;
+
+pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
+    let table = "An optional table can set `messages` (a number), `times` (`every`), `then` (a \
+        second fault) and `idle points` (`true`). The time limits of steps and scenarios do not apply.";
+    let injects = |expression, example, doc| {
+        let definition = StepDefinition::when(expression).untimed().example(example);
+        definition.doc(format!("{doc} {table}"))
+    };
+    vec![
+        injects(
+            INJECTS[0],
+            "When the fault kill is injected at each call of the worker",
+            "Runs `rehearse explore` with this fault and this process.",
+        )
+        .read_and_run(
+            manifest,
+            |_: &Manifest, fault: String, role: RoleName, table: Option<Table>| {
+                read_request(&fault, Some(role), table.as_ref())
+            },
+            explore,
+        ),
+        injects(
+            INJECTS[1],
+            "When the fault race is injected at each call",
+            "Runs `rehearse explore` with this fault.",
+        )
+        .read_and_run(
+            manifest,
+            |_: &Manifest, fault: String, table: Option<Table>| {
+                read_request(&fault, None, table.as_ref())
+            },
+            explore,
+        ),
+        StepDefinition::then(CHECKS[0])
+            .doc(
+                "Checks that no test of the exploration does this damage to this state. The state \
+             is written as in `explore.ignore`.",
+            )
+            .example("Then \"partner/charges\" is never duplicated")
+            .run(
+                async |world: &mut ScenarioWorld, state: String, damage: String| {
+                    let explored = world.explorer().results()?;
+                    check_compared(explored, &state)?;
+                    let is_meant =
+                        |it: &DamageKey| it.state == state && DAMAGE.contains(&(&damage, it.kind));
+                    check_findings(explored, is_meant)
+                },
+            ),
+        StepDefinition::then(CHECKS[1])
+            .doc("Checks that the exploration has no finding.")
+            .example("Then every test survives")
+            .run(async |world: &mut ScenarioWorld| {
+                check_findings(world.explorer().results()?, |it| it.kind.is_failure())
+            }),
+    ]
+}
+
+/// Checks that each exploration is followed by an assertion on it, and the other way round.
+pub(super) fn check(steps: &[(&str, &Arguments)]) -> Vec<ScenarioIssue> {
+    let is = |index: Option<usize>, expressions: [&str; 2]| {
+        index
+            .and_then(|it| steps.get(it))
+            .is_some_and(|(it, _)| expressions.contains(it))
+    };
+    let issues = (0..steps.len()).filter_map(|index| {
+        let (own, previous) = (Some(index), index.checked_sub(1));
+        if is(own, INJECTS) && !is(Some(index + 1), CHECKS) {
+            let message = "no step checks the results of these tests";
+            return Some(ScenarioIssue::at_step(
+                index,
+                message,
+                format!("add `Then {}`", CHECKS[1]),
+            ));
+        }
+        (is(own, CHECKS) && !is(previous, INJECTS) && !is(previous, CHECKS)).then(|| {
+            let help = "put `When the fault kill is injected at each call` directly above it";
+            ScenarioIssue::at_step(index, "this step has no tests to check", help)
+        })
+    });
+    let mut issues: Vec<_> = issues.collect();
+    // The tests have their own deployments, on which no other built-in step has any effect.
+    if (0..steps.len()).any(|it| is(Some(it), INJECTS)) {
+        let others =
+            (0..steps.len()).filter(|it| !is(Some(*it), INJECTS) && !is(Some(*it), CHECKS));
+        issues.extend(others.map(|index| {
+            let message = "this step has no effect on the tests of an exploration";
+            ScenarioIssue::at_step(index, message, "move it to another scenario")
+        }));
+    }
+    issues
+}
+
+/// Runs the explorations of one scenario, and keeps the results of the last.
+pub(super) struct Explorer {
+    environment: Arc<Environment>,
+    interrupt: Interrupt,
+    /// The run, the seed and the directory of the scenario.
+    base: Request,
+    count: u32,
+    running: Option<JoinHandle<Result<Exploration, ExploreError>>>,
+    results: Option<Exploration>,
+}
+
+impl Explorer {
+    pub(super) fn new(context: &Context<Arc<Environment>>) -> Self {
+        Self {
+            environment: Arc::clone(&context.shared),
+            interrupt: context.interrupt.clone(),
+            base: Request {
+                seed: context.run.seed,
+                ..Request::new(context.run.id.to_string(), context.directory.clone())
+            },
+            count: 0,
+            running: None,
+            results: None,
+        }
+    }
+
+    pub(super) fn has_run(&self) -> bool {
+        self.count > 0
+    }
+
+    /// Waits for an exploration whose step was interrupted, so that it can remove its deployments.
+    pub(super) async fn finish(&mut self) {
+        if let Some(running) = self.running.take() {
+            let _ = running.await;
+        }
+    }
+
+    fn results(&self) -> Result<&Exploration, StepError> {
+        let results = self.results.as_ref();
+        results.ok_or_else(|| {
+            StepError::invalid("no fault was injected at each call before this step")
+        })
+    }
+}
+
+async fn explore(world: &mut ScenarioWorld, request: Request) -> StepResult {
+    world.report_progress("exploring");
+    let explorer = world.explorer();
+    explorer.count += 1;
+    let request = Request {
+        run: explorer.base.run.clone(),
+        seed: explorer.base.seed,
+        directory: explorer
+            .base
+            .directory
+            .join(format!("explore-{}", explorer.count)),
+        jobs: RunOptions::default_jobs(),
+        ..request
+    };
+    std::fs::create_dir_all(&request.directory).map_err(StepError::harness_error)?;
+    let (environment, interrupt) = (
+        Arc::clone(&explorer.environment),
+        explorer.interrupt.clone(),
+    );
+    let running = explorer
+        .running
+        .insert(tokio::task::spawn_blocking(move || {
+            rehearsal_explore::explore(
+                &environment,
+                &request,
+                &Outcomes::new(),
+                &interrupt,
+                &mut |_| {},
+            )
+        }));
+    let results = running.await;
+    explorer.running = None;
+    let results = results
+        .map_err(StepError::harness_error)?
+        .map_err(|error| match error.exit() {
+            Exit::Failed => StepError::failed(error.to_string()),
+            Exit::Invalid => StepError::invalid(error.to_string()),
+            Exit::HarnessError => StepError::harness_error(error.to_string()),
+            _ => StepError::inconclusive(error.to_string()),
+        })?;
+    explorer.results = Some(results);
+    Ok(())
+}
+
+fn read_request(
+    fault: &str,
+    role: Option<RoleName>,
+    table: Option<&Table>,
+) -> Result<Request, Vec<StepIssue>> {
+    let parse = |name: &str| name.parse::<FaultKind>().map_err(StepError::invalid);
+    let mut request = Request {
+        fault_kinds: vec![parse(fault)?],
+        processes: Vec::from_iter(role),
+        ..Request::new(String::new(), "".into())
+    };
+    let invalid = || {
+        StepError::invalid("invalid option of an exploration").with_help(
+            "use rows such as `| messages | 3 |`, `| times | every |`, `| then | kill |` and \
+             `| idle points | true |`",
+        )
+    };
+    let rows = table
+        .map_or(Some(Vec::new()), Table::pairs)
+        .ok_or_else(invalid)?;
+    for (row, option) in rows.into_iter().enumerate() {
+        let at_row = |error: StepError| vec![StepIssue::from(error).at_row(row)];
+        match option {
+            ("messages", count) => {
+                let count = count.parse().ok().filter(|it| *it > 0);
+                request.messages = Some(count.ok_or_else(|| at_row(invalid()))?);
+            }
+            ("times", "every") => request.every = true,
+            ("idle points", "true") => request.idle_points = true,
+            ("then", second) => {
+                request.fault_kinds.push(parse(second).map_err(at_row)?);
+                request.pairs = Some(MAX_PAIRS);
+            }
+            _ => return Err(at_row(invalid())),
+        }
+    }
+    request.fault_kinds.sort_unstable();
+    request.fault_kinds.dedup();
+    Ok(request)
+}
+
+/// Checks that the tests have looked at `state`. If it was renamed, no damage to it could show.
+fn check_compared(explored: &Exploration, state: &str) -> StepResult {
+    let stores: Vec<&String> = explored.plan.coverage.compared.values().flatten().collect();
+    let is_inside = |store: &&String| {
+        let rest = state.strip_prefix(store.as_str());
+        rest.is_some_and(|it| !it.starts_with(|next: char| next.is_alphanumeric() || next == '_'))
+    };
+    // Damage that a rule shows has the rule's ID in parentheses in place of a state.
+    if state.starts_with('(') || stores.iter().any(is_inside) {
+        return Ok(());
+    }
+    let stores = rehearsal_core::text::short_list(stores);
+    Err(StepError::inconclusive(format!(
+        "`{state}` is not part of the compared state: {stores}"
+    )))
+}
+
+fn check_findings(explored: &Exploration, is_meant: impl Fn(&DamageKey) -> bool) -> StepResult {
+    let all = findings(&explored.plan, &explored.outcomes);
+    let meant = all
+        .iter()
+        .filter(|it| it.damage.iter().any(&is_meant))
+        .map(|finding| {
+            let differences = finding.differences.iter().map(|it| format!("\n{it}"));
+            format!(
+                "{}\ntest: {}{}",
+                finding.title,
+                finding.tests[0],
+                differences.collect::<String>()
+            )
+        });
+    let meant: Vec<String> = meant.collect();
+    if !meant.is_empty() {
+        return Err(StepError::failed(meant.join("\n")));
+    }
+    let with_mark = |mark| {
+        let outcome = explored.outcomes.iter().find(|it| it.mark == mark)?;
+        let reasons = outcome.reasons.iter().map(|it| format!("\n{it}"));
+        Some(format!(
+            "the test `{}` has no verdict{}",
+            outcome.test,
+            reasons.collect::<String>()
+        ))
+    };
+    if let Some(error) = with_mark(Mark::Error) {
+        return Err(StepError::harness_error(error));
+    }
+    let is_empty = explored
+        .outcomes
+        .iter()
+        .all(|it| it.mark == Mark::Unreached);
+    let doubt = with_mark(Mark::Inconclusive)
+        .or_else(|| is_empty.then(|| "no test reached its crash point".to_owned()));
+    doubt.map_or(Ok(()), |it| Err(StepError::inconclusive(it)))
+}
+
+/// Returns a scenario that fails for as long as `finding` exists, indented for a feature file.
+pub fn finding_as_scenario(finding: &Finding, manifest: &Manifest) -> String {
+    let (test, key) = (&finding.tests[0], &finding.damage[0]);
+    let title = finding.title.replace('\n', " ");
+    let mut scenario =
+        format!("  # Found by the test `{test}`.\n  Scenario: it must not happen that {title}\n");
+    // A submit command or a dependency is not a process, and a pair can span two processes.
+    let is_process = manifest
+        .processes
+        .keys()
+        .any(|it| it.as_str() == key.process)
+        && test.then.is_none();
+    let process = is_process.then(|| format!(" of the {}", key.process));
+    let _ = writeln!(
+        scenario,
+        "    When the fault {} is injected at each call{}",
+        test.fault,
+        process.unwrap_or_default()
+    );
+    let is_idle = test
+        .site
+        .crash_point()
+        .is_some_and(|it| matches!(it.phase, Phase::Startup | Phase::Idle));
+    let options = [
+        (test.messages > 1 && test.fault != FaultKind::Race)
+            .then(|| ("messages", test.messages.to_string())),
+        test.every.then(|| ("times", "every".to_owned())),
+        test.then.as_ref().map(|it| ("then", it.fault.to_string())),
+        is_idle.then(|| ("idle points", "true".to_owned())),
+    ];
+    for (name, value) in options.into_iter().flatten() {
+        let _ = writeln!(scenario, "      | {name} | {value} |");
+    }
+    let quote = if key.state.contains('"') { '\'' } else { '"' };
+    let _ = match DAMAGE.iter().find(|(_, mark)| *mark == key.kind) {
+        Some((damage, _)) => writeln!(
+            scenario,
+            "    Then {quote}{}{quote} is never {damage}",
+            key.state
+        ),
+        None => writeln!(scenario, "    Then {}", CHECKS[1]),
+    };
+    scenario
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_the_options_of_an_exploration() {
+        let read = |rows: &[[&str; 2]]| {
+            let rows = rows.iter().map(|it| it.map(str::to_owned).into()).collect();
+            read_request(
+                "race",
+                None,
+                Some(&Table {
+                    rows,
+                    lines: Vec::new(),
+                }),
+            )
+        };
+        let request = read(&[["then", "kill"], ["messages", "3"]]).unwrap();
+        assert_eq!(request.fault_kinds, [FaultKind::Kill, FaultKind::Race]);
+        assert_eq!(
+            (request.messages, request.pairs),
+            (Some(3), Some(MAX_PAIRS))
+        );
+        for row in [["messages", "0"], ["then", "kil"], ["depth", "2"]] {
+            assert_eq!(read(&[row]).unwrap_err()[0].row, Some(0));
+        }
+    }
+}
