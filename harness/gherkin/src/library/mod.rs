@@ -15,6 +15,8 @@ pub(crate) mod words;
 
 use std::collections::HashSet;
 
+use rehearsal_core::ids::MessageName;
+
 use self::arguments::Arguments;
 use self::definition::{Step, StepCategory};
 use self::equivalents::Equivalents;
@@ -22,6 +24,7 @@ use self::error::{DefinitionError, DefinitionErrors};
 use self::lookup::Lookup;
 use self::matcher::{MatchResult, Matcher, WordFilter};
 use self::parameter::{Parameters, Value};
+use self::signature::Inputs;
 use crate::scenario::StepKind;
 use crate::{Scenario, StepText};
 
@@ -159,6 +162,26 @@ impl<W> CompiledLibrary<W> {
     /// Returns the valid names for each parameter type, such as all stage names for `{stage}`.
     pub fn names(&self) -> impl Iterator<Item = (&str, &[String])> {
         self.names.all()
+    }
+
+    /// Returns the steps that come closest to `text` and that `is_valid` accepts, best first.
+    ///
+    /// If `kind` is given, only steps for that keyword are returned. `message` is used if `text`
+    /// names no message. The default is M1.
+    pub fn search(
+        &self,
+        kind: Option<StepKind>,
+        text: &str,
+        message: Option<&MessageName>,
+        is_valid: impl Fn(&search::Suggestion) -> bool,
+    ) -> Vec<search::Suggestion> {
+        search::search(self, kind, text, message, is_valid)
+    }
+
+    /// Returns whether `step` is valid by itself, whatever the rest of its scenario does.
+    pub fn accepts(&self, step: &StepText) -> bool {
+        let found = self.definition_of(step);
+        found.is_some_and(|(it, arguments)| it.validate(Inputs::new(&arguments, step)).is_empty())
     }
 
     /// Returns the definition that a step matches, with the values of its parameters.

@@ -13,9 +13,8 @@ use rehearsal_core::ids::MessageName;
 use super::CompiledLibrary;
 use super::definition::Step;
 use super::parameter::Parameter;
-use super::signature::Inputs;
 use super::words::{Word, is_stop_word, stems, words_of_expression};
-use crate::{StepKind, StepText};
+use crate::StepKind;
 
 /// How much a word of the sentence counts if it is only a synonym of the step, only in the
 /// description of a name, or only in the description of the step.
@@ -28,6 +27,8 @@ const STOP_WORD_WEIGHT: f64 = 0.15;
 /// sentence.
 const MIN_SCORE: f64 = 0.2;
 const MIN_SHARE_OF_BEST: f64 = 0.7;
+/// A search without a keyword is for browsing, so it also lists the steps that match by a synonym.
+const MIN_SHARE_IN_LIST: f64 = 0.5;
 /// A hint lists a step a second time, with other names, only if that is almost as good.
 const MIN_SHARE_FOR_REPEAT: f64 = 0.95;
 const MAX_RESULTS: usize = 10;
@@ -335,81 +336,71 @@ impl<W> Search<'_, W> {
     }
 }
 
-impl<W> CompiledLibrary<W> {
-    /// Returns the steps that come closest to `text` and that `is_valid` accepts, best first.
-    ///
-    /// If `kind` is given, only steps for that keyword are returned. `message` is used if `text`
-    /// names no message. The default is M1.
-    pub fn search(
-        &self,
-        kind: Option<StepKind>,
-        text: &str,
-        message: Option<&MessageName>,
-        is_valid: impl Fn(&Suggestion) -> bool,
-    ) -> Vec<Suggestion> {
-        let mut search = Search {
-            library: self,
-            query: Query::new(self, text),
-            context: message.map(MessageName::as_str),
-            descriptions: HashMap::new(),
-            patterns: HashMap::new(),
+/// See [`CompiledLibrary::search`].
+pub(super) fn search<W>(
+    library: &CompiledLibrary<W>,
+    kind: Option<StepKind>,
+    text: &str,
+    message: Option<&MessageName>,
+    is_valid: impl Fn(&Suggestion) -> bool,
+) -> Vec<Suggestion> {
+    let mut search = Search {
+        library,
+        query: Query::new(library, text),
+        context: message.map(MessageName::as_str),
+        descriptions: HashMap::new(),
+        patterns: HashMap::new(),
+    };
+    let mut rated = Vec::new();
+    for (index, step) in library.steps.iter().enumerate() {
+        if kind.is_none_or(|it| step.allows(it)) {
+            for expression in std::iter::once(&step.expression).chain(&step.aliases) {
+                if search.query.contradicts(expression) {
+                    continue;
+                }
+                for sentence in search.sentences(step, expression) {
+                    rated.push((
+                        search.query.score(&sentence),
+                        index,
+                        expression,
+                        sentence.text,
+                    ));
+                }
+            }
+        }
+    }
+    rated.sort_by(|one, other| other.0.total_cmp(&one.0));
+    let min_share = kind.map_or(MIN_SHARE_IN_LIST, |_| MIN_SHARE_OF_BEST);
+    let mut found: Vec<(f64, &String, Suggestion)> = Vec::new();
+    for (score, step, expression, words) in rated {
+        let best = found.first().map_or(0.0, |(score, ..)| *score);
+        if score < MIN_SCORE.max(best * min_share) || found.len() == MAX_RESULTS {
+            break;
+        }
+        let is_repeat = match &*found
+            .iter()
+            .filter(|it| it.2.step == step)
+            .collect::<Vec<_>>()
+        {
+            [] => false,
+            [(first, same, _)] if kind.is_some() => {
+                *same != expression || score < first * MIN_SHARE_FOR_REPEAT
+            }
+            _ => true,
         };
-        let mut rated = Vec::new();
-        for (index, step) in self.steps.iter().enumerate() {
-            if kind.is_none_or(|it| step.allows(it)) {
-                for expression in std::iter::once(&step.expression).chain(&step.aliases) {
-                    if search.query.contradicts(expression) {
-                        continue;
-                    }
-                    for sentence in search.sentences(step, expression) {
-                        rated.push((
-                            search.query.score(&sentence),
-                            index,
-                            expression,
-                            sentence.text,
-                        ));
-                    }
-                }
-            }
+        let suggestion = Suggestion {
+            step,
+            kind: kind.unwrap_or(library.steps[step].kind),
+            text: inflect(expression, &words),
+        };
+        if !is_repeat
+            && found.iter().all(|it| it.2.text != suggestion.text)
+            && is_valid(&suggestion)
+        {
+            found.push((score, expression, suggestion));
         }
-        rated.sort_by(|one, other| other.0.total_cmp(&one.0));
-        let mut found: Vec<(f64, &String, Suggestion)> = Vec::new();
-        for (score, step, expression, words) in rated {
-            let best = found.first().map_or(0.0, |(score, ..)| *score);
-            if score < MIN_SCORE.max(best * MIN_SHARE_OF_BEST) || found.len() == MAX_RESULTS {
-                break;
-            }
-            let is_repeat = match &*found
-                .iter()
-                .filter(|it| it.2.step == step)
-                .collect::<Vec<_>>()
-            {
-                [] => false,
-                [(first, same, _)] if kind.is_some() => {
-                    *same != expression || score < first * MIN_SHARE_FOR_REPEAT
-                }
-                _ => true,
-            };
-            let suggestion = Suggestion {
-                step,
-                kind: kind.unwrap_or(self.steps[step].kind),
-                text: inflect(expression, &words),
-            };
-            if !is_repeat
-                && found.iter().all(|it| it.2.text != suggestion.text)
-                && is_valid(&suggestion)
-            {
-                found.push((score, expression, suggestion));
-            }
-        }
-        found.into_iter().map(|(.., it)| it).collect()
     }
-
-    /// Returns whether `step` is valid by itself, whatever the rest of its scenario does.
-    pub fn accepts(&self, step: &StepText) -> bool {
-        let found = self.definition_of(step);
-        found.is_some_and(|(it, arguments)| it.validate(Inputs::new(&arguments, step)).is_empty())
-    }
+    found.into_iter().map(|(.., it)| it).collect()
 }
 
 /// Joins the `words` of a filled-in `expression`, which have one line each. Chooses among forms

@@ -56,7 +56,7 @@ fn accepts_variants_of_counts_and_names() {
         "Then M1 reached processing at least twice",
         "Then the worker was killed exactly 3 times",
         "Given the worker crashes at processing of M2",
-        "Given the worker is killed at \"POST /notifications\" of M2",
+        "Given the worker is killed at \"DeleteMessage\" of M2",
         "When the partner is down",
         "When M1 reaches \"insert into results\"",
         "When M1 is completed",
