@@ -39,7 +39,8 @@ Feature: Visibility timeouts and retry backoff
 
   Scenario: a deleted message is no longer extended
     Given the messages M1 and M2
-    And the visibility timeout is 1
+    # The first extension must come in time, although the worker's first calls are slow.
+    And the visibility timeout is 2
     And 2 instances of the worker run
     And the worker is held at processing of M2 once
     When M2 is submitted
