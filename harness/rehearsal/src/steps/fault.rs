@@ -63,7 +63,7 @@ pub(super) fn effects(manifest: &Arc<Manifest>) -> Vec<Step> {
             .example("Given the worker loses the reply at committed of M1 once")
             .read_and_run(manifest, at_stage(|()| Effect::LoseReply), arm),
         definition(PROCESS, "gets error {word}")
-            .with_synonyms("fails failure rejected")
+            .with_synonyms("fails failure rejected statement query request")
             .doc("Replies with an error instead of forwarding the stage's call. The error is an HTTP \
              status, an SQS error name or an SQLSTATE.")
             .example("Given the worker gets error InternalError at deleted of any message every time")
@@ -143,12 +143,14 @@ pub(super) fn other_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
             )
             .example("Given the visibility timeout of M1 expires at processing once")
             .read_and_run(manifest, parse_redelivery, arm),
-        StepDefinition::given("the queue delivers {target} twice")
-            .alias("{target} is/are delivered twice")
+        StepDefinition::given("the queue delivers {message} twice")
+            .alias("{message} is delivered twice")
             .with_synonyms("redelivers again duplicate")
-            .doc("Ends the message's visibility timeout when its consumer first reaches a stage with it.")
+            .doc("Holds the consumer when it first reaches a stage with the message, and delivers the \
+             message to a second instance. The first goes on when that one has finished or is blocked.")
             .example("Given the queue delivers M1 twice")
-            .read_and_run(manifest, parse_second_delivery, arm),
+            .run(deliver_twice)
+            .with_check(manifest, |manifest: &Manifest, _: MessageName| consumer(manifest).map(drop)),
         StepDefinition::given("the {process} is killed at {int} of its first {int} stages")
             .doc(
                 "Sends SIGKILL on N of the first M times that the process reaches any stage. \
@@ -304,7 +306,7 @@ fn parse_redelivery(
     )
 }
 
-fn parse_second_delivery(manifest: &Manifest, target: MessageFilter) -> Result<Fault, StepError> {
+fn consumer(manifest: &Manifest) -> Result<RoleName, StepError> {
     let mut processes = manifest.processes.iter();
     let Some((role, _)) = processes.find(|(_, it)| !it.consumes.is_empty() && it.instances > 0)
     else {
@@ -314,8 +316,22 @@ fn parse_second_delivery(manifest: &Manifest, target: MessageFilter) -> Result<F
         );
     };
     check_has_stages(manifest, role)?;
-    let point = Point::AnyStage { role: role.clone() };
-    Ok(Frequency::ONCE.fault(Effect::Redeliver, point, target))
+    Ok(role.clone())
+}
+
+/// Ending the visibility timeout is not enough. A single consumer would delete the message before
+/// it could be delivered again, and the scenario would pass without a duplicate.
+async fn deliver_twice(world: &mut ScenarioWorld, message: MessageName) -> StepResult {
+    let role = consumer(world.manifest())?;
+    let process = world.manifest().processes[&role].clone();
+    let plan = world.plan("the number of instances")?;
+    plan.set_instances(role.clone(), plan.instances(&role, &process).max(2));
+    for effect in [Effect::Redeliver, Effect::HoldForJob(message.clone())] {
+        let point = Point::AnyStage { role: role.clone() };
+        let target = MessageFilter::Only(vec![message.clone()]);
+        world.arm(Frequency::ONCE.fault(effect, point, target))?;
+    }
+    Ok(())
 }
 
 /// Returns the fault location for a stage, after checking that the process has that stage.
