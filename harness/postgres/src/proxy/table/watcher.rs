@@ -37,6 +37,10 @@ const SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 /// process that holds the lock could not release it in the meantime.
 pub(crate) const LIMIT_LOCK_WAITS: &str = "SET lock_timeout = '100ms'";
 
+/// The next worker may lock the table right after a commit. The scan is repeated then, because a
+/// commit whose effects are found only later does not match its crash point (`table-lock`).
+const MAX_COMMIT_SCANS: u32 = 5;
+
 /// Selects whether the server process `$1` keeps others from reading any of the tables in `$2`.
 const BLOCKS_READS_SQL: &str = "select exists (select from pg_locks where pid = $1 \
     and mode = 'AccessExclusiveLock' and relation in (select to_regclass(unnest($2::text[]))))";
@@ -216,12 +220,19 @@ impl TableWatcher {
             self.open().insert(call.connection, evidence);
             return Vec::new();
         }
-        let mut state = self.state.lock().await;
-        let scanned = self.scan(&mut state).await;
+        let mut attempts = if summary.ended { MAX_COMMIT_SCANS } else { 1 };
+        let (mut state, scanned) = loop {
+            let mut state = self.state.lock().await;
+            let scanned = self.scan(&mut state).await;
+            let is_locked_out = scanned.as_ref().is_err_and(is_lock_timeout);
+            (self.has_been_locked_out).fetch_or(is_locked_out, Ordering::Relaxed);
+            attempts -= 1;
+            if !is_locked_out || attempts == 0 {
+                break (state, scanned);
+            }
+        };
         self.forget(call.id);
-        if let Err(error) = scanned {
-            self.has_been_locked_out
-                .fetch_or(is_lock_timeout(&error), Ordering::Relaxed);
+        if scanned.is_err() {
             if summary.ended {
                 state.unscanned.push(EndedTransaction {
                     last_call: Arc::clone(call),
