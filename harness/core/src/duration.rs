@@ -41,6 +41,15 @@ pub fn parse(text: &str) -> Result<Duration, DurationError> {
         .ok_or(DurationError::TooLong)
 }
 
+/// Formats a long duration for people, such as `45 s`, `13 min 32 s` or `1 h 0 min`.
+pub fn describe(duration: Duration) -> String {
+    match duration.as_secs() {
+        seconds @ ..60 => format!("{seconds} s"),
+        seconds @ ..3600 => format!("{} min {} s", seconds / 60, seconds % 60),
+        seconds => format!("{} h {} min", seconds / 3600, seconds / 60 % 60),
+    }
+}
+
 /// Like [`parse`], but rejects zero. Use it for timeouts and intervals.
 pub fn parse_nonzero(text: &str) -> Result<Duration, DurationError> {
     let duration = parse(text)?;
@@ -53,6 +62,12 @@ pub fn parse_nonzero(text: &str) -> Result<Duration, DurationError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn describes_a_duration_with_two_units() {
+        let described = [45, 812, 3607].map(|it| describe(Duration::from_secs(it)));
+        assert_eq!(described, ["45 s", "13 min 32 s", "1 h 0 min"]);
+    }
 
     #[test]
     fn parses_a_number_with_a_unit() {

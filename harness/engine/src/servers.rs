@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
+use rehearsal_clock::{Clock, Obstacle, Time};
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::redact::redactor;
 use rehearsal_manifest::Provide;
@@ -16,7 +17,7 @@ use rehearsal_proxy::dependency::stub::Stub;
 use rehearsal_proxy::dependency::{
     AddressOnly, DatabaseTemplate, LeaseRequest, ProgressFn, Provider, RunResources, ServerContext,
 };
-use rehearsal_proxy::dependency::{ClientPorts, Lease};
+use rehearsal_proxy::dependency::{ClientPorts, ClockScope, Lease};
 
 use super::encryption::Encryption;
 use crate::protocols::runtime;
@@ -47,6 +48,7 @@ pub(crate) struct ProvisionRequest {
     /// The dependencies that need a dedicated server.
     pub(crate) dedicated: BTreeSet<DependencyName>,
     pub(crate) stubs: BTreeMap<DependencyName, Arc<Stub>>,
+    pub(crate) time: Time,
 }
 
 /// The server and the resources that one rehearsal uses for one dependency.
@@ -55,6 +57,7 @@ pub(crate) struct ProvisionedDependency {
     /// A second handle to `server`, which is set only if the server was started for this rehearsal.
     pub(crate) dedicated: Option<Arc<dyn ManagedServer>>,
     shared: bool,
+    pub(crate) clock_scope: Option<ClockScope>,
     pub(crate) lease: Box<dyn Lease>,
 }
 
@@ -204,12 +207,13 @@ impl Servers {
     fn server_context<'a>(
         &'a self,
         name: &'a DependencyName,
-        rehearsal: Option<u32>,
+        request: Option<&ProvisionRequest>,
     ) -> ServerContext<'a> {
         ServerContext {
             resources: &self.context,
             name,
-            rehearsal,
+            rehearsal: request.map(|it| it.number),
+            time: request.map(|it| it.time.clone()).unwrap_or_default(),
             progress: Arc::new(|_| {}),
         }
     }
@@ -230,16 +234,35 @@ impl Servers {
         }
     }
 
+    /// Creates the clock of the rehearsal with this `number`.
+    ///
+    /// # Errors
+    /// Returns the first thing that could not follow the clock.
+    pub(crate) fn new_clock(&self, number: u32) -> Result<Clock, Obstacle> {
+        let library = self.context.library.as_ref().map_err(Clone::clone)?;
+        for (name, dependency) in &self.context.manifest.dependencies {
+            match dependency.provide {
+                Provide::Stub | Provide::Process { .. } => {}
+                Provide::Embedded if self.providers[name].clock_scope().is_some() => {}
+                _ => return Err(Obstacle::Server(name.to_string())),
+            }
+        }
+        Clock::new(library, &number.to_string())
+            .map_err(|error| Obstacle::Unavailable(error.to_string()))
+    }
+
     /// Returns the server that a rehearsal uses for a dependency. Call [`Self::lease`] next.
     pub(crate) async fn server_for(
         &self,
         name: &DependencyName,
         provision_request: &ProvisionRequest,
     ) -> Result<ProvisionedDependency, ProvideError> {
-        let server_context = self.server_context(name, Some(provision_request.number));
+        let server_context = self.server_context(name, Some(provision_request));
         // A rehearsal asks for a dedicated server so that a fault can kill that server. An external
         // server must never be killed, so the rehearsal gets a new embedded server in its place.
-        let needs_dedicated = provision_request.dedicated.contains(name)
+        let clock_scope = (provision_request.time.clock()).and(self.providers[name].clock_scope());
+        let has_clock = clock_scope == Some(ClockScope::Server);
+        let needs_dedicated = (has_clock || provision_request.dedicated.contains(name))
             && self.providers[name].is_shared(&Provide::Embedded);
         let shared = self.shared.get(name).filter(|_| !needs_dedicated);
         let mut dedicated = None;
@@ -259,6 +282,7 @@ impl Servers {
             server,
             dedicated,
             shared: shared.is_some(),
+            clock_scope,
             lease: Box::new(AddressOnly { scheme: "tcp" }),
         })
     }
@@ -270,7 +294,7 @@ impl Servers {
         provision_request: &ProvisionRequest,
         provided: &mut ProvisionedDependency,
     ) -> Result<(), ProvideError> {
-        let server_context = self.server_context(name, Some(provision_request.number));
+        let server_context = self.server_context(name, Some(provision_request));
         let request = LeaseRequest {
             server: &*provided.server,
             shared: provided.shared,

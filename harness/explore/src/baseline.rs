@@ -21,6 +21,7 @@ use crate::coverage::Coverage;
 use crate::deployment::Context;
 use crate::error::ExploreError;
 use crate::finish::Pace;
+use crate::horizon::{Age, Drift};
 use crate::plan::kinds;
 use crate::point::Load;
 use crate::trace::GeneratedNames;
@@ -55,6 +56,8 @@ pub(crate) struct Workload {
     with_follow_up: OnceLock<Result<Box<Self>, ExploreError>>,
     /// The state after the message has been submitted twice, if that is stable.
     twice: OnceLock<Option<Expected>>,
+    /// For each [`Age`], what changes in that time even without a fault.
+    drift: [OnceLock<Result<Drift, ExploreError>>; 2],
     /// Whether the last message is a follow-up message.
     has_follow_up: bool,
 }
@@ -144,6 +147,7 @@ impl Baseline {
                 has_restart: false,
                 variant,
                 observe: slowest.control_observe(),
+                age: None,
             });
             let runs = slot
                 .block_on(run_serial(context, &runs))
@@ -213,6 +217,7 @@ impl Workload {
             refined: OnceLock::new(),
             with_follow_up: OnceLock::new(),
             twice: OnceLock::new(),
+            drift: Default::default(),
             has_follow_up: false,
         })
     }
@@ -261,6 +266,32 @@ impl Workload {
             expected(filter, &[&runs[0], &runs[1]]).ok()
         };
         self.twice.get_or_init(run_controls).as_ref()
+    }
+
+    /// Returns what time alone changes, as far as [`Self::learn_drift`] has found out.
+    pub(crate) fn drift(&self, age: Age) -> Option<&Drift> {
+        self.drift[age as usize].get()?.as_ref().ok()
+    }
+
+    /// Lets a fault-free run age, unless another test has already done so.
+    pub(crate) fn learn_drift(
+        &self,
+        age: Age,
+        context: &Context,
+        slot: &Slot,
+    ) -> Result<(), &ExploreError> {
+        let drift = self.drift[age as usize].get_or_init(|| {
+            // No other control run has these variants, so the directory is unique.
+            let run = Serial {
+                age: Some((age, self.pace)),
+                ..self.serial(&self.orders[0], 6 + age as u8)
+            };
+            let runs = slot.block_on(run_serial(context, &[run]));
+            let run = runs.map_err(RehearsalError::Thread)??.remove(0);
+            let aged = run.aged.iter().map(|it| self.compare(it));
+            Ok(Drift::new(&self.compare(&run.state), aged))
+        });
+        drift.as_ref().map(drop)
     }
 
     /// Returns the states that are known to be correct.
@@ -316,6 +347,7 @@ impl Workload {
             has_restart: false,
             variant,
             observe: self.pace.control_observe(),
+            age: None,
         }
     }
 

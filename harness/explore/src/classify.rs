@@ -13,8 +13,6 @@ use crate::mark::Mark;
 use crate::outcome::{FollowUp, MarkReason, ReasonId};
 use crate::point::TestCase;
 
-const RAISE_LIMIT: &str = "if the system recovers later, increase `limits.idle` in the manifest";
-
 /// The client gave up on submitting a message.
 pub(crate) struct Rejection {
     pub(crate) reason: String,
@@ -194,12 +192,16 @@ impl Assessment {
             self.add_unfinished(unfinished, timer, manifest);
         } else if comparison.has_leftovers && timer.is_some() {
             // A record with a time in the future is a lease or a retry that is not due yet.
-            self.add_limit(Mark::Inconclusive, "the state below", timer, manifest);
+            self.add_limit(
+                Mark::Inconclusive,
+                "the state below",
+                timer,
+                time_limit(unfinished, manifest),
+            );
         } else if is_incomplete && has_extra_record {
             // The extra record may be a job that is still waiting, or one that was given up.
-            let limit = manifest.limits.idle;
-            let text =
-                format!("this state is from the end of the time limit of {limit:?}\n{RAISE_LIMIT}");
+            let (limit, advice) = time_limit(unfinished, manifest);
+            let text = format!("this state is from the end of the time limit of {limit}\n{advice}");
             self.reasons
                 .push(MarkReason::new(ReasonId::TimeLimit, text));
         }
@@ -230,15 +232,25 @@ impl Assessment {
             Mark::Stuck
         };
         let work: Vec<String> = reasons().map(ToString::to_string).collect();
-        self.add_limit(mark, &work.join("; "), timer, manifest);
+        self.add_limit(
+            mark,
+            &work.join("; "),
+            timer,
+            time_limit(unfinished, manifest),
+        );
     }
 
-    fn add_limit(&mut self, mark: Mark, work: &str, timer: Option<&str>, manifest: &Manifest) {
-        let limit = manifest.limits.idle;
+    fn add_limit(
+        &mut self,
+        mark: Mark,
+        work: &str,
+        timer: Option<&str>,
+        (limit, advice): (String, String),
+    ) {
         let timer = timer
             .map(|timer| format!(", and {timer}"))
             .unwrap_or_default();
-        let text = format!("work is unfinished after {limit:?}: {work}{timer}\n{RAISE_LIMIT}");
+        let text = format!("work is unfinished after {limit}: {work}{timer}\n{advice}");
         self.add(mark, ReasonId::UnfinishedWork, text);
     }
 
@@ -295,6 +307,18 @@ impl Assessment {
             self.reasons.rotate_right(1);
         }
     }
+}
+
+/// Describes how long a test has waited for `unfinished`, and how to make it wait longer.
+fn time_limit(unfinished: &Unfinished, manifest: &Manifest) -> (String, String) {
+    let (limit, key) = match unfinished.waited {
+        Some(waited) => (rehearsal_core::duration::describe(waited), "horizon"),
+        None => (format!("{:?}", manifest.limits.idle), "idle"),
+    };
+    (
+        limit,
+        format!("if the system recovers later, increase `limits.{key}` in the manifest"),
+    )
 }
 
 pub(crate) fn mark_of(difference: &Difference) -> Mark {
@@ -443,6 +467,7 @@ mod tests {
         let unfinished = Unfinished {
             reasons,
             is_progressing,
+            waited: None,
         };
         let observed = Observation {
             unfinished: Some(&unfinished),

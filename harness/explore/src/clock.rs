@@ -1,7 +1,5 @@
-//! The only place where the explorer reads the time or waits for it to pass.
-//!
-//! The engine stamps each call with an [`Instant`], so a replacement for this clock must replace
-//! the one in the engine's survey too.
+//! Real time. A deployment's own time is ahead of it by what the deployment has skipped, so use
+//! `Deployment::now` for any comparison with the time of a call.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -11,7 +9,6 @@ pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
-/// Returns the time that the system under test would write into a record now.
 pub(crate) fn wall_time() -> SystemTime {
     SystemTime::now()
 }

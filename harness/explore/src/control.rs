@@ -21,7 +21,7 @@ use futures::future::{join_all, try_join_all};
 use nix::sys::signal::Signal;
 use rehearsal_checker::history::Conclusion;
 use rehearsal_core::ids::Incarnation;
-use rehearsal_engine::rehearsal::{AnsweredCall, DeliveryOrder, Reason, RehearsalError};
+use rehearsal_engine::rehearsal::{AnsweredCall, DeliveryOrder, Passed, Reason, RehearsalError};
 use rehearsal_manifest::Restart;
 use tokio::sync::watch;
 
@@ -33,6 +33,7 @@ use crate::deployment::{Context, Deployment};
 use crate::error::ExploreError;
 use crate::fault_kind::FaultKind;
 use crate::finish::{Pace, TICK, is_only_delayed};
+use crate::horizon::Age;
 use crate::inject::kill_if_slow_to_exit;
 use crate::mark::Mark;
 use crate::outcome::ReasonId;
@@ -60,6 +61,8 @@ pub(crate) struct FaultFree {
     pub(crate) later: Option<State>,
     /// In the runs for a race: the state after the first message.
     pub(crate) earlier: Option<State>,
+    /// The states that the system went through during [`Serial::age`].
+    pub(crate) aged: Vec<State>,
     /// The calls that were made for the first message.
     pub(crate) calls: Vec<AnsweredCall>,
     /// Whether a delayed message was still in a queue at the end.
@@ -83,6 +86,8 @@ pub(crate) struct Serial {
     pub(crate) variant: u8,
     /// How long to watch for late work after each message.
     pub(crate) observe: Duration,
+    /// If set, this much time is skipped at the end.
+    pub(crate) age: Option<(Age, Pace)>,
 }
 
 /// The deployment of one control run.
@@ -108,6 +113,8 @@ pub(crate) async fn run_controls(
     context: &Context,
     routine: &watch::Sender<Arc<Routine>>,
 ) -> Result<Controls, ExploreError> {
+    // The idle run must last as long as the others, so none of them may get ahead.
+    let context = &context.in_real_time();
     let request = &context.request;
     let counts = request.fault_kinds.iter();
     let counts: BTreeSet<u32> = counts.map(|fault| request.messages_for(*fault)).collect();
@@ -126,6 +133,7 @@ pub(crate) async fn run_controls(
             has_restart: false,
             variant,
             observe: context.manifest().limits.observe,
+            age: None,
         })
     });
     let runs: Vec<Serial> = runs.collect();
@@ -327,6 +335,16 @@ impl Serial {
                 later = Some(deployment.state().await?);
             }
         }
+        let mut aged = Vec::new();
+        if let Some(mut wait) = self
+            .age
+            .and_then(|(age, pace)| deployment.begin_wait(age, pace, true))
+        {
+            while wait.next().await == Passed::Activity {
+                aged.push(deployment.state().await?);
+            }
+            aged.push(deployment.state().await?);
+        }
         if assessment.is_empty() && !is_extra_rejected {
             deployment.rehearsal().record_idle().await?;
         }
@@ -334,6 +352,7 @@ impl Serial {
             state,
             later,
             earlier,
+            aged,
             calls: calls.unwrap_or_default(),
             leaves_delayed,
             assessment,

@@ -12,7 +12,7 @@ use rehearsal_checker::history::{Conclusion, Entry, Event};
 use rehearsal_core::ids::{Incarnation, MessageName};
 use rehearsal_core::state::{Record, Store, StoreKind};
 use rehearsal_engine::rehearsal::{
-    AnsweredCall, DependencyError, Environment, Plan, Reason, Rehearsal, RehearsalError,
+    AnsweredCall, DependencyError, Environment, LongWait, Plan, Reason, Rehearsal, RehearsalError,
     RehearsalInfo, RejectionCause, Submission,
 };
 use rehearsal_manifest::Manifest;
@@ -25,8 +25,9 @@ use crate::clock::{now, sleep, wall_time};
 use crate::compare::{REPLIES, State};
 use crate::fault_kind::FaultKind;
 use crate::finish::{
-    MAX_STARTS, MIN_PAUSE, TICK, TimeLimit, Unfinished, is_starting, poll_interval,
+    MAX_STARTS, MIN_PAUSE, Pace, TICK, TimeLimit, Unfinished, is_starting, poll_interval,
 };
+use crate::horizon::Age;
 use crate::point::Load;
 use crate::request::Request;
 use crate::routine::Routine;
@@ -61,6 +62,18 @@ impl Context {
         Arc::clone(&self.routine.borrow())
     }
 
+    /// Returns a copy whose deployments do not skip time.
+    pub(crate) fn in_real_time(&self) -> Self {
+        let request = Request {
+            real_time: true,
+            ..Request::clone(&self.request)
+        };
+        Self {
+            request: Arc::new(request),
+            ..self.clone()
+        }
+    }
+
     /// Returns a plan that declares the first `messages` messages of `load`. Database sequences
     /// start at a different high value for each `variant`, so that generated IDs differ between
     /// control runs.
@@ -72,6 +85,9 @@ impl Context {
             plan.declare(&message(number), load.kind_of(number).unwrap_or(kind));
         }
         plan.enable_survey(FIRST_ID + ID_DISTANCE * i64::from(variant));
+        if !self.request.real_time {
+            plan.enable_clock();
+        }
         if self.request.fault_kinds.contains(&FaultKind::KillChild) {
             plan.find_children();
         }
@@ -90,7 +106,8 @@ impl Context {
             scenario: title.to_owned(),
             location: name.to_owned(),
             seed: self.request.seed,
-            real_time: false,
+            // Ending a visibility timeout early would make the recovery look faster than it is.
+            real_time: self.manifest().limits.recovery.is_some() && !self.request.real_time,
         };
         let (started, clock) = (now(), wall_time());
         let directory = self.request.directory.join(name);
@@ -165,15 +182,49 @@ impl Deployment {
         Arc::clone(&self.routine.borrow())
     }
 
+    /// Returns the time that the processes see.
+    pub(crate) fn now(&self) -> Instant {
+        self.rehearsal.timekeeper().time().now()
+    }
+
+    /// Returns whether waiting for this deployment takes CPU time instead of real time.
+    pub(crate) fn is_skipping(&self) -> bool {
+        let time = self.rehearsal.timekeeper().time();
+        time.obstacle().is_none() && !time.skipped().is_zero()
+    }
+
+    /// Returns whether `condition` became true within `timeout` of the deployment's time.
+    pub(crate) async fn wait_until(
+        &self,
+        timeout: Duration,
+        mut condition: impl FnMut() -> bool,
+    ) -> bool {
+        let deadline = self.now() + timeout;
+        while !condition() {
+            if self.now() >= deadline {
+                return false;
+            }
+            self.rehearsal.timekeeper().pass(TICK).await;
+        }
+        true
+    }
+
+    /// Begins to skip `age`. Returns `None` if the deployment has no clock.
+    pub(crate) fn begin_wait(&self, age: Age, pace: Pace, is_idle: bool) -> Option<LongWait<'_>> {
+        self.rehearsal
+            .timekeeper()
+            .begin(age.options(self.manifest(), pace, is_idle))
+    }
+
     /// Returns the calls up to now.
     pub(crate) fn calls(&self) -> Ref<'_, Calls> {
         {
             let calls = &mut *self.calls.borrow_mut();
-            calls.set_running(&self.rehearsal.incarnations(), self.started, now());
+            calls.set_running(&self.rehearsal.incarnations(), self.started, self.now());
             for answered in self.rehearsal.answered_calls(calls.answered.len()) {
                 calls.record_answered(answered);
             }
-            calls.set_open(self.rehearsal.open_calls(), now());
+            calls.set_open(self.rehearsal.open_calls(), self.now());
         }
         self.calls.borrow()
     }
@@ -181,7 +232,7 @@ impl Deployment {
     /// Asks a question about what the processes are doing now.
     pub(crate) fn activity<T>(&self, question: impl FnOnce(&Activity<'_>) -> T) -> T {
         // Read the time first. A delay in between could otherwise pass for silence.
-        let now = now();
+        let now = self.now();
         question(&Activity {
             manifest: self.manifest(),
             routine: &self.routine(),
@@ -193,17 +244,19 @@ impl Deployment {
 
     /// Reads the durable state. Waits if the system has locked a table.
     pub(crate) async fn state(&self) -> Result<State, RehearsalError> {
-        let deadline = now() + self.manifest().limits.idle;
+        let deadline = self.now() + self.manifest().limits.idle;
         loop {
             match self.rehearsal.state().await {
                 Err(RehearsalError::Dependency(DependencyError::State { .. }))
-                    if now() < deadline =>
+                    if self.now() < deadline =>
                 {
                     sleep(TICK).await;
                 }
                 stores => {
                     let stores = stores?.into_iter().chain(self.refused_requests()).collect();
-                    return Ok(State::new(stores, self.clock, wall_time()));
+                    let keeper = self.rehearsal.timekeeper();
+                    let state = State::new(stores, self.clock, keeper.time().wall_time());
+                    return Ok(state.with_silences(&keeper.silences()));
                 }
             }
         }
@@ -256,7 +309,7 @@ impl Deployment {
 
     /// Records that the harness has just acted on the system, which may cause more work.
     pub(crate) fn disturb(&self) {
-        self.disturbed.set(now());
+        self.disturbed.set(self.now());
     }
 
     /// Submits a message. Like a real client, retries until the system accepts it. Jobs wait for the
@@ -264,6 +317,8 @@ impl Deployment {
     pub(crate) async fn submit(&self, number: u32) -> Result<Option<Rejection>, RehearsalError> {
         let message = message(number);
         let mut deadline = None;
+        // The client waits and retries in real time.
+        let _hold = self.rehearsal.timekeeper().time().hold();
         loop {
             self.open_submissions.update(|count| count + 1);
             self.withhold(|it| _ = it.insert(number));
@@ -285,14 +340,14 @@ impl Deployment {
             }
             self.wait_for_servers().await?;
             let limit = self.manifest().limits.idle;
-            let deadline = *deadline.get_or_insert_with(|| now() + limit);
+            let deadline = *deadline.get_or_insert_with(|| self.now() + limit);
             let cause = self.rehearsal.observer().rejection_cause(&message, status);
             if cause == RejectionCause::Command {
                 let reason =
                     format!("the `messages.submit` command failed without a fault: {reason}");
                 return Ok(Some(Rejection { reason, cause }));
             }
-            if !is_retryable(status) || now() >= deadline {
+            if !is_retryable(status) || self.now() >= deadline {
                 return Ok(Some(Rejection {
                     cause,
                     reason: format!("the system did not accept {message}: {reason}"),
@@ -335,10 +390,10 @@ impl Deployment {
         &self,
         number: u32,
     ) -> Result<Option<Rejection>, RehearsalError> {
-        let deadline = now() + self.manifest().limits.idle;
+        let deadline = self.now() + self.manifest().limits.idle;
         loop {
             match self.submit(number).await {
-                Err(RehearsalError::Dependency(_)) if now() < deadline => {
+                Err(RehearsalError::Dependency(_)) if self.now() < deadline => {
                     sleep(RETRY_DELAY).await;
                 }
                 result => return result,
@@ -377,27 +432,34 @@ impl Deployment {
         &self,
         mut check: impl AsyncFnMut(&[Reason], Duration) -> Result<bool, RehearsalError>,
     ) -> Result<Option<Unfinished>, RehearsalError> {
-        let mut limit = TimeLimit::new(&self.manifest().limits, now());
+        let mut limit = TimeLimit::new(&self.manifest().limits, self.now());
+        let (clock, mut computed) = (self.rehearsal.timekeeper().time().clock(), 0);
         loop {
+            // On a slow machine, a job can be silent for much longer than in the control runs.
+            if clock.is_some_and(|it| it.is_computing()) {
+                self.disturb();
+                computed += 1;
+            }
             let (latest, was_steady) = self.activity(|it| (it.latest(), it.is_steady()));
             let pending = self.pending().await?;
             // The queues are read in several steps, so a message could move past them unnoticed.
             let is_steady = was_steady && self.activity(|it| it.latest()) == latest;
-            if is_steady && !is_starting(&pending) && check(&pending, now() - latest).await? {
+            if is_steady && !is_starting(&pending) && check(&pending, self.now() - latest).await? {
                 return Ok(None);
             }
             let unfinished = self.activity(|it| {
                 limit.check(
                     pending,
                     it.calls.most_starts(),
-                    it.progress(self.messages),
+                    it.progress(self.messages) + computed,
                     it.now,
                 )
             });
             if unfinished.is_some() {
                 return Ok(unfinished);
             }
-            sleep(poll_interval(now() - latest)).await;
+            let interval = poll_interval(self.now() - latest, self.is_skipping());
+            self.rehearsal.timekeeper().pass(interval).await;
         }
     }
 

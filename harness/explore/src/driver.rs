@@ -547,6 +547,7 @@ impl Explorer {
             differences: result.comparison.differences,
             notes: result.notes,
             follow_up: result.follow_up,
+            recovery: result.recovery.filter(|_| mark == Mark::Survived),
             attempts: 1,
             duration: Duration::ZERO,
             history: Some(result.history),

@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 use rehearsal_core::state::StoreKind;
-use rehearsal_engine::rehearsal::Reason;
+use rehearsal_engine::rehearsal::{Passed, Reason};
 use rehearsal_manifest::Limits;
 
 use crate::compare::{Comparison, DifferenceKind, Direction, Filter};
@@ -34,6 +34,22 @@ pub(crate) struct Unfinished {
     pub(crate) reasons: Vec<Reason>,
     /// Whether the system was still doing new work.
     pub(crate) is_progressing: bool,
+    /// The time that was skipped after the limit, if any.
+    pub(crate) waited: Option<Duration>,
+}
+
+impl Unfinished {
+    /// Replaces the work with what is left after `waited` of skipped time.
+    pub(crate) fn update(&mut self, mut reasons: Vec<Reason>, waited: Duration, passed: &Passed) {
+        for reason in &mut reasons {
+            if let Reason::Queue { slow_recovery, .. } = reason {
+                // The horizon covers the library's recovery, so that excuse is gone.
+                slow_recovery.take_if(|_| *passed == Passed::End);
+            }
+        }
+        self.is_progressing &= *passed == Passed::Busy;
+        (self.reasons, self.waited) = (reasons, Some(waited));
+    }
 }
 
 /// The limit on one wait for a deployment. It restarts while a process is starting, and whenever
@@ -77,6 +93,7 @@ impl TimeLimit {
             // A system that has stalled for half of the limit is treated as if it had stalled for
             // all of it, so that the result does not depend on which limit came first.
             is_progressing: stalled < self.limit / 2,
+            waited: None,
         })
     }
 }
@@ -89,7 +106,11 @@ pub(crate) fn is_starting(pending: &[Reason]) -> bool {
 
 /// Returns how long to wait before the next look at a system that has been silent for `quiet`. A
 /// long silence is checked less often, so that waiting tests leave the CPU to the others.
-pub(crate) fn poll_interval(quiet: Duration) -> Duration {
+pub(crate) fn poll_interval(quiet: Duration, is_skipping: bool) -> Duration {
+    if is_skipping {
+        // Skipping a little too far costs less than another look.
+        return (quiet / 3).max(TICK);
+    }
     (quiet / 10).clamp(TICK, 10 * TICK)
 }
 
@@ -253,6 +274,21 @@ mod tests {
             Some((second, unfinished.is_progressing))
         });
         expiry.unwrap()
+    }
+
+    #[test]
+    fn only_the_whole_horizon_rules_out_a_slow_recovery() {
+        let is_excused = |passed| {
+            let mut reason = queue(1, 0);
+            if let Reason::Queue { slow_recovery, .. } = &mut reason {
+                *slow_recovery = Some("Celery recovers a job after 1 h".to_owned());
+            }
+            let mut unfinished = Unfinished::default();
+            unfinished.update(vec![reason], Duration::from_hours(2), &passed);
+            unfinished.reasons != [queue(1, 0)]
+        };
+        assert!(is_excused(Passed::Busy));
+        assert!(!is_excused(Passed::End));
     }
 
     #[test]

@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use crate::activity::{BLOCKED, Others};
 use crate::classify::Rejection;
-use crate::clock::{now, sleep, wait_until};
+use crate::clock::{sleep, wait_until};
 use crate::deployment::{Deployment, message};
 use crate::fault_kind::FaultKind;
 use crate::finish::{MIN_PAUSE, Pace, TICK};
@@ -325,7 +325,7 @@ impl FaultPhase<'_> {
             if self.deployment.is_submitting() {
                 return Ok(false);
             }
-            if quiet > self.pace.job_pause() {
+            if quiet > self.pace.job_pause() && !self.deployment.is_skipping() {
                 self.slot.release();
             }
             Ok(pending.is_empty() && quiet > observe)
@@ -435,11 +435,11 @@ impl FaultPhase<'_> {
         let release = async {
             let has_ended = |others| is_submitted.get() || is_stopped(others);
             if self
-                .wait_for_others(hit, now(), patience, has_ended)
+                .wait_for_others(hit, self.deployment.now(), patience, has_ended)
                 .await?
                 != Others::Blocked
             {
-                self.wait_for_others(hit, now(), limits.idle, is_done)
+                self.wait_for_others(hit, self.deployment.now(), limits.idle, is_done)
                     .await?;
             }
             let has_run = deployment.activity(|it| it.has_other_actor_run(hit.call, hit.at))
@@ -449,8 +449,10 @@ impl FaultPhase<'_> {
             rehearsal.disarm(fault);
             if let Some(hit) = second_hit() {
                 rehearsal.set_held(Some(hit.incarnation.clone()));
-                self.wait_for_others(&hit, now(), limits.idle, |it| it != Others::Working)
-                    .await?;
+                self.wait_for_others(&hit, self.deployment.now(), limits.idle, |it| {
+                    it != Others::Working
+                })
+                .await?;
                 is_late |= has_timed_out(&hit);
             }
             if let Some(fault) = second_hold {
@@ -473,14 +475,14 @@ impl FaultPhase<'_> {
         timeout: Duration,
         is_done: impl Fn(Others) -> bool,
     ) -> Result<Others, RehearsalError> {
-        let (deadline, pause) = (now() + timeout, self.pace.job_pause());
+        let (deadline, pause) = (self.deployment.now() + timeout, self.pace.job_pause());
         loop {
             let has_lock_wait = self.deployment.rehearsal().has_lock_waits().await?;
             let held = (&hit.incarnation, hit.call);
             let others = self
                 .deployment
                 .activity(|it| it.others(held, since, pause, has_lock_wait));
-            if is_done(others) || now() >= deadline {
+            if is_done(others) || self.deployment.now() >= deadline {
                 return Ok(others);
             }
             sleep(TICK).await;
@@ -502,7 +504,9 @@ impl FaultPhase<'_> {
             self.slot.release();
         }
         // The other half of the time limit is left for the recovery.
-        wait_until(limits.idle / 2, has_given_up).await
+        self.deployment
+            .wait_until(limits.idle / 2, has_given_up)
+            .await
     }
 
     /// Lets other instances work while one is held: first on the other messages, and then on the
@@ -520,7 +524,7 @@ impl FaultPhase<'_> {
             if wait_until(limits.observe, || self.has_taken_over(held, since)).await {
                 wait_until(limits.idle, || self.are_others_done(held, since)).await;
             }
-            since = now();
+            since = self.deployment.now();
         }
         let has_expired = rehearsal.expire_deliveries(held).await > 0;
         // Only a suspended process stops renewing a lease that the harness cannot end.

@@ -47,6 +47,7 @@ mod flow;
 #[cfg(test)]
 mod for_tests;
 pub mod gate;
+mod horizon;
 mod inject;
 mod mark;
 mod outcome;

@@ -27,6 +27,9 @@ pub struct Outcome {
     pub notes: Vec<String>,
     /// The result of the follow-up message, if the test called for one.
     pub follow_up: Option<FollowUp>,
+    /// The time from the fault to the end of the work, in the system's own time, if the test survived.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery: Option<Duration>,
     /// The number of times that the test ran. A test is retried if its fault is not triggered.
     pub attempts: u32,
     /// The duration of all attempts.
@@ -91,6 +94,8 @@ pub enum ReasonId {
     RehearsalFailed,
     /// A process never stopped waiting for a reply.
     NoTimeout,
+    /// The recovery took longer than `limits.recovery`.
+    SlowRecovery,
     /// The database aborted a statement to end a deadlock.
     Deadlock,
     /// In a race, a statement violated a unique constraint.
@@ -99,7 +104,7 @@ pub enum ReasonId {
 
 impl ReasonId {
     /// The variants that do not come from the checker.
-    const OWN: [Self; 12] = [
+    const OWN: [Self; 13] = [
         Self::UnfinishedWork,
         Self::TimeLimit,
         Self::CannotStart,
@@ -110,6 +115,7 @@ impl ReasonId {
         Self::FaultIncomplete,
         Self::RehearsalFailed,
         Self::NoTimeout,
+        Self::SlowRecovery,
         Self::Deadlock,
         Self::UniqueViolation,
     ];
@@ -129,6 +135,7 @@ impl ReasonId {
             Self::FaultIncomplete => "fault-incomplete",
             Self::RehearsalFailed => "rehearsal-failed",
             Self::NoTimeout => "no-timeout",
+            Self::SlowRecovery => "slow-recovery",
             Self::Deadlock => "deadlock",
             Self::UniqueViolation => "unique-violation",
         }
@@ -189,6 +196,7 @@ impl Outcome {
             differences: Vec::new(),
             notes: Vec::new(),
             follow_up: None,
+            recovery: None,
             attempts: 1,
             duration: Duration::ZERO,
             history: None,

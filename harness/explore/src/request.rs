@@ -31,6 +31,8 @@ pub struct Request {
     pub idle_points: bool,
     /// Whether to inject a fault every time its crash point is reached.
     pub every: bool,
+    /// Whether to wait in real time, instead of skipping the time in which nothing runs.
+    pub real_time: bool,
     /// The maximum number of fault pairs to test. `None` disables pairs.
     pub pairs: Option<usize>,
     /// The ID of the only test to run.
@@ -59,6 +61,7 @@ impl Request {
             unmerged: false,
             idle_points: false,
             every: false,
+            real_time: false,
             pairs: None,
             point: None,
             inspect: false,

@@ -32,6 +32,9 @@ use crate::point::{TestCase, TestKey};
 use crate::shape::Owner;
 use crate::wording;
 
+/// A shorter recovery says more about the machine than about the system's timers.
+const NOTABLE_RECOVERY: Duration = Duration::from_secs(30);
+
 /// The number of characters after which the description of a crash point is shortened in a table. It
 /// leaves room for the results on a line of 100 columns.
 const MAX_WIDTH: usize = 72;
@@ -333,6 +336,18 @@ impl Summary<'_> {
             _ => Vec::new(),
         });
         group("note", &|it| it.notes.iter().collect());
+        let recoveries = self
+            .outcomes
+            .iter()
+            .filter_map(|it| Some((it.recovery?, &it.test)));
+        let slowest = recoveries.max_by_key(|(time, _)| *time);
+        if let Some((time, test)) = slowest.filter(|(time, _)| *time >= NOTABLE_RECOVERY) {
+            let time = rehearsal_core::duration::describe(time);
+            facts.push((
+                "slowest recovery",
+                format!("survived, after {time} ({test})"),
+            ));
+        }
         facts
     }
 

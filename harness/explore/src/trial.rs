@@ -7,22 +7,24 @@ use std::time::{Duration, Instant};
 
 use rehearsal_checker::history::{Event, ExitCause};
 use rehearsal_checker::timeline;
+use rehearsal_core::duration::describe;
 use rehearsal_core::ids::{CallId, FaultId};
 use rehearsal_core::text::short_list;
-use rehearsal_engine::rehearsal::{AnsweredCall, Conflict, Hit, Reason, RehearsalError};
+use rehearsal_engine::rehearsal::{AnsweredCall, Conflict, Hit, Passed, Reason, RehearsalError};
 use rehearsal_run::{Interrupt, Slot};
 
 use crate::baseline::{Baseline, Workload};
 use crate::classify::{
     Assessment, Observation, drop_doomed_work, drop_repeats, keep_only_duplicates,
 };
-use crate::clock::{now, sleep};
+use crate::clock::sleep;
 use crate::compare::{Comparison, Difference, Expected, State};
 use crate::deployment::{Context, Deployment, Ended};
 use crate::error::ExploreError;
 use crate::fault_kind::FaultKind;
 use crate::finish::{Memory, Next, TICK, Unfinished, is_unusual_work};
 use crate::flow::{Event as FlowEvent, Flow, FlowCall};
+use crate::horizon::{Age, discount, has_new_differences, is_irreparable};
 use crate::inject::{FaultPhase, Injected, prepare};
 use crate::mark::Mark;
 use crate::outcome::{FollowUp, ReasonId};
@@ -75,6 +77,8 @@ pub(crate) struct TrialResult {
     /// Whether every fault was triggered.
     pub(crate) is_reached: bool,
     pub(crate) follow_up: Option<FollowUp>,
+    /// The time from the first fault to the end of the work.
+    pub(crate) recovery: Option<Duration>,
 }
 
 impl TrialResult {
@@ -102,6 +106,10 @@ struct Observed<'a> {
     has_repeated_submission: bool,
     hits: Vec<Option<Hit>>,
     recovered: Settled<'a>,
+    /// When the work for `recovered` ended.
+    recovered_at: Instant,
+    /// The reason why time could not be skipped as far as the test asked.
+    obstacle: Option<String>,
     /// When the follow-up message was submitted, and the state after it.
     follow_up: Option<(Instant, Settled<'a>)>,
 }
@@ -123,6 +131,9 @@ impl<'a> Observed<'a> {
     }
 }
 
+/// The state before the workload, and the faults of the test.
+type Start<'a> = (&'a State, Vec<FaultId>);
+
 /// The state in which the system settled after a workload.
 struct Settled<'a> {
     workload: &'a Workload,
@@ -138,12 +149,55 @@ struct Settled<'a> {
     twice: Option<&'a Expected>,
     /// See [`Trial::only_holds_calls`].
     only_holds_calls: bool,
+    /// The long waits that have led to `state`, starting with the first.
+    waits: Vec<Wait>,
+}
+
+/// A wait in skipped time.
+struct Wait {
+    age: Age,
+    /// The state at its start, and whether no work was pending then.
+    before: State,
+    was_idle: bool,
+    passed: Passed,
 }
 
 impl Settled<'_> {
     fn compare(&self) -> Comparison {
-        let mut comparison = self.workload.compare(&self.state);
-        if let Some(twice) = self.twice.map(|it| it.compare(&self.state))
+        self.compare_after(&self.state, &self.waits)
+    }
+
+    /// Compares the `state` that followed `waits`.
+    fn compare_after(&self, state: &State, waits: &[Wait]) -> Comparison {
+        let mut comparison = self.compare_as_is(state);
+        if let Some((wait, earlier)) = waits.split_last() {
+            let before = self.compare_after(&wait.before, earlier);
+            discount(
+                &mut comparison,
+                before,
+                wait.was_idle,
+                self.age().and_then(|it| self.workload.drift(it)),
+            );
+            // A lock that outlasts the horizon is no sign of a recovery.
+            comparison.expiry.take_if(|_| wait.passed == Passed::End);
+        }
+        comparison
+    }
+
+    fn age(&self) -> Option<Age> {
+        self.waits.iter().map(|it| it.age).max()
+    }
+
+    /// Returns the age that a control run needs to explain the differences, if any.
+    fn unexplained_age(&self) -> Option<Age> {
+        let before = self.compare_as_is(&self.waits.first()?.before);
+        self.age()
+            .filter(|_| has_new_differences(&self.compare(), &before))
+    }
+
+    fn compare_as_is(&self, state: &State) -> Comparison {
+        let mut comparison = self.workload.compare(state);
+        if let Some(twice) = self.twice.map(|it| it.compare(state))
             && twice.differences.is_empty()
         {
             return twice;
@@ -182,25 +236,14 @@ impl<'a> Trial<'a> {
             history: ended.history.clone(),
             is_reached: true,
             follow_up: None,
+            recovery: None,
         };
         let mut fault_time = None;
         match observed {
             Ok(mut observed) => {
                 self.allow_two_submissions(&mut observed, slot, &mut result);
-                let mut refine = |settled: &Settled<'_>| {
-                    if result.assessment.is_empty()
-                        && settled.workload.could_explain(&settled.compare())
-                        && let Err(error) = settled.workload.refine(self.context, filter, slot)
-                    {
-                        let text =
-                            format!("cannot check the differences with more control runs: {error}");
-                        result
-                            .assessment
-                            .add(Mark::Error, ReasonId::RehearsalFailed, text);
-                    }
-                };
-                refine(&observed.recovered);
-                refine(observed.decisive());
+                self.run_further_controls(&observed.recovered, slot, &mut result);
+                self.run_further_controls(observed.decisive(), slot, &mut result);
                 fault_time = observed.hits.iter().flatten().next().map(|hit| hit.at);
                 let phase = match fault_time {
                     Some(at) => (Phase::Recovery, Some(at)),
@@ -244,6 +287,28 @@ impl<'a> Trial<'a> {
             result.excerpt = self.excerpt(&ended, fault_time);
         }
         Ok(result)
+    }
+
+    /// Runs the controls that could explain the differences of `settled`.
+    fn run_further_controls(&self, settled: &Settled<'_>, slot: &Slot, result: &mut TrialResult) {
+        let workload = settled.workload;
+        let run = || {
+            if let Some(age) = settled.unexplained_age() {
+                workload.learn_drift(age, self.context, slot)?;
+            }
+            if workload.could_explain(&settled.compare()) {
+                workload.refine(self.context, &self.baseline.filter, slot)?;
+            }
+            Ok::<_, &ExploreError>(())
+        };
+        if result.assessment.is_empty()
+            && let Err(error) = run()
+        {
+            let text = format!("cannot check the differences with more control runs: {error}");
+            result
+                .assessment
+                .add(Mark::Error, ReasonId::RehearsalFailed, text);
+        }
     }
 
     /// Accepts the state of two whole submissions if the client had to repeat one. Repeating it is
@@ -343,13 +408,14 @@ impl<'a> Trial<'a> {
         };
         deployment.set_up().await?;
         let initial = deployment.state().await?;
-        let submitted = now();
+        let submitted = deployment.now();
         let mut injected = injector.run(self.test, self.workload.load.messages).await?;
         let start = (&initial, injected.faults.clone());
         let is_forgotten = || self.is_forgotten(deployment, &injected);
-        let recovered = self
+        let mut recovered = self
             .settle(deployment, slot, self.workload, &start, is_forgotten)
             .await?;
+        let recovered_at = deployment.activity(|it| it.latest());
         let hits = injected.faults.iter();
         let hits: Vec<_> = hits
             .map(|it| rehearsal.hits(*it).into_iter().next())
@@ -363,7 +429,7 @@ impl<'a> Trial<'a> {
             if recovered.doom.is_some() {
                 injected.faults.iter().for_each(|it| rehearsal.disarm(*it));
             }
-            let followed_up = now();
+            let followed_up = deployment.now();
             let rejection = deployment
                 .submit_after_restart(workload.load.messages)
                 .await?;
@@ -371,11 +437,23 @@ impl<'a> Trial<'a> {
             let settled = self.settle(deployment, slot, workload, &start, || true);
             follow_up = Some((followed_up, settled.await?));
         }
-        if follow_up
-            .as_ref()
-            .map_or(&recovered, |(_, it)| it)
-            .is_idle()
-        {
+        let last = follow_up.as_mut().map_or(&mut recovered, |(_, it)| it);
+        if may_pass {
+            self.watch_for_late_effects(deployment, last, &start)
+                .await?;
+        }
+        let is_busy = last
+            .waits
+            .iter()
+            .any(|it| it.passed == Passed::Busy && it.age == Age::Horizon);
+        let obstacle = rehearsal
+            .timekeeper()
+            .time()
+            .obstacle()
+            .map(ToString::to_string);
+        let obstacle = obstacle
+            .or(is_busy.then(|| "the system is too busy to reach `limits.horizon`".to_owned()));
+        if last.is_idle() {
             rehearsal.record_idle().await?;
         }
         Ok(Observed {
@@ -385,6 +463,8 @@ impl<'a> Trial<'a> {
             has_repeated_submission: deployment.has_repeated_submission(),
             hits,
             recovered,
+            recovered_at,
+            obstacle,
             follow_up,
         })
     }
@@ -417,20 +497,20 @@ impl<'a> Trial<'a> {
         repeats.flatten().collect()
     }
 
-    /// Watches the deployment until its state is final, or the time limit passes. `initial` is the
-    /// state before the workload, and `faults` are the faults of the test.
+    /// Watches the deployment until its state is final, or the horizon passes.
     async fn settle(
         &self,
         deployment: &Deployment,
         slot: &Slot,
         workload: &'a Workload,
-        (initial, faults): &(&State, Vec<FaultId>),
+        start: &Start<'_>,
         is_forgotten: impl Fn() -> bool,
     ) -> Result<Settled<'a>, RehearsalError> {
+        let (initial, faults) = start;
         let mut final_state = None;
         let doom = self.test.map(|it| it.fault).filter(|it| it.dooms_job());
         let is_final = async |pending: &[Reason], quiet: Duration| {
-            if quiet > WAITING {
+            if quiet > WAITING && !deployment.is_skipping() {
                 slot.release();
             }
             let has_work = pending.iter().any(|reason| self.is_work(reason));
@@ -474,7 +554,7 @@ impl<'a> Trial<'a> {
             Some(state) => state,
             None => deployment.state().await?.since(initial),
         };
-        Ok(Settled {
+        let mut settled = Settled {
             workload,
             state,
             unfinished,
@@ -483,7 +563,75 @@ impl<'a> Trial<'a> {
             doom,
             twice: None,
             only_holds_calls: self.only_holds_calls(),
-        })
+            waits: Vec::new(),
+        };
+        let comparison = settled.compare();
+        let is_unfinished = !settled.is_idle() || !comparison.differences.is_empty();
+        if settled.unfinished.is_some() && is_unfinished && !is_irreparable(&comparison) {
+            self.skip_time(deployment, &mut settled, start, Age::Horizon)
+                .await?;
+        }
+        Ok(settled)
+    }
+
+    /// Lets a test that seems to have passed run on, because a retry may still be due.
+    async fn watch_for_late_effects(
+        &self,
+        deployment: &Deployment,
+        settled: &mut Settled<'a>,
+        start: &Start<'_>,
+    ) -> Result<(), RehearsalError> {
+        if self.test.is_none() || self.only_holds_calls() || !settled.is_idle() {
+            return Ok(());
+        }
+        // A correct test that reached its time limit has shown signs of an unfinished job.
+        let is_suspect = settled.unfinished.is_some() && settled.waits.is_empty();
+        let age = if is_suspect { Age::Horizon } else { Age::Late };
+        self.skip_time(deployment, settled, start, age).await
+    }
+
+    /// Skips up to `age`, and updates `settled` whenever the system has done something new. Stops
+    /// early once work was done twice, or unfinished work is finished.
+    async fn skip_time(
+        &self,
+        deployment: &Deployment,
+        settled: &mut Settled<'a>,
+        (initial, faults): &Start<'_>,
+        age: Age,
+    ) -> Result<(), RehearsalError> {
+        let Some(mut wait) = deployment.begin_wait(age, settled.workload.pace, settled.is_idle())
+        else {
+            return Ok(());
+        };
+        let is_finished = |it: &Settled<'_>| it.is_idle() && it.compare().differences.is_empty();
+        let awaits_recovery = age == Age::Horizon && !is_finished(settled);
+        let (before, was_idle) = (settled.state.clone(), settled.is_idle());
+        settled.waits.push(Wait {
+            age,
+            before,
+            was_idle,
+            passed: Passed::Activity,
+        });
+        loop {
+            let passed = wait.next().await;
+            settled.state = deployment.state().await?.since(initial);
+            settled.excuse = self.excuse(deployment).await?;
+            settled.repeats = self.allowed_repeats(deployment, faults);
+            if awaits_recovery && !matches!(passed, Passed::Blocked(_)) {
+                let mut reasons = deployment.pending().await?;
+                reasons.retain(|it| self.is_work(it));
+                let unfinished = settled.unfinished.get_or_insert_default();
+                unfinished.update(reasons, wait.waited(), &passed);
+            }
+            let is_over = passed != Passed::Activity;
+            settled.waits.last_mut().expect("the wait was added").passed = passed;
+            if is_over
+                || is_irreparable(&settled.compare())
+                || awaits_recovery && is_finished(settled)
+            {
+                return Ok(());
+            }
+        }
     }
 
     /// Returns whether the test is a race in which no call fails and no process dies. No process
@@ -576,6 +724,7 @@ impl<'a> Trial<'a> {
                 .assessment
                 .add(Mark::Stuck, ReasonId::NoTimeout, text);
         }
+        self.assess_time(observed, result);
         let keys: BTreeSet<&String> = comparison.notes.iter().map(|it| &it.address).collect();
         if !keys.is_empty() {
             let keys = short_list(keys);
@@ -597,6 +746,35 @@ impl<'a> Trial<'a> {
         }
         result.notes.extend_from_slice(&observed.injected.notes);
         result.comparison = comparison;
+    }
+
+    /// Adds how long the recovery took, and what limits a result after skipped time.
+    fn assess_time(&self, observed: &Observed<'_>, result: &mut TrialResult) {
+        let fault = observed.hits.iter().flatten().next();
+        result.recovery = fault.map(|it| observed.recovered_at - it.at);
+        if let Some((time, limit)) = result.recovery.zip(self.context.manifest().limits.recovery)
+            && time > limit
+            && result.assessment.is_empty()
+        {
+            let (time, limit) = (describe(time), describe(limit));
+            let text =
+                format!("the system recovered after {time}, but `limits.recovery` is {limit}");
+            result
+                .assessment
+                .add(Mark::Stuck, ReasonId::SlowRecovery, text);
+        }
+        let obstacle = observed.obstacle.iter();
+        result
+            .notes
+            .extend(obstacle.map(|it| format!("late work was not awaited, because {it}")));
+        let settled = observed.decisive();
+        let drift = settled.age().and_then(|it| settled.workload.drift(it));
+        let addresses = drift
+            .map(|it| short_list(it.addresses()))
+            .filter(|it| !it.is_empty());
+        result.notes.extend(addresses.map(|it| {
+            format!("late changes were ignored, because time alone causes them too: {it}")
+        }));
     }
 
     /// Describes a kill that came after further work, because the process did not wait for a reply
@@ -689,6 +867,9 @@ fn note_incidents(ended: &Ended, is_race: bool, result: &mut TrialResult) {
 /// Makes the messages that running processes have abandoned visible again. A real queue does the
 /// same later.
 async fn skip_visibility_timeouts(deployment: &Deployment) {
+    if deployment.manifest().limits.recovery.is_some() && deployment.is_skipping() {
+        return;
+    }
     for process in deployment.rehearsal().incarnations() {
         let consumes = &deployment.manifest().processes[&process.role].consumes;
         let times_out = consumes.iter().any(|(dependency, _)| {

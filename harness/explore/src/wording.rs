@@ -109,6 +109,7 @@ fn describe_reasons(mut reasons: impl Iterator<Item = ReasonId>) -> String {
         Some(match id {
             ReasonId::UnfinishedWork => "the job is stuck".to_owned(),
             ReasonId::NoTimeout => "the job is blocked".to_owned(),
+            ReasonId::SlowRecovery => "the recovery takes too long".to_owned(),
             ReasonId::CannotStart => "the process cannot start again".to_owned(),
             ReasonId::NotAccepted => "the message is never accepted".to_owned(),
             ReasonId::Rule(Rule::MessageLost) => "the message is lost".to_owned(),

@@ -44,12 +44,9 @@ pub fn create(
         path: path.to_owned(),
         error,
     })?;
-    let (mut notes, mut gaps) = (draft.notes(), draft.gaps());
+    let (notes, mut gaps) = (draft.notes(), draft.gaps());
     match Manifest::parse(path, &text) {
-        Ok(manifest) => {
-            let names = manifest.dependencies.keys();
-            notes.extend(names.filter_map(|name| manifest.slow_recovery(name)));
-        }
+        Ok(_) => {}
         // A known gap already explains why the manifest is invalid.
         Err(_) if !gaps.is_empty() => {}
         Err(error) => gaps.extend(error.to_plain_text().lines().skip(1).map(str::to_owned)),

@@ -10,13 +10,14 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use indexmap::IndexMap;
 use nix::unistd::Pid;
+use rehearsal_clock::Time;
 use rehearsal_manifest::Provide;
 use rehearsal_manifest::protocol::sqs::Queue;
 use rehearsal_process::{Child, Logs, ProcessSpec, Registry, Variables, readiness};
 use rehearsal_proxy::dependency::server::running_pid;
 use rehearsal_proxy::dependency::{
-    BuiltinImage, ContainerSpec, Lease, LeaseRequest, ManagedServer, ProvideError, Provider,
-    Server, ServerContext,
+    BuiltinImage, ClockScope, ContainerSpec, Lease, LeaseRequest, ManagedServer, ProvideError,
+    Provider, Server, ServerContext,
 };
 
 use super::lease::LeasedQueues;
@@ -34,6 +35,10 @@ pub(crate) struct SqsProvider {
 impl Provider for SqsProvider {
     fn is_shared(&self, provide: &Provide) -> bool {
         matches!(provide, Provide::Embedded | Provide::Container { .. })
+    }
+
+    fn clock_scope(&self) -> Option<ClockScope> {
+        Some(ClockScope::Server)
     }
 
     fn start_embedded<'a>(
@@ -56,6 +61,7 @@ impl Provider for SqsProvider {
             }),
             directory: log_directory.unwrap_or_else(|| context.resources.logs.clone()),
             registry: context.resources.registry.clone(),
+            time: context.time.clone(),
         };
         Box::pin(async {
             let (child, address) = launcher.launch(0).await?;
@@ -110,6 +116,7 @@ struct Launcher {
     /// The directory for the journal, which lets the server recover its state after it is killed.
     journal: Option<PathBuf>,
     registry: Registry,
+    time: Time,
 }
 
 impl Launcher {
@@ -124,7 +131,10 @@ impl Launcher {
             name: "queue server".to_owned(),
             program: self.program.clone(),
             arguments,
-            environment: Variables::from([(QUEUE_SERVER_VARIABLE.into(), "1".into())]),
+            environment: self.time.attach(Variables::from([(
+                QUEUE_SERVER_VARIABLE.into(),
+                "1".into(),
+            )])),
             directory: self.directory.clone(),
             logs: Logs::combined(self.directory.join("queue.log")),
             account: None,

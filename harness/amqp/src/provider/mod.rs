@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use indexmap::IndexMap;
+use rehearsal_clock::Obstacle;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::redact::redactor;
 use rehearsal_core::state::Store;
@@ -20,9 +21,9 @@ use rehearsal_proxy::dependency::Expiry;
 use rehearsal_proxy::dependency::ProtocolRuntime;
 use rehearsal_proxy::dependency::server::read_log;
 use rehearsal_proxy::dependency::{
-    ClientPorts, ConnectionLog, ContainerSpec, Lease, LeaseRequest, Login, ManagedServer,
-    ProvideError, Provider, QueueCounts, QueueFailure, Queues, Server, ServerContext,
-    UndeclaredQueue,
+    ClientPorts, ClockScope, ConnectionLog, ContainerSpec, Lease, LeaseRequest, Login,
+    ManagedServer, ProvideError, Provider, QueueCounts, QueueFailure, Queues, Server,
+    ServerContext, UndeclaredQueue,
 };
 use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 
@@ -60,6 +61,11 @@ impl Provider for AmqpProvider {
     /// that API.
     fn is_shared(&self, provide: &Provide) -> bool {
         *provide == Provide::Embedded
+    }
+
+    /// A broker for each test would take longer to start than most tests take to run.
+    fn clock_scope(&self) -> Option<ClockScope> {
+        Some(ClockScope::Proxy)
     }
 
     fn start_embedded<'a>(
@@ -115,8 +121,8 @@ impl Provider for AmqpProvider {
         });
         let endpoint = (request.server.address(), lease_credentials);
         Box::pin(async {
-            let opened =
-                Broker::open(context.name.as_str(), endpoint, vhost, self.queues.clone()).await;
+            let (queues, time) = (self.queues.clone(), context.time.clone());
+            let opened = Broker::open(context.name.as_str(), endpoint, vhost, queues, time).await;
             Ok(Box::new(opened.map_err(|error| context.error(error))?) as _)
         })
     }
@@ -143,6 +149,10 @@ impl Lease for Broker {
 
     fn ping(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async { self.log_in().await.map_err(|error| error.to_string()) })
+    }
+
+    fn is_ready_to_skip(&self) -> Result<bool, Obstacle> {
+        self.view.is_ready_to_skip()
     }
 
     fn prepare_crash(&self) -> BoxFuture<'_, ()> {

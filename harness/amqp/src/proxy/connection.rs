@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
 use futures::future::{BoxFuture, OptionFuture};
+use rehearsal_clock::{Hold, Obstacle};
 use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::ids::CallId;
 use rehearsal_proxy::call::{ProtocolResponse, QueueEffect};
@@ -147,8 +148,12 @@ pub(super) struct AmqpConnection {
     pub(super) client: Peer,
     pub(super) broker: Peer,
     pub(super) channels: BTreeMap<u16, Channel>,
-    /// Whether the client enabled heartbeats.
-    pub(super) heartbeats_enabled: bool,
+    /// The heartbeat timeout, if the client enabled heartbeats.
+    heartbeat: Option<Duration>,
+    /// The time that had been skipped when the client last sent a frame.
+    skipped: Duration,
+    /// Set while the broker opens or closes the connection or a channel, which is not a call.
+    handshake: Option<Hold>,
     /// Client commands that are waiting to be processed.
     pub(super) from_client: VecDeque<AmqpCommand>,
     pub(super) from_client_bytes: usize,
@@ -192,12 +197,14 @@ pub(super) async fn serve(
     };
     let mut connection = Box::new(AmqpConnection {
         context,
+        skipped: view.time.skipped(),
+        handshake: view.time.hold(),
         view,
         disconnector: Disconnector::default(),
         client: Peer::new(client),
         broker: Peer::new(BufferedSocket::new(broker)),
         channels: BTreeMap::new(),
-        heartbeats_enabled: false,
+        heartbeat: None,
         from_client: VecDeque::new(),
         from_client_bytes: 0,
         current: None,
@@ -345,7 +352,27 @@ impl AmqpConnection {
         self.forward(PROTOCOL_HEADER).await
     }
 
+    /// Makes up for the time that was skipped since the client's previous frame. The broker has sent
+    /// no heartbeats in that time, so the proxy answers the client's frame with one.
+    fn bridge_skipped_time(&mut self) {
+        let before = std::mem::replace(&mut self.skipped, self.view.time.skipped());
+        let (Some(timeout), Some(clock)) = (self.heartbeat, self.view.time.clock()) else {
+            return;
+        };
+        let silence = self.skipped.saturating_sub(before);
+        if !silence.is_zero() {
+            self.output.extend_from_slice(HEARTBEAT);
+        }
+        // A broker on the same clock would have closed the connection and requeued its messages.
+        if silence > 2 * timeout && self.channels.values().any(|it| !it.consumers.is_empty()) {
+            clock.block(Obstacle::BrokerTimer("the heartbeat timeout of a consumer"));
+        }
+    }
+
     async fn read_client(&mut self) -> Result<(), CloseReason> {
+        if !self.client.socket.buffer.is_empty() {
+            self.bridge_skipped_time();
+        }
         let Peer {
             socket, commands, ..
         } = &mut self.client;
@@ -358,7 +385,7 @@ impl AmqpConnection {
                 continue;
             }
             self.is_heartbeat_due |=
-                self.heartbeats_enabled && self.current.is_some() && self.broker.claim_heartbeat();
+                self.heartbeat.is_some() && self.current.is_some() && self.broker.claim_heartbeat();
             self.from_client_bytes += command.bytes.len();
             self.from_client.push_back(command);
         }
@@ -506,12 +533,19 @@ impl AmqpConnection {
     }
 
     async fn forward_non_call(&mut self, command: AmqpCommand) -> Result<(), CloseReason> {
+        let is_answered = matches!(command.method, Method::Open { .. } | Method::Close { .. })
+            || [id::START_OK, id::CHANNEL_OPEN].contains(&command.id);
+        if is_answered {
+            self.handshake = self.view.time.hold();
+        }
         match (&command.method, &self.view.vhost) {
             (Method::Open { vhost }, Some(assigned_vhost)) if vhost != assigned_vhost => {
                 let replacement = frame::open(assigned_vhost);
                 return self.forward(&replacement).await;
             }
-            (Method::Tune { heartbeat, .. }, _) => self.heartbeats_enabled = *heartbeat > 0,
+            (Method::Tune { heartbeat, .. }, _) => {
+                self.heartbeat = (*heartbeat > 0).then(|| Duration::from_secs((*heartbeat).into()));
+            }
             (Method::Close { .. }, _) => self.release(command.channel),
             _ if command.id == id::CHANNEL_OPEN => {
                 self.channels.entry(command.channel).or_default();
@@ -758,7 +792,7 @@ impl AmqpConnection {
                 },
                 Method::Consumer(consumer),
             ) => {
-                channel.consumers.insert(consumer.clone(), source);
+                channel.add_consumer(consumer.clone(), source, &mut self.view.queues());
                 None
             }
             (Method::Get(source), _) => {
@@ -798,6 +832,7 @@ impl AmqpConnection {
             .map_err(malformed)?
         {
             let is_heartbeat = command.method == Method::Heartbeat;
+            self.handshake.take_if(|_| !is_heartbeat);
             // A publisher confirm does not need the `BrokerView::order` lock. The confirm refers to
             // a publish on this connection, and that publish is already recorded.
             let is_confirm = matches!(command.method, Method::Settle { .. });
@@ -805,7 +840,7 @@ impl AmqpConnection {
                 order_guard = Some(view.order.write().await);
             }
             if is_heartbeat
-                || (self.heartbeats_enabled
+                || (self.heartbeat.is_some()
                     && command.channel != 0
                     && self.client.claim_heartbeat())
             {
@@ -1022,11 +1057,13 @@ impl AmqpConnection {
             self.finish_decisions().await;
             return self.close_client(cause).await;
         }
+        self.handshake = None;
         if let CloseReason::BlackHoled = cause {
+            let _hold = self.heartbeat.and(self.view.time.hold());
             // If heartbeats are disabled, neither the client nor the broker would notice the
             // dropped traffic, so the connection does not time out.
             tokio::select! {
-                () = tokio::time::sleep(HEARTBEAT_TIMEOUT), if self.heartbeats_enabled => {}
+                () = tokio::time::sleep(HEARTBEAT_TIMEOUT), if self.heartbeat.is_some() => {}
                 () = self.client.socket.drain() => {}
                 () = self.disconnector.revoked.cancelled() => {}
                 () = self.context.closing.cancelled() => {}

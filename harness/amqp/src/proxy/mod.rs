@@ -23,6 +23,9 @@
 //!
 //! **Heartbeats** are forwarded immediately, even while a call waits for the `Interceptor`. They
 //! stop only while the broker hangs (see `Interceptor::hold_traffic`).
+//!
+//! **Time.** The broker stays in real time while the clients skip. The proxy sends them the
+//! heartbeats that they would miss, and `view::timing` says when it is safe to skip.
 
 mod call;
 mod client;

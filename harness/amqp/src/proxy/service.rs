@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use indexmap::IndexMap;
+use rehearsal_clock::Time;
 use rehearsal_core::state::Store;
 use rehearsal_core::url::encode;
 use rehearsal_manifest::protocol::amqp::AmqpQueue;
@@ -64,12 +65,13 @@ impl Broker {
         (address, credentials): (SocketAddr, AmqpCredentials),
         shared: Option<(Management, String)>,
         queues: IndexMap<String, AmqpQueue>,
+        time: Time,
     ) -> Result<Self, BrokerError> {
         let (management, vhost) = shared.unzip();
         let vhost = vhost.unwrap_or_else(|| "/".to_owned());
         let broker = Self {
             address,
-            view: Arc::new(BrokerView::new(dependency, &vhost, queues.clone())),
+            view: Arc::new(BrokerView::new(dependency, &vhost, queues.clone(), time)),
             queues,
             credentials,
             vhost,

@@ -1,6 +1,8 @@
 //! Tracks the state of one AMQP channel, and how the commands on that channel change the queues.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Instant;
 
 use rehearsal_proxy::call::QueueEffect;
 
@@ -19,6 +21,8 @@ pub(super) struct Channel {
     /// transactions.
     pub(super) transaction: Option<Vec<AmqpCommand>>,
     pub(super) consumers: HashMap<String, Source>,
+    /// Tells the `QueueTracker` which queues have a consumer, until the channel is closed.
+    subscriptions: Vec<Arc<()>>,
     /// Unacknowledged deliveries by delivery tag. The value is the harness's ID for the delivery
     /// (its *receipt*), or `None` if the queue is not in the manifest.
     pub(super) unacknowledged: BTreeMap<u64, Option<String>>,
@@ -40,6 +44,12 @@ pub(super) struct ForwardedEffects {
 }
 
 impl Channel {
+    pub(super) fn add_consumer(&mut self, tag: String, source: Source, queues: &mut QueueTracker) {
+        let subscription = queues.expectations.subscribe(&source.queue, Instant::now());
+        self.subscriptions.push(subscription);
+        self.consumers.insert(tag, source);
+    }
+
     /// Returns `true` if the broker replies to `command`.
     pub(super) fn expects_reply(&self, command: &AmqpCommand) -> bool {
         match &command.method {
@@ -183,7 +193,7 @@ impl Channel {
                 },
                 _,
             ) => {
-                self.consumers.insert(consumer.clone(), source.clone());
+                self.add_consumer(consumer.clone(), source.clone(), queues);
             }
             _ => {}
         }

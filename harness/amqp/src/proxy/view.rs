@@ -8,11 +8,14 @@
 //! nack or reject it.
 
 mod table;
+mod timing;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use indexmap::IndexMap;
+use rehearsal_clock::{Obstacle, Time};
 use rehearsal_core::state::{Record, Store, text};
 use rehearsal_manifest::protocol::amqp::AmqpQueue;
 use rehearsal_proxy::call::{Item, QueueEffect};
@@ -21,6 +24,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use self::table::{MessageState, MessageTable, QueuedMessage};
+use self::timing::{CONSUMER_TIMEOUT, Expectations};
 use super::field::get;
 use super::message::AmqpMessage;
 use super::method::Settlement;
@@ -31,6 +35,8 @@ use super::routing::{BindingTarget, DEAD_LETTER_EXCHANGE, Route, Topology, Topol
 pub(crate) struct BrokerView {
     /// The virtual host that every connection is redirected to.
     pub(super) vhost: Option<String>,
+    /// The time that the clients see.
+    pub(super) time: Time,
     /// Ensures that a redelivery is never recorded before the nack that caused it.
     ///
     /// A proxy takes the read lock before it forwards a method, and releases the lock once the
@@ -49,14 +55,21 @@ pub(crate) struct BrokerView {
 pub(super) type Cancellation = oneshot::Sender<usize>;
 
 impl BrokerView {
-    pub(super) fn new(dependency: &str, vhost: &str, listed: IndexMap<String, AmqpQueue>) -> Self {
+    pub(super) fn new(
+        dependency: &str,
+        vhost: &str,
+        listed: IndexMap<String, AmqpQueue>,
+        time: Time,
+    ) -> Self {
         let queues = QueueTracker {
+            time: time.clone(),
             dependency: dependency.to_owned(),
             listed,
             ..QueueTracker::default()
         };
         Self {
             vhost: Some(vhost.to_owned()),
+            time,
             queues: Mutex::new(queues),
             ..Self::default()
         }
@@ -90,6 +103,15 @@ impl BrokerView {
         count
     }
 
+    /// See [`Lease::is_ready_to_skip`](rehearsal_proxy::dependency::Lease::is_ready_to_skip).
+    pub(crate) fn is_ready_to_skip(&self) -> Result<bool, Obstacle> {
+        let queues = self.queues();
+        if let Some(timer) = queues.running_timer() {
+            return Err(Obstacle::BrokerTimer(timer));
+        }
+        Ok(!(queues.expectations).is_delivering(queues.ready() > 0, Instant::now()))
+    }
+
     pub(super) fn queues(&self) -> MutexGuard<'_, QueueTracker> {
         self.queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -109,6 +131,8 @@ struct Unacknowledged {
     index: usize,
     /// The routing key, which is reused if the message is dead-lettered.
     key: String,
+    /// The time of the delivery on the clients' clock.
+    delivered: Instant,
     disconnector: Disconnector,
     /// The call that delivered the message, or `None` until `record_delivery` has run.
     call: Option<Arc<Call>>,
@@ -129,6 +153,10 @@ pub(super) struct QueueTracker {
     pub(super) unlisted: BTreeMap<String, bool>,
     /// Incremented whenever a message is added or changes state.
     pub(super) version: u64,
+    time: Time,
+    pub(super) expectations: Expectations,
+    /// Whether a message went where the broker may keep it for some time, unseen by the harness.
+    has_untracked_delay: bool,
 }
 
 impl QueueTracker {
@@ -157,24 +185,56 @@ impl QueueTracker {
     /// Returns the queues of `route` that are in the manifest, and adds the other queues to
     /// `unlisted`.
     fn manifest_queues_on(&mut self, route: &Route) -> Vec<String> {
+        // The usual exchange of an unknown type is the plugin for delayed messages.
+        self.has_untracked_delay |= route.unknown.is_some();
         let mut listed = Vec::new();
         for queue in &route.queues {
-            match self.manifest_name(queue) {
-                Some(name) => listed.push(name),
-                None => self.record_unlisted(queue, false),
+            if let Some(name) = self.manifest_name(queue) {
+                listed.push(name);
+                continue;
             }
+            self.record_unlisted(queue, false);
+            self.expectations.publish_unlisted(queue, Instant::now());
+            self.has_untracked_delay |= self
+                .topology
+                .argument(queue, DEAD_LETTER_EXCHANGE)
+                .is_some();
         }
         listed
     }
 
     pub(super) fn add(&mut self, queue: String, message: &Arc<AmqpMessage>) -> usize {
-        self.version += 1;
+        self.record_change();
         self.messages.add(queue, message)
     }
 
     fn set_state(&mut self, index: usize, state: MessageState) {
         self.messages.update(index, |index| index.state = state);
+        self.record_change();
+    }
+
+    fn record_change(&mut self) {
         self.version += 1;
+        self.expectations.change_listed(Instant::now());
+    }
+
+    /// Describes a timer of the broker that the clients could notice, if one is running.
+    fn running_timer(&self) -> Option<&'static str> {
+        let may_expire = |(name, queue): (&String, &AmqpQueue)| {
+            let totals = self.messages.totals(name);
+            let has_ttl = || {
+                self.topology
+                    .argument(&queue.name, "x-message-ttl")
+                    .is_some()
+            };
+            totals.expiring > 0 || totals.waiting > 0 && has_ttl()
+        };
+        let is_overdue = |it: &Unacknowledged| self.time.now() - it.delivered >= CONSUMER_TIMEOUT;
+        if self.has_untracked_delay || self.listed.iter().any(may_expire) {
+            Some("the delay or TTL of a message")
+        } else {
+            (self.deliveries.values().any(is_overdue)).then_some("the timeout for acknowledging")
+        }
     }
 
     pub(super) fn item(&self, index: usize) -> Item {
@@ -248,6 +308,7 @@ impl QueueTracker {
     ) -> Option<String> {
         let Some(queue) = self.manifest_name(queue) else {
             self.record_unlisted(queue, true);
+            self.expectations.deliver_unlisted(queue);
             return None;
         };
         let matched = self.best_match(&queue, message, redelivered);
@@ -266,6 +327,7 @@ impl QueueTracker {
         let delivery = Unacknowledged {
             index,
             key: key.to_owned(),
+            delivered: self.time.now(),
             disconnector: disconnector.clone(),
             call: None,
             displaced,

@@ -7,8 +7,8 @@ use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
 
 use rehearsal_core::call::Payload;
 use rehearsal_core::private_dir::create_output_dir;
@@ -75,6 +75,8 @@ pub struct HistoryError {
 /// The history of one rehearsal.
 pub struct History {
     started_at: Instant,
+    /// Returns the time that the rehearsal has skipped.
+    skipped: OnceLock<Box<dyn Fn() -> Duration + Send + Sync>>,
     path: PathBuf,
     blob_store: BlobStore,
     inner: Mutex<Inner>,
@@ -136,6 +138,7 @@ impl History {
         })?;
         Ok(Self {
             started_at: Instant::now(),
+            skipped: OnceLock::new(),
             path,
             blob_store,
             inner: Mutex::new(Inner {
@@ -217,10 +220,17 @@ impl History {
         seq
     }
 
+    /// Adds the time that `skipped` returns to that of each later entry. Only the first call counts.
+    pub fn follow_clock(&self, skipped: impl Fn() -> Duration + Send + Sync + 'static) {
+        self.skipped.get_or_init(|| Box::new(skipped));
+    }
+
     /// Writes an entry to the file and keeps it in memory.
     fn write(&self, inner: &mut Inner, event: Event, omitted: OmittedFields) -> u64 {
         inner.count += 1;
-        let at_us = u64::try_from(self.started_at.elapsed().as_micros()).unwrap_or(u64::MAX);
+        let elapsed =
+            self.started_at.elapsed() + self.skipped.get().map_or(Duration::ZERO, |it| it());
+        let at_us = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
         let mut entry = Entry {
             seq: inner.count,
             at_us,

@@ -64,7 +64,7 @@ pub(super) struct RunArguments {
     /// Pass the same selection and options as for that run.
     #[arg(long, value_name = "RUN")]
     resume: Option<PathBuf>,
-    /// Wait for visibility timeouts and similar delays in real time instead of skipping them
+    /// Wait for visibility timeouts and long durations in real time instead of skipping them
     #[arg(long)]
     real_time: bool,
     /// List the selected scenarios without running them

@@ -16,7 +16,8 @@ const CASES: PythonFixture = PythonFixture {
 const SHARED: &str = "shared";
 
 fn assert_holds(test: &str) {
-    let Some(path) = CASES.path().filter(|_| needs::redis()) else {
+    let has_servers = || needs::redis() && (!test.ends_with("rabbitmq") || needs::rabbitmq());
+    let Some(path) = CASES.path().filter(|_| has_servers()) else {
         return;
     };
     let copy = TempDir::new().unwrap();
@@ -87,4 +88,10 @@ cases! {
     outage_that_nobody_met,
     per_process_setting,
     route_typo_blamed_on_system,
+    rq_defaults_inconclusive,
+    heartbeat_is_not_a_timer,
+    celery_defaults,
+    celery_on_rabbitmq,
+    hour_long_lease,
+    late_second_charge,
 }

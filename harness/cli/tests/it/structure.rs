@@ -204,7 +204,14 @@ fn explorer_decisions_have_no_effects() {
 
 #[test]
 fn checker_and_protocols_depend_only_on_lower_layers() {
-    let protocol_layer = ["core", "manifest", "process", "proxy", "sqs-server"];
+    let protocol_layer = [
+        "core",
+        "manifest",
+        "process",
+        "proxy",
+        "sqs-server",
+        "clock",
+    ];
     let mut allowed = vec![("checker", &protocol_layer[..2])];
     allowed.extend(["postgres", "redis", "amqp", "sqs"].map(|name| (name, &protocol_layer[..])));
     allowed.push(("test-support", &[]));

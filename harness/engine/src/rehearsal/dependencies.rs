@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rehearsal_clock::Time;
 use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_manifest::Manifest;
@@ -93,6 +94,8 @@ pub(super) struct Dependencies {
     pub(super) requests: ExternalRequests,
     /// `None` if the manifest does not use `${scratch}`.
     pub(super) scratch: Option<Scratch>,
+    /// The time that the servers and the processes see.
+    pub(super) time: Time,
 }
 
 impl Dependencies {

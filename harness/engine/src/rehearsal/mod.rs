@@ -42,6 +42,7 @@ mod services;
 mod settling;
 mod snapshot;
 mod state;
+mod timekeeper;
 mod tracking;
 mod wiring;
 
@@ -97,6 +98,7 @@ pub use preflight::unchecked_warning;
 pub use process_error::ProcessError;
 pub use queue_admin::QueueAdmin;
 pub use snapshot::Snapshot;
+pub use timekeeper::{LongWait, Passed, Timekeeper, WaitOptions};
 
 /// Sequences start after this value, so that a key from the database cannot be mistaken for another
 /// number.
@@ -134,6 +136,7 @@ pub struct Rehearsal {
     idle: IdleWaiter,
     accounting: Snapshotter,
     audit: BypassAudit,
+    timekeeper: Timekeeper,
     /// The latest snapshot, and the number of the last history entry at the time it was taken.
     snapshot: Option<(u64, Snapshot)>,
     /// The only strong reference to the [`Injector`], which sends signals and requeues messages.
@@ -224,8 +227,8 @@ impl Rehearsal {
             .provision(plan, settings, stubs, requests)
             .await?;
         let dependencies = Arc::new(dependencies);
-        let queue_names = dependencies.queue_names();
-        let coordinator = Coordinator::new(Arc::clone(&manifest), history, queue_names);
+        let (queue_names, time) = (dependencies.queue_names(), dependencies.time.clone());
+        let coordinator = Coordinator::new(Arc::clone(&manifest), history, queue_names, time);
         // Stubs get no calls until a process runs, so it is safe to set the coordinator this late.
         coordinator_slot.set(&coordinator);
         coordinator.calls().set_observed_services(observed_services);
@@ -288,6 +291,7 @@ impl Rehearsal {
             Arc::clone(&operator),
         );
         let audit = BypassAudit::new(&resources);
+        let timekeeper = Timekeeper::new(&resources);
         Self {
             manifest: resources.manifest,
             coordinator: resources.coordinator,
@@ -302,6 +306,7 @@ impl Rehearsal {
             idle,
             accounting,
             audit,
+            timekeeper,
             snapshot: None,
             _injector: injector,
             _forwarders: forwarders,
@@ -340,7 +345,7 @@ impl Rehearsal {
         for exit in plan.expected_exits() {
             self.coordinator.processes().expect_exit(exit.clone());
         }
-        if plan.is_surveyed() {
+        if plan.is_surveyed() || plan.has_clock() {
             self.coordinator.call_survey().start();
         }
         if plan.finds_children() {
@@ -373,6 +378,10 @@ impl Rehearsal {
             .collect();
         let starting = self.processes.start_all(instances);
         Ok(self.wait_until_ready(starting).await?)
+    }
+
+    pub fn timekeeper(&self) -> &Timekeeper {
+        &self.timekeeper
     }
 
     /// Registers a fault in the running deployment.

@@ -31,6 +31,7 @@ pub enum PlanError {
 
 /// The settings, messages and faults that a rehearsal starts with.
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub struct Plan {
     settings: BTreeMap<String, String>,
     instances: BTreeMap<RoleName, u32>,
@@ -50,12 +51,22 @@ pub struct Plan {
     survey_offset: Option<i64>,
     /// Whether to store complete calls and replies.
     recorded: bool,
+    has_clock: bool,
 }
 
 impl Plan {
     /// Overrides one of the manifest's settings.
     pub fn set(&mut self, setting: &str, value: impl Into<String>) {
         self.settings.insert(setting.to_owned(), value.into());
+    }
+
+    /// Gives the rehearsal a clock that can skip time, if all its parts can follow one.
+    pub fn enable_clock(&mut self) {
+        self.has_clock = true;
+    }
+
+    pub(super) fn has_clock(&self) -> bool {
+        self.has_clock
     }
 
     /// Sets the number of instances of a role.

@@ -311,6 +311,15 @@ impl Processes {
         }
     }
 
+    /// Returns the ID of each running process.
+    pub(super) fn ids(&self) -> Vec<rehearsal_process::Pid> {
+        let slots = locked(&self.0.slots);
+        slots
+            .values()
+            .filter_map(|it| Some(it.handle()?.child.pid()))
+            .collect()
+    }
+
     /// Returns the names of the instances that are starting, exiting or waiting to restart.
     pub(super) fn starting(&self) -> Vec<String> {
         locked(&self.0.slots)

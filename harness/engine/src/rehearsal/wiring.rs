@@ -10,6 +10,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use rehearsal_clock::Time;
 use rehearsal_core::ids::{Caller, DependencyName, Incarnation};
 use rehearsal_manifest::{Command, Manifest, Process};
 use rehearsal_process::{Logs, Pid, Placement, ProcessSpec, Variables};
@@ -41,6 +42,7 @@ pub(super) struct Wiring {
     tls_variables: Variables,
     /// The environment variables that the scenario sets for this process only.
     variables: BTreeMap<String, String>,
+    time: Time,
 }
 
 impl Wiring {
@@ -168,6 +170,7 @@ impl Wiring {
             values,
             tls_variables: encryption.variables(),
             variables: BTreeMap::new(),
+            time: dependencies.time.clone(),
         })
     }
 
@@ -226,7 +229,7 @@ impl Wiring {
             name: incarnation.to_string(),
             program: PathBuf::from(program),
             arguments: arguments.iter().map(OsString::from).collect(),
-            environment,
+            environment: self.time.attach(environment),
             directory: manifest.root.clone(),
             logs,
             account: None,

@@ -14,6 +14,8 @@ use super::pattern::{Bindings, Part, Pattern, bare_id, parse_time, words};
 
 /// A time that is further ahead than this many seconds is data rather than a timer.
 const MAX_TIMER: f64 = 86_400.0;
+/// A worker's record of its own life expires within this many seconds.
+const MAX_HEARTBEAT: f64 = 300.0;
 /// The name of a state, such as `waiting_for_payment`, is shorter than this.
 const MAX_STATE_LEN: usize = 24;
 
@@ -263,7 +265,7 @@ impl Expected {
         let has_right_form =
             has_right_form.is_some_and(|(it, value)| it.matches(value, period).is_some());
         let time = actual.filter(|_| pattern.is_some_and(Pattern::is_time));
-        let time = time.and_then(|value| parse_time(&text(value), *period.end()));
+        let time = time.and_then(|value| parse_time(&text(value), period.end()));
         Change {
             expected: match pattern {
                 None => Expectation::Absent,
@@ -281,7 +283,7 @@ impl Expected {
             direction: if has_right_form || item.store.kind == StoreKind::Requests {
                 Direction::Unknown
             } else {
-                direction(initial, expected, actual, *period.end())
+                direction(initial, expected, actual, period.end())
             },
             amount: amount(initial, expected, actual),
             path,
@@ -497,7 +499,7 @@ impl<'t, 'i> Matching<'t, 'i> {
         let mut times = Vec::new();
         for (template, item) in &self.assigned {
             for (path, _) in template.patterns.iter().filter(|(_, it)| it.is_time()) {
-                let time = |item: &Item| parse_time(&text(&item.leaves[path]), *period.end());
+                let time = |item: &Item| parse_time(&text(&item.leaves[path]), period.end());
                 times.extend(time(&template.example).zip(time(item)));
             }
         }
@@ -684,7 +686,7 @@ fn timer(item: &Item, period: &Period, templates: &[Template]) -> Option<String>
     if item.store.kind == StoreKind::Requests {
         return None;
     }
-    let now = *period.end();
+    let now = period.end();
     item.leaves.iter().find_map(|(path, value)| {
         let remaining = parse_time(&text(value), now)? - now;
         // A time that is the same in every run comes from `prepare`, and not from the job.
@@ -693,7 +695,8 @@ fn timer(item: &Item, period: &Period, templates: &[Template]) -> Option<String>
             return None;
         }
         let address = skeleton_address(&item.leaf_address(path), &item.store);
-        (0.0..MAX_TIMER)
+        // A heartbeat is always a little ahead. A real timer would have fired in the skipped time.
+        ((period.skipped() / 20.0).min(MAX_HEARTBEAT)..MAX_TIMER)
             .contains(&remaining)
             .then(|| format!("{address} is {remaining:.0} s in the future"))
     })

@@ -2,7 +2,7 @@
 //! as `body.lines[0].price`, to its value. Such a scalar is called a *leaf*.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -24,8 +24,39 @@ const DAY: u64 = 86_400;
 /// The leaf that marks a tombstone.
 const REMOVED: &str = "(removed)";
 
-/// A period on the wall clock, in seconds since the Unix epoch.
-pub(super) type Period = RangeInclusive<f64>;
+/// A system may write a time that it has read this many seconds before or after a new call, such
+/// as the time of its last heartbeat.
+const AROUND_WORK: f64 = 60.0;
+
+/// The time that a deployment has run, in seconds since the Unix epoch.
+#[derive(Clone, Debug)]
+pub(super) struct Period {
+    range: RangeInclusive<f64>,
+    /// The skipped parts in which the system did no work.
+    silences: Vec<Range<f64>>,
+}
+
+impl Period {
+    pub(super) fn start(&self) -> f64 {
+        *self.range.start()
+    }
+
+    pub(super) fn end(&self) -> f64 {
+        *self.range.end()
+    }
+
+    /// Returns whether the system did no work around any of `times`.
+    pub(super) fn was_silent(&self, times: &RangeInclusive<f64>) -> bool {
+        let mut silences = self.silences.iter();
+        silences.any(|it| {
+            it.start + AROUND_WORK < *times.start() && *times.end() < it.end - AROUND_WORK
+        })
+    }
+
+    pub(super) fn skipped(&self) -> f64 {
+        self.silences.iter().map(|it| it.end - it.start).sum()
+    }
+}
 
 /// The description of a store, without its records.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -74,7 +105,10 @@ impl State {
             removed: Vec::new(),
             initial: Vec::new(),
             lifetimes: BTreeMap::new(),
-            period: seconds(started)..=seconds(now),
+            period: Period {
+                range: seconds(started)..=seconds(now),
+                silences: Vec::new(),
+            },
         };
         for store in stores {
             let id = Arc::new(StoreId {
@@ -107,6 +141,15 @@ impl State {
             state.stores.push(id);
         }
         state
+    }
+
+    /// Records when time was skipped, so that the tolerance for times does not grow with it.
+    pub(crate) fn with_silences(mut self, silences: &[Range<SystemTime>]) -> Self {
+        self.period.silences = silences
+            .iter()
+            .map(|it| seconds(it.start)..seconds(it.end))
+            .collect();
+        self
     }
 
     /// Records the state from before the first message was submitted.
@@ -345,4 +388,22 @@ fn parse_form(text: &str) -> Option<Value> {
 
 fn is_generated(name: &str) -> bool {
     name.chars().filter(char::is_ascii_digit).count() >= 4
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nothing_is_written_in_the_middle_of_skipped_time() {
+        let period = Period {
+            range: 0.0..=4000.0,
+            silences: vec![10.0..3600.0, 3610.0..4000.0],
+        };
+        let was_silent = |time: f64| period.was_silent(&(time..=time + 2.0));
+        assert!(was_silent(1800.0));
+        assert!(!was_silent(5.0) && !was_silent(3605.0));
+        // The last heartbeat before the work is recent enough.
+        assert!(!was_silent(3570.0));
+    }
 }

@@ -44,6 +44,9 @@ const ROUNDING: f64 = 1.0;
 /// A shorter generated value can equal an unrelated one by chance.
 const MIN_DISTINCTIVE_LEN: usize = 5;
 
+/// A range of distances between two times, in seconds.
+type Offset = RangeInclusive<f64>;
+
 /// The values that a leaf may have.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Pattern {
@@ -60,7 +63,7 @@ pub(super) enum Part {
     Time {
         /// The offset from the run's clock, in seconds. It is a range, because the value may have
         /// been written at any moment of the run.
-        offset: Period,
+        offset: Offset,
         /// The result of [`epoch_unit`].
         unit: Option<u32>,
     },
@@ -181,10 +184,10 @@ impl Part {
             return Self::Literal(column[0].clone());
         }
         let offsets = column.iter().zip(periods);
-        let offsets: Option<Vec<Period>> = offsets.map(|(text, run)| offset(text, run)).collect();
+        let offsets: Option<Vec<Offset>> = offsets.map(|(text, run)| offset(text, run)).collect();
         let common = offsets.and_then(|offsets| offsets.into_iter().reduce(intersect));
         if let Some(offset) = common.filter(|offset| !offset.is_empty()) {
-            let unit = epoch_unit(&column[0], *periods[0].end());
+            let unit = epoch_unit(&column[0], periods[0].end());
             return Self::Time { offset, unit };
         }
         let name = match bare_id(&column[0]) {
@@ -209,8 +212,11 @@ impl Part {
             } => {
                 let word = WORD.find(text)?;
                 let common = intersect(offset(word.as_str(), period)?, expected.clone());
-                let has_unit = epoch_unit(word.as_str(), *period.end()) == *unit;
-                (has_unit && !common.is_empty()).then_some(word.end())?
+                let has_unit = epoch_unit(word.as_str(), period.end()) == *unit;
+                let time = parse_time(word.as_str(), period.end())?;
+                let is_possible = !common.is_empty()
+                    && !period.was_silent(&(time - common.end()..=time - common.start()));
+                (has_unit && is_possible).then_some(word.end())?
             }
             Self::Variable(variable) => {
                 let longest = text.find(|c| !variable.alphabet.contains(c));
@@ -390,14 +396,14 @@ fn has_digit(text: &str) -> bool {
     text.contains(|c: char| c.is_ascii_digit())
 }
 
-fn intersect(one: Period, other: Period) -> Period {
+fn intersect(one: Offset, other: Offset) -> Offset {
     let ((start, end), (other_start, other_end)) = (one.into_inner(), other.into_inner());
     start.max(other_start)..=end.min(other_end)
 }
 
 /// Returns the possible distances between the time `word` and the moment when it was written.
-fn offset(word: &str, run: &Period) -> Option<Period> {
-    let time = parse_time(word, *run.end())?;
+fn offset(word: &str, run: &Period) -> Option<Offset> {
+    let time = parse_time(word, run.end())?;
     Some(time - run.end() - ROUNDING..=time - run.start() + ROUNDING)
 }
 

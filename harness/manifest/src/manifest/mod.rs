@@ -19,7 +19,7 @@ use rehearsal_core::url::match_path;
 use self::load::{FileKind, read_file, read_manifest, read_mutants_file};
 use crate::error::problem::ManifestProblem;
 use crate::error::{InvalidManifest, ManifestError};
-use crate::presets::{self, Library};
+use crate::presets;
 use crate::protocol::http::{HTTP, Route};
 use crate::protocol::{Protocol, ReceiveMode};
 use crate::reader::query::{Query, QueryError};
@@ -365,18 +365,15 @@ impl Manifest {
         })
     }
 
-    /// If the system recovers the jobs of `dependency` too late for `limits.idle`, says so and
-    /// explains how to shorten that time.
+    /// If the system recovers the jobs of `dependency` too late for `limits.idle`, says so.
     pub fn slow_recovery(&self, dependency: &DependencyName) -> Option<String> {
         let declared = self.dependencies.get(dependency)?;
         let time = declared.recovery.filter(|it| *it > self.limits.idle)?;
         let library = declared.preset.as_ref().map(|it| &it.library);
         let name = library.map_or("the system", |it| &it.preset.library);
-        let shorten = library.and_then(Library::shorten);
         Some(format!(
-            "{name} recovers a job after {time:?}; {}, and set `dependencies.{dependency}.recovery` \
-             to the new time",
-            shorten.unwrap_or("shorten its timer")
+            "{name} recovers a job after {}",
+            rehearsal_core::duration::describe(time)
         ))
     }
 

@@ -23,4 +23,3 @@ redis:
     - bull:{queue}:*.stc
   signs: [" bull:"]
   recovery: 60s
-  shorten: set the worker's options `lockDuration` and `stalledInterval`

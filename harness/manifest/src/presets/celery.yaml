@@ -8,7 +8,6 @@ redis:
   bookkeeping: [_kombu.binding.*, unacked_index, unacked_mutex]
   signs: [" _kombu.binding.", " unacked_index"]
   recovery: 1h
-  shorten: set `visibility_timeout` in `broker_transport_options`
   windows:
     - &early-ack
       shape: acknowledged-too-early

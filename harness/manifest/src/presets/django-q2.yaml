@@ -9,7 +9,6 @@ postgres:
   bookkeeping: [django_q_task.attempt_count]
   signs: [django_q_ormq]
   recovery: 60s
-  shorten: set `retry` and `timeout` in `Q_CLUSTER`
 redis:
   queues:
     "{queue}": { list: "django_q:{queue}:q" }

@@ -10,7 +10,6 @@ redis:
   bookkeeping: ["dramatiq:__heartbeats__"]
   signs: ["EVALSHA dramatiq", "EVAL dramatiq"]
   recovery: 1h
-  shorten: pass a small `heartbeat_timeout` and `maintenance_chance=1_000_000` to `RedisBroker`
 amqp:
   queues:
     "{queue}": { dead_letter: "{queue}-dead" }

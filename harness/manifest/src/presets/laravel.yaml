@@ -10,7 +10,6 @@ redis:
   bookkeeping: ["queues:{queue}:notify"]
   signs: ["queues:"]
   recovery: 90s
-  shorten: set `retry_after` in `config/queue.php`
 postgres:
   queues:
     "{queue}":
@@ -22,7 +21,6 @@ postgres:
       claim: attempts
   signs: [reserved_at]
   recovery: 90s
-  shorten: set `retry_after` in `config/queue.php`
 sqs:
   queues:
     "{queue}": {}

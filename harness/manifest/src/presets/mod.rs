@@ -94,7 +94,6 @@ struct Transport {
     signs: Vec<String>,
     #[serde(default, deserialize_with = "duration")]
     recovery: Option<Duration>,
-    shorten: Option<String>,
     #[serde(default)]
     windows: Vec<KnownWindow>,
 }
@@ -307,11 +306,6 @@ impl Library {
     /// Returns how long the library takes by default to run a job again.
     pub fn recovery(&self) -> Option<Duration> {
         self.transport.recovery
-    }
-
-    /// Returns the instruction that shortens [`Self::recovery`].
-    pub fn shorten(&self) -> Option<&str> {
-        self.transport.shorten.as_deref()
     }
 
     /// Returns the places at which the library itself loses or strands a job.

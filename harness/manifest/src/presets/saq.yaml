@@ -7,4 +7,3 @@ redis:
   bookkeeping: ["saq:{queue}:stats*", "saq:{queue}:worker_info*", "saq:{queue}:schedule", "saq:{queue}:sweep"]
   signs: [" saq:"]
   recovery: 70s
-  shorten: set the worker's `timers={"sweep":1}` and the job's `timeout`

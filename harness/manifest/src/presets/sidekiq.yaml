@@ -11,7 +11,6 @@ redis:
   bookkeeping: ["stat:processed*", "stat:failed*", processes, process_cleanup, queues]
   signs: [" stat:processed", SADD processes, "SADD queues"]
   recovery: 40s
-  shorten: set `sidekiq_retry_in`, and `average_scheduled_poll_interval` in the server's configuration
   windows:
     - shape: acknowledged-too-early
       after: [BRPOP]

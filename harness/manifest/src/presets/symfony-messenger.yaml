@@ -14,7 +14,6 @@ postgres:
       claim: delivered_at
   signs: [messenger_messages]
   recovery: 1h
-  shorten: set the transport's option `redeliver_timeout`
 redis:
   queues:
     "{queue}": { stream: "{queue}", group: symfony }

@@ -21,6 +21,10 @@ pub struct Limits {
     /// How long a message may stay invisible after the worker that received it exits. If unset, the
     /// limit is the queue's visibility timeout.
     pub visibility: Option<Duration>,
+    /// How long `explore` waits for unfinished work in skipped time.
+    pub horizon: Duration,
+    /// The longest time that a system may take to recover from a fault.
+    pub recovery: Option<Duration>,
     /// The timeout for all build commands together.
     pub build: Duration,
 }
@@ -34,6 +38,8 @@ impl Default for Limits {
             idle: default(LimitsKeys::IDLE),
             observe: default(LimitsKeys::OBSERVE),
             visibility: None,
+            horizon: default(LimitsKeys::HORIZON),
+            recovery: None,
             build: default(LimitsKeys::BUILD),
         }
     }
@@ -59,6 +65,13 @@ keys! {
         default: Described("the queue's `VisibilityTimeout`"),
         example: "15m",
     }
+    /// How long `explore` lets the system run if work is still unfinished after `idle`. This time
+    /// is skipped, so it takes seconds. A longer `recovery` of a dependency replaces it.
+    HORIZON("horizon") { shape: Duration, default: Literal("2h"), example: "6h" }
+    /// The longest time that the system may take to recover from a fault, in its own time. If a
+    /// test of `explore` takes longer, that is a finding. Setting this also keeps `explore` from
+    /// ending visibility timeouts early.
+    RECOVERY("recovery") { shape: Duration, default: Described("no limit"), example: "15m" }
     /// The timeout for all build commands together.
     BUILD("build") { shape: Duration, default: Literal("15m"), example: "30m" }
 }
@@ -73,10 +86,12 @@ pub(crate) fn read_limits<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Li
         Some(Value::Text(written)) if written.trim() == "0s" => Some(Duration::ZERO),
         _ => table.duration(cx, LimitsKeys::OBSERVE),
     };
-    let visibility = match table.get(LimitsKeys::VISIBILITY) {
-        Some(_) => table.duration(cx, LimitsKeys::VISIBILITY).map(Some),
-        None => Some(None),
-    };
+    let [visibility, recovery] =
+        [LimitsKeys::VISIBILITY, LimitsKeys::RECOVERY].map(|key| match table.get(key) {
+            Some(_) => table.duration(cx, key).map(Some),
+            None => Some(None),
+        });
+    let horizon = table.duration(cx, LimitsKeys::HORIZON);
     let build = table.duration(cx, LimitsKeys::BUILD);
     Some(Limits {
         step: step?,
@@ -84,6 +99,8 @@ pub(crate) fn read_limits<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Li
         idle: idle?,
         observe: observe?,
         visibility: visibility?,
+        horizon: horizon?,
+        recovery: recovery?,
         build: build?,
     })
 }

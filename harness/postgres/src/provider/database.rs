@@ -17,12 +17,13 @@ use rehearsal_proxy::dependency::ProtocolRuntime;
 use rehearsal_proxy::dependency::server::read_log;
 use rehearsal_proxy::dependency::{
     ClientPorts, ConnectionLog, Lease, LeaseRequest, ProvideError, QueryFailure, QueueCounts,
-    QueueFailure, Queues, Server, SqlDatabase,
+    QueueFailure, Queues, Server, ServerContext, SqlDatabase,
 };
 use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 use sqlx::postgres::{PgConnection, PgPool, PgPoolOptions};
 use sqlx::{Connection as _, Executor as _};
 
+use super::account;
 use super::connection_log::LoggedConnection;
 use super::error::describe_error;
 use super::queries::wrap_as_json;
@@ -106,6 +107,27 @@ impl Database {
             watcher_pool,
             prepared: PreparedTransactions::default(),
         })
+    }
+
+    /// Makes the database's sessions follow the rehearsal's clock, if it has one.
+    pub(super) async fn follow_clock(
+        &self,
+        context: &ServerContext<'_>,
+    ) -> Result<(), ProvideError> {
+        let Some(clock) = context.time.clock() else {
+            return Ok(());
+        };
+        let owner = account::for_server()?.map(|it| it.user.as_raw());
+        (clock.attach_database(&self.name, owner)).map_err(|error| context.error(error))?;
+        // The embedded server's own limit would release the locks of a forgotten transaction, and
+        // so repair a system that stays stuck in production.
+        let statement = format!(
+            "ALTER DATABASE {} SET idle_in_transaction_session_timeout = 0",
+            quote_identifier(&self.name)
+        );
+        self.template
+            .execute_admin("configure the rehearsal's database", statement)
+            .await
     }
 
     /// Returns the state that this database's proxies share.

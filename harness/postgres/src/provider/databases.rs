@@ -9,13 +9,14 @@ use std::sync::{Arc, OnceLock};
 use futures::future::BoxFuture;
 use indexmap::IndexMap;
 use nix::unistd::Pid;
+use rehearsal_clock::Library;
 use rehearsal_core::ids::RoleName;
 use rehearsal_manifest::Provide;
 use rehearsal_manifest::protocol::postgres::TableQueue;
 use rehearsal_proxy::dependency::server::running_pid;
 use rehearsal_proxy::dependency::{
-    BuiltinImage, ConnectionLog, ContainerSpec, DatabaseTemplate, Lease, LeaseRequest, Login,
-    ManagedServer, ProvideError, Provider, Server, ServerContext,
+    BuiltinImage, ClockScope, ConnectionLog, ContainerSpec, DatabaseTemplate, Lease, LeaseRequest,
+    Login, ManagedServer, ProvideError, Provider, Server, ServerContext,
 };
 use tokio::sync::OnceCell;
 
@@ -72,7 +73,9 @@ async fn start(
 ) -> Result<Arc<dyn ManagedServer>, ProvideError> {
     (context.progress)("starting PostgreSQL");
     let search = Search::from_variables(context.resources.registry.environment());
+    let library = context.resources.library.as_ref();
     let options = ServerOptions {
+        variables: library.map(Library::database_variables).unwrap_or_default(),
         saved: saved.map(Path::to_owned),
         ..ServerOptions::new(search, context.log_path("postgres"))
     };
@@ -84,6 +87,10 @@ async fn start(
 impl Provider for PgProvider {
     fn is_shared(&self, provide: &Provide) -> bool {
         matches!(provide, Provide::Embedded | Provide::Container { .. })
+    }
+
+    fn clock_scope(&self) -> Option<ClockScope> {
+        Some(ClockScope::Lease)
     }
 
     fn start_embedded<'a>(
@@ -175,7 +182,9 @@ impl Provider for PgProvider {
                 baseline.map_err(|cause| template.error("read the template database", &cause))?;
             let queues = self.queues.clone();
             let copied = Database::from_template(template, baseline, &request, queues, consumers);
-            Ok(Box::new(copied.await?) as _)
+            let database = copied.await?;
+            database.follow_clock(context).await?;
+            Ok(Box::new(database) as _)
         })
     }
 }

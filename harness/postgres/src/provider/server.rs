@@ -49,6 +49,8 @@ pub struct ServerOptions {
     pub base: PathBuf,
     /// The log file. The server appends to this file, so a restart keeps the earlier output.
     pub log: PathBuf,
+    /// Further environment variables of the server.
+    pub variables: Variables,
 }
 
 impl ServerOptions {
@@ -61,6 +63,7 @@ impl ServerOptions {
             saved: None,
             base: default_base(),
             log: log.into(),
+            variables: Variables::new(),
         }
     }
 }
@@ -81,6 +84,7 @@ struct Launcher {
     data_dir: DataDir,
     password: String,
     log: PathBuf,
+    variables: Variables,
 }
 
 impl PostgresServer {
@@ -101,6 +105,7 @@ impl PostgresServer {
             saved,
             base,
             log,
+            variables,
         } = options;
         if let Some(port) = port {
             check_port(port)?;
@@ -131,6 +136,7 @@ impl PostgresServer {
             data_dir,
             password,
             log,
+            variables,
         };
         let (port, child) = launcher.start(port).await?;
         if launcher.password == template_password
@@ -314,7 +320,7 @@ impl Launcher {
                 "-p".into(),
                 port.to_string().into(),
             ],
-            environment: Variables::new(),
+            environment: self.variables.clone(),
             directory: self.data_dir.path.clone(),
             logs: Logs::combined(&self.log),
             account: self.account,

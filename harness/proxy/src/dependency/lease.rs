@@ -7,6 +7,7 @@ use std::io;
 use std::net::SocketAddr;
 
 use futures::future::BoxFuture;
+use rehearsal_clock::Obstacle;
 use rehearsal_core::ids::{CallId, DependencyName};
 use rehearsal_core::state::Store;
 use serde_json::{Map, Value};
@@ -64,6 +65,14 @@ pub trait Lease: Send + Sync {
     /// would be much older than in a rehearsal.
     fn prepare_crash(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {})
+    }
+
+    /// Returns `false` while a server that stays in real time may be about to send something.
+    ///
+    /// # Errors
+    /// Fails while a timer of that server is running.
+    fn is_ready_to_skip(&self) -> Result<bool, Obstacle> {
+        Ok(true)
     }
 
     fn queues(&self) -> Option<&dyn Queues> {

@@ -26,8 +26,8 @@ pub use self::lease::{
     RedriveStep, SqlDatabase, StoredWork, UndeclaredQueue,
 };
 pub use self::provider::{
-    AddressOnly, DatabaseTemplate, LeaseRequest, ProgressFn, Provider, Relays, RunResources,
-    ServerContext,
+    AddressOnly, ClockScope, DatabaseTemplate, LeaseRequest, ProgressFn, Provider, Relays,
+    RunResources, ServerContext,
 };
 pub use self::runtime::ProtocolRuntime;
 pub use self::server::{ConnectionLog, Login, ManagedServer, Server};

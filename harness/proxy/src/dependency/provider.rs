@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use rehearsal_clock::{Library, Obstacle, Time};
 use rehearsal_core::ids::DependencyName;
 use rehearsal_manifest::{Manifest, Provide, QueryError};
 use rehearsal_process::Registry;
@@ -25,6 +26,11 @@ pub trait Provider: Send + Sync {
     /// Returns whether all rehearsals share one embedded server or container. If not, each
     /// rehearsal gets its own server. An external server is always shared.
     fn is_shared(&self, provide: &Provide) -> bool;
+
+    /// Returns how the embedded server follows the clock of a rehearsal, if it can.
+    fn clock_scope(&self) -> Option<ClockScope> {
+        None
+    }
 
     /// Starts a server on this machine and waits until it is ready.
     fn start_embedded<'a>(
@@ -87,6 +93,17 @@ pub trait Provider: Send + Sync {
     ) -> BoxFuture<'a, Result<Box<dyn Lease>, ProvideError>>;
 }
 
+/// The part of a server that follows one clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClockScope {
+    /// The whole server, which the rehearsal therefore does not share. See [`ServerContext::time`].
+    Server,
+    /// The sessions of one lease. See [`RunResources::library`].
+    Lease,
+    /// None of it, but its proxy hides that. See [`Lease::is_ready_to_skip`].
+    Proxy,
+}
+
 /// The run-wide resources needed to start servers.
 pub struct RunResources {
     pub manifest: Arc<Manifest>,
@@ -98,6 +115,8 @@ pub struct RunResources {
     pub logs: PathBuf,
     pub engine: Option<Engine>,
     pub relays: Relays,
+    /// The preloaded library, or the reason why no rehearsal of this run can have a clock.
+    pub library: Result<Library, Obstacle>,
 }
 
 impl RunResources {
@@ -166,6 +185,8 @@ pub struct ServerContext<'a> {
     pub name: &'a DependencyName,
     /// The rehearsal's number, or `None` for a server that all rehearsals share.
     pub rehearsal: Option<u32>,
+    /// The time of that rehearsal.
+    pub time: Time,
     pub progress: ProgressFn,
 }
 

@@ -124,6 +124,11 @@ pub trait Interceptor: Send + Sync + 'static {
         drop(id);
     }
 
+    /// Keeps the rehearsal's clock from skipping while a client waits for another thread.
+    fn hold_clock(&self) -> Option<rehearsal_clock::Hold> {
+        None
+    }
+
     /// Returns whether a held call will never be released. Such a call blocks its connection
     /// permanently.
     fn is_black_holed(&self, call: CallId) -> bool {

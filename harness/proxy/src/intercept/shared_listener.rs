@@ -153,6 +153,8 @@ impl Router {
         loop {
             let routes = changes.borrow_and_update().by_id.clone();
             let roots: Vec<Pid> = routes.values().filter_map(|it| it.process).collect();
+            let interceptors = routes.values().map(|it| &it.context.interceptor);
+            let _holds: Vec<_> = interceptors.map(|it| it.hold_clock()).collect();
             let is_starting = roots.len() < routes.len();
             let holder =
                 tokio::task::spawn_blocking(move || sockets::holder((peer, local), &roots));

@@ -17,8 +17,9 @@ use rehearsal_proxy::dependency::Expiry;
 use rehearsal_proxy::dependency::ProtocolRuntime;
 use rehearsal_proxy::dependency::server::read_log;
 use rehearsal_proxy::dependency::{
-    ClientPorts, ConnectionLog, ContainerSpec, Lease, LeaseRequest, Login, ManagedServer,
-    ProvideError, Provider, QueueCounts, QueueFailure, Queues, Server, ServerContext, StoredWork,
+    ClientPorts, ClockScope, ConnectionLog, ContainerSpec, Lease, LeaseRequest, Login,
+    ManagedServer, ProvideError, Provider, QueueCounts, QueueFailure, Queues, Server,
+    ServerContext, StoredWork,
 };
 use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 
@@ -36,6 +37,10 @@ impl Provider for RedisProvider {
         false
     }
 
+    fn clock_scope(&self) -> Option<ClockScope> {
+        Some(ClockScope::Server)
+    }
+
     fn start_embedded<'a>(
         &'a self,
         context: &'a ServerContext<'a>,
@@ -43,7 +48,13 @@ impl Provider for RedisProvider {
         Box::pin(async {
             let resources = context.resources;
             let (path, directory) = (resources.path(), resources.logs.join(context.label()));
-            let started = RedisServer::start(path, directory, resources.registry.clone()).await;
+            let started = RedisServer::start(
+                path,
+                directory,
+                resources.registry.clone(),
+                context.time.clone(),
+            )
+            .await;
             Ok(Arc::new(started.map_err(|error| context.error(error))?) as _)
         })
     }
@@ -77,7 +88,8 @@ impl Provider for RedisProvider {
         Box::pin(async move {
             let queues = self.queues.clone();
             if !request.shared {
-                return Ok(Box::new(RedisService::new(address, settings, queues)) as _);
+                let service = RedisService::new(address, settings, queues);
+                return Ok(Box::new(service.with_time(context.time.clone())) as _);
             }
             let claimed = RedisService::claim(address, &settings, queues, &request.tag).await;
             let service = claimed.map_err(|source| ProvideError::Claim {

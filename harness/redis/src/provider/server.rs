@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use nix::unistd::Pid;
+use rehearsal_clock::Time;
 use rehearsal_core::redact::redactor;
 use rehearsal_process::readiness;
 use rehearsal_process::readiness::NotReady;
@@ -68,6 +69,7 @@ pub(super) struct RedisServer {
     data: PathBuf,
     password: String,
     registry: Registry,
+    time: Time,
     port: u16,
     child: Mutex<Child>,
 }
@@ -78,6 +80,7 @@ impl RedisServer {
         path: Option<&OsStr>,
         directory: PathBuf,
         registry: Registry,
+        time: Time,
     ) -> Result<Self, ServerError> {
         let program = find_program(path).ok_or(ServerError::ProgramNotFound)?;
         let port = free_port().map_err(ServerError::Port)?;
@@ -86,13 +89,14 @@ impl RedisServer {
         let password = uuid::Uuid::new_v4().simple().to_string();
         redactor().add_password(&password);
         std::fs::write(data.join(CONFIG), config(&password)).map_err(ServerError::Config)?;
-        let child = launch(&program, &directory, &data, &registry, port).await?;
+        let child = launch(&program, &directory, &data, &registry, &time, port).await?;
         Ok(Self {
             program,
             directory,
             data,
             password,
             registry,
+            time,
             port,
             child: Mutex::new(child),
         })
@@ -157,6 +161,7 @@ impl ManagedServer for RedisServer {
                 &self.directory,
                 &self.data,
                 &self.registry,
+                &self.time,
                 self.port,
             )
             .await;
@@ -193,13 +198,14 @@ async fn launch(
     directory: &Path,
     data: &Path,
     registry: &Registry,
+    time: &Time,
     port: u16,
 ) -> Result<Child, ServerError> {
     let spec = ProcessSpec {
         name: "Redis".to_owned(),
         program: program.to_owned(),
         arguments: arguments(port),
-        environment: Variables::default(),
+        environment: time.attach(Variables::default()),
         directory: data.to_owned(),
         logs: Logs::combined(directory.join("redis.log")),
         account: None,

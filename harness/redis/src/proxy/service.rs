@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use indexmap::IndexMap;
+use rehearsal_clock::Time;
 use rehearsal_core::state::Record;
 use rehearsal_core::url::encode;
 use rehearsal_manifest::protocol::redis::{KeyKind, RedisQueue};
@@ -64,6 +65,12 @@ impl RedisService {
             client: tokio::sync::Mutex::default(),
             claimed: false,
         }
+    }
+
+    /// Sets the time that the server and its clients see.
+    pub(crate) fn with_time(self, time: Time) -> Self {
+        self.view.with_undeclared(|it| it.time = time);
+        self
     }
 
     /// Reserves an empty database on an external server by setting [`CLAIM_KEY`] in it.

@@ -33,6 +33,7 @@ pub struct ExploreOptions {
     jobs: Option<usize>,
     every_time: bool,
     idle_points: bool,
+    real_time: bool,
 }
 
 impl ExploreOptions {
@@ -78,6 +79,12 @@ impl ExploreOptions {
         self
     }
 
+    /// Waits for timers instead of skipping idle time, like `--real-time`.
+    pub fn real_time(mut self) -> Self {
+        self.real_time = true;
+        self
+    }
+
     /// Sets the number of tests that run in parallel, like `--jobs`. The default is two per core.
     pub fn jobs(mut self, count: usize) -> Self {
         self.jobs = Some(count);
@@ -112,6 +119,7 @@ impl ExploreOptions {
             jobs: jobs.ok_or("`jobs` must be at least 1")?,
             every: self.every_time,
             idle_points: self.idle_points,
+            real_time: self.real_time,
             point,
             ..request
         })

@@ -6,7 +6,7 @@ use rehearsal_checker::history::Blob;
 use rehearsal_core::ids::MessageName;
 use rehearsal_gherkin::{Row, StepDefinition, StepError, StepKind};
 
-use super::waiting::POLL_INTERVAL;
+use super::waiting::{POLL_INTERVAL, is_skipped, pass};
 use super::{ScenarioWorld, Step, StepResult};
 
 /// Returns the steps that read a value while the system is working.
@@ -17,8 +17,13 @@ pub(super) fn live_steps() -> Vec<Step> {
             .doc("Polls the observation until it has this value. Fails if that takes longer than the \
              duration.")
             .example("Then the client state of M1 becomes \"succeeded\" within 10s")
+            .untimed()
             .run(async |world: &mut ScenarioWorld, name: String, message: MessageName, expected: String, timeout: Duration| {
-                let actual = poll(world, &name, &message, &expected, timeout).await?;
+                let actual = if is_skipped(world, timeout) {
+                    poll_skipping(world, &name, &message, &expected, timeout).await?
+                } else {
+                    poll(world, &name, &message, &expected, timeout).await?
+                };
                 if actual != expected {
                     world.record_missed_deadline();
                 }
@@ -98,6 +103,28 @@ async fn poll(
     }
 }
 
+/// Like [`poll`], but skips the time between two reads.
+async fn poll_skipping(
+    world: &mut ScenarioWorld,
+    name: &str,
+    message: &MessageName,
+    expected: &str,
+    timeout: Duration,
+) -> Result<String, StepError> {
+    // Each read takes real time, so their number does not grow with the timeout.
+    const READS: u32 = 200;
+    let time = world.running().await?.timekeeper().time().clone();
+    let deadline = time.now() + timeout;
+    loop {
+        let actual = read_now(world, name, message).await?;
+        let remaining = deadline.saturating_duration_since(time.now());
+        if actual == expected || remaining.is_zero() {
+            return Ok(actual);
+        }
+        pass(world, remaining.min(timeout / READS), true).await?;
+    }
+}
+
 /// Reads the current value of an observation. If the system responds with an error, returns the
 /// error text as the value, because errors are expected while faults are active.
 async fn read_now(
@@ -143,7 +170,10 @@ fn check_equal(
         return Ok(());
     }
     let name = format!("{name} of {message}");
-    let text = format!("the {name}: expected {expected:?}{when}, got {actual:?}");
+    let mut text = format!("the {name}: expected {expected:?}{when}, got {actual:?}");
+    if actual == display_value(None) {
+        text.push_str("; to expect no value, write `is \"nothing\"`");
+    }
     Err(StepError::mismatch(
         text,
         vec![Row::new(name, expected, actual)],

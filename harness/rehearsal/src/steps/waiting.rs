@@ -3,10 +3,12 @@
 
 use std::time::Duration;
 
-use rehearsal_core::ids::{MessageName, StageName};
-use rehearsal_engine::rehearsal::{Rehearsal, RehearsalError};
-use rehearsal_gherkin::{StepDefinition, StepError, StepKind};
-use tokio::time::Instant;
+use futures::future::OptionFuture;
+use rehearsal_core::ids::StageName;
+use rehearsal_core::text::short_list;
+use rehearsal_engine::rehearsal::{Passed, Rehearsal, RehearsalError, WaitOptions};
+use rehearsal_gherkin::{Arguments, StepDefinition, StepError, StepKind, Value};
+use rehearsal_manifest::Manifest;
 
 use super::parameters::Occurrences;
 use super::world::not_idle_error;
@@ -14,6 +16,8 @@ use super::{Messages, ScenarioWorld, Step, StepResult, ensure};
 
 /// How often to poll a condition that produces no event, such as an observation's value.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+const PASSES: &str = "{duration} pass/passes/elapse/elapses";
 
 pub(super) fn definitions() -> Vec<Step> {
     vec![
@@ -33,6 +37,7 @@ pub(super) fn definitions() -> Vec<Step> {
             .doc("Waits until each message has reached the stage. Fails if that takes longer than \
              the duration.")
             .example("Then M1 reaches committed within 10s")
+            .untimed()
             .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName, timeout: Duration| {
                 expect_within(world, messages, stage, 1, timeout).await
             }),
@@ -41,17 +46,32 @@ pub(super) fn definitions() -> Vec<Step> {
             .doc("Waits until each message has reached the stage N times. Fails if that takes longer \
              than the duration.")
             .example("Then M1 reaches received 2 times within 10s")
+            .untimed()
             .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName, Occurrences(times): Occurrences, timeout: Duration| {
                 expect_within(world, messages, stage, times, timeout).await
             }),
-        StepDefinition::when("{duration} pass/passes/elapse/elapses")
+        StepDefinition::then("{messages} is/are {state} within {duration}")
+            .also(StepKind::When)
+            .with_synonyms("finishes recovers eventually deadline at most")
+            .doc("Waits until each message has reached the stage of this terminal state. Fails if \
+             that takes longer than the duration.")
+            .example("Then M1 is completed within 15 minutes")
+            .untimed()
+            .run(async |world: &mut ScenarioWorld, messages: Messages, state: String, timeout: Duration| {
+                let stage = world.manifest().terminal[&state].stage.clone();
+                expect_within(world, messages, stage, 1, timeout).await
+            }),
+        StepDefinition::when(PASSES)
             .alias("I wait {duration}")
-            .with_synonyms("sleep later")
-            .doc("Lets the system run for this long. The duration must be shorter than \
-             `limits.step`. If you can wait for an event instead, the scenario is faster and more \
-             reliable.")
-            .example("When 2 seconds pass")
-            .run(wait_for_duration),
+            .with_synonyms("sleep later skip clock advance")
+            .doc("Lets the system run for this long. A duration of `limits.step` or more is skipped, \
+             so it takes seconds. If you can wait for an event instead, the scenario is more reliable.")
+            .example("When 2 hours pass")
+            .untimed()
+            .run(async |world: &mut ScenarioWorld, duration: Duration| {
+                let skips = is_skipped(world, duration);
+                pass(world, duration, skips).await
+            }),
     ]
 }
 
@@ -79,15 +99,65 @@ pub(super) fn live_steps() -> Vec<Step> {
     ]
 }
 
-async fn wait_for_duration(world: &mut ScenarioWorld, duration: Duration) -> StepResult {
-    let limit = world.manifest().limits.step;
-    if duration >= limit {
-        let error = format!("cannot wait {duration:?}: a step may take at most {limit:?}");
-        return Err(StepError::invalid(error).with_help("raise `limits.step` in the manifest"));
+/// Returns whether a step lets so much time pass that its scenario needs a clock.
+pub(super) fn needs_clock(manifest: &Manifest, expression: &str, arguments: &Arguments) -> bool {
+    let is_long = |it: &Value| matches!(it, Value::Duration(it) if *it >= manifest.limits.step);
+    let awaits_message =
+        expression.contains("{message") && expression.ends_with("within {duration}");
+    (expression == PASSES || awaits_message) && arguments.values().iter().any(is_long)
+}
+
+/// Returns whether a step that waits for `duration` skips that time.
+pub(super) fn is_skipped(world: &ScenarioWorld, duration: Duration) -> bool {
+    duration >= world.manifest().limits.step && !world.is_real_time()
+}
+
+/// Lets `duration` of the system's time pass.
+pub(super) async fn pass(world: &mut ScenarioWorld, duration: Duration, skips: bool) -> StepResult {
+    let never = async |_: &Rehearsal| std::future::pending::<()>().await;
+    within(world, duration, skips, never).await
+}
+
+/// Waits until `event` happens or `duration` of the system's time has passed.
+async fn within(
+    world: &mut ScenarioWorld,
+    duration: Duration,
+    skips: bool,
+    event: impl AsyncFnOnce(&Rehearsal),
+) -> StepResult {
+    let limits = world.manifest().limits.clone();
+    let rehearsal = world.running().await?;
+    let passing = async {
+        if !skips {
+            tokio::time::sleep(duration).await;
+            return Ok(());
+        }
+        let (keeper, length) = (rehearsal.timekeeper(), duration);
+        let options = WaitOptions {
+            length,
+            exact: limits.observe,
+            pause: None,
+            max_stall: limits.idle,
+            is_idle: false,
+        };
+        let passed = OptionFuture::from(keeper.begin(options).map(async |mut it| it.next().await));
+        let reason = match (passed.await, keeper.time().obstacle()) {
+            (Some(Passed::End), _) => return Ok(()),
+            (_, Some(obstacle)) => obstacle.to_string(),
+            (Some(_), None) => {
+                "the system is never idle, or the harness holds one of its calls".to_owned()
+            }
+            (None, None) => "the system was started without a clock".to_owned(),
+        };
+        let error = StepError::inconclusive(format!("cannot skip time: {reason}"));
+        Err(error.with_help("use a shorter duration, or pass `--real-time` to wait that long"))
+    };
+    tokio::select! {
+        biased;
+        () = event(rehearsal) => Ok(()),
+        crash_loop = rehearsal.wait_for_crash_loop() => Err(not_idle_error(&crash_loop)),
+        passed = passing => passed,
     }
-    world.running().await?;
-    tokio::time::sleep(duration).await;
-    Ok(())
 }
 
 pub(crate) async fn wait_for_stage(
@@ -101,13 +171,11 @@ pub(crate) async fn wait_for_stage(
         world.report_progress(&format!("waiting for {message} to reach {stage}"));
         let timeout = world.wait_timeout();
         let rehearsal = world.running().await?;
-        if !reaches(
-            rehearsal,
-            (message, &stage, times),
-            Instant::now() + timeout,
-        )
-        .await?
-        {
+        let reached = tokio::select! {
+            reached = tokio::time::timeout(timeout, rehearsal.wait_for_stage(message, &stage, times)) => reached,
+            crash_loop = rehearsal.wait_for_crash_loop() => return Err(not_idle_error(&crash_loop)),
+        };
+        if reached.is_err() {
             let hits = rehearsal.stage_hits(message, &stage);
             return Err(StepError::timed_out(format!(
                 "{message} reached {stage} only {hits} of {times} times within {timeout:?}"
@@ -115,20 +183,6 @@ pub(crate) async fn wait_for_stage(
         }
     }
     Ok(())
-}
-
-/// Returns whether `message` reaches `stage` that many `times` before `deadline`.
-async fn reaches(
-    rehearsal: &Rehearsal,
-    (message, stage, times): (&MessageName, &StageName, usize),
-    deadline: Instant,
-) -> Result<bool, StepError> {
-    let reached =
-        tokio::time::timeout_at(deadline, rehearsal.wait_for_stage(message, stage, times));
-    tokio::select! {
-        reached = reached => Ok(reached.is_ok()),
-        crash_loop = rehearsal.wait_for_crash_loop() => Err(not_idle_error(&crash_loop)),
-    }
 }
 
 /// Waits for a stage with an explicit deadline. Missing the deadline fails the scenario.
@@ -140,19 +194,28 @@ async fn expect_within(
     timeout: Duration,
 ) -> StepResult {
     world.check_declared(&messages)?;
-    let deadline = Instant::now() + timeout;
-    for message in &messages {
-        world.report_progress(&format!("waiting for {message} to reach {stage}"));
-        let rehearsal = world.running().await?;
-        if !reaches(rehearsal, (message, &stage, times), deadline).await? {
-            let hits = rehearsal.stage_hits(message, &stage);
-            world.record_missed_deadline();
-            return Err(StepError::failed(format!(
-                "{message} reached {stage} only {hits} of {times} times within {timeout:?}"
-            )));
+    world.report_progress(&format!(
+        "waiting for {} to reach {stage}",
+        short_list(&messages)
+    ));
+    let all_reach = async |rehearsal: &Rehearsal| {
+        for message in &messages {
+            rehearsal.wait_for_stage(message, &stage, times).await;
         }
-    }
-    Ok(())
+    };
+    let skips = is_skipped(world, timeout);
+    within(world, timeout, skips, all_reach).await?;
+    let rehearsal = world.running().await?;
+    let mut hits = messages
+        .iter()
+        .map(|it| (it, rehearsal.stage_hits(it, &stage)));
+    let Some((message, hits)) = hits.find(|(_, hits)| *hits < times) else {
+        return Ok(());
+    };
+    world.record_missed_deadline();
+    Err(StepError::failed(format!(
+        "{message} reached {stage} only {hits} of {times} times within {timeout:?}"
+    )))
 }
 
 /// Runs a harness action with a timeout. `missing` is the first part of the timeout error, such as

@@ -36,6 +36,7 @@ use super::excuse::{self, Failure};
 use super::exploration::Explorer;
 use super::findings::{collect_evidence, collect_warnings, conclusion, excerpt_lines};
 use super::outage::STOPS_SERVER;
+use super::waiting::needs_clock;
 
 /// The state that the steps of one scenario share.
 pub struct ScenarioWorld {
@@ -168,6 +169,10 @@ impl ScenarioWorld {
             self.plan.watch(stage, pattern);
         }
         Ok(())
+    }
+
+    pub(super) fn is_real_time(&self) -> bool {
+        self.info.real_time
     }
 
     pub(super) fn record_missed_deadline(&mut self) {
@@ -610,6 +615,9 @@ impl World for ScenarioWorld {
         let _ = self.watch_calls(expression, arguments, table);
         let counted = counted_dependencies(self.manifest(), expression, arguments, table);
         self.counted.extend(counted);
+        if needs_clock(self.manifest(), expression, arguments) && !self.info.real_time {
+            self.plan.enable_clock();
+        }
         if STOPS_SERVER.contains(&expression) {
             self.plan.dedicated(arguments.get(0));
         }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use rehearsal_clock::Time;
 use rehearsal_manifest::protocol::amqp::AmqpQueue;
 use rehearsal_proxy::call::QueueEffect;
 
@@ -23,7 +24,7 @@ fn fanout_messages_are_acknowledged_per_queue() {
         };
         (name.to_owned(), queue)
     });
-    let view = BrokerView::new("broker", "/", listed.into());
+    let view = BrokerView::new("broker", "/", listed.into(), Time::Real);
     let mut queues = view.queues();
     for name in names {
         queues.topology.apply(TopologyChange::Bind(Binding {

@@ -55,6 +55,11 @@ pub(super) struct ScopeArguments {
     /// Also test the calls that a process makes at startup and while it is idle
     #[arg(long)]
     idle_points: bool,
+    /// Wait in real time instead of skipping the time in which nothing runs
+    ///
+    /// Work that is unfinished after `limits.idle` is then not awaited any longer.
+    #[arg(long)]
+    real_time: bool,
     /// Split the tests into N shards and run only shard K (see `rehearse merge`)
     #[arg(long, value_name = "K/N")]
     shard: Option<Shard>,
@@ -92,6 +97,7 @@ impl ScopeArguments {
             (self.times == Frequency::Every, "--times=every"),
             (self.unmerged, "--unmerged"),
             (self.idle_points, "--idle-points"),
+            (self.real_time, "--real-time"),
         ];
         let flags = flags.into_iter().filter(|(is_set, _)| *is_set);
         let processes = self.process.iter().map(|name| format!("--process={name}"));
@@ -196,6 +202,7 @@ pub(super) fn build_request(
         fault_kinds,
         unmerged: scope.unmerged,
         idle_points: scope.idle_points,
+        real_time: scope.real_time,
         point: arguments.point.clone(),
         inspect: arguments.inspect,
         keep: arguments.keep.keep,

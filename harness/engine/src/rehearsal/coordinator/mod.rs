@@ -37,6 +37,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use futures::future::BoxFuture;
 use rehearsal_checker::history::{Event, Handling, History};
+use rehearsal_clock::{Hold, Time};
 use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName, MessageName};
 use rehearsal_core::text::hex;
@@ -103,8 +104,13 @@ struct CoordinatorInner {
 }
 
 impl Coordinator {
-    pub(crate) fn new(manifest: Arc<Manifest>, history: Arc<History>, queues: QueueNames) -> Self {
-        let shared = Arc::new(Shared::new(manifest, history, queues));
+    pub(crate) fn new(
+        manifest: Arc<Manifest>,
+        history: Arc<History>,
+        queues: QueueNames,
+        time: Time,
+    ) -> Self {
+        let shared = Arc::new(Shared::new(manifest, history, queues, time));
         let call_survey = Survey::new(&shared);
         let faults = FaultSchedule::new(&shared, call_survey.clone());
         let messages = MessageTracker::new(&shared, Arc::clone(&faults));
@@ -425,6 +431,7 @@ impl Interceptor for Coordinator {
     fn on_connect(&self, caller: &Caller, dependency: &DependencyName) -> ConnectionId {
         let connection =
             (self.0.shared.state().connections).connect(caller.incarnation(), dependency);
+        self.0.call_survey.record_connect(connection);
         self.0.shared.history().append(Event::Connected {
             connection,
             caller: caller.clone(),
@@ -478,6 +485,7 @@ impl Interceptor for Coordinator {
     fn on_disconnect(&self, connection: ConnectionId, reason: &str) {
         self.0.shared.state().connections.close(connection);
         self.0.deliveries.record_close(connection);
+        self.0.call_survey.record_disconnect(connection);
         self.0.shared.history().append(Event::Disconnected {
             connection,
             reason: reason.to_owned(),
@@ -492,7 +500,11 @@ impl Interceptor for Coordinator {
         self.0.call_survey.record_call(&call, &normalized);
         self.0.call_recording.record_call(&call, &normalized);
         let coordinator = self.clone();
-        Box::pin(async move { coordinator.decide_before(&call, &messages).await })
+        let hold = self.hold_clock();
+        Box::pin(async move {
+            let _hold = hold;
+            coordinator.decide_before(&call, &messages).await
+        })
     }
 
     fn on_forwarded(&self, call: &Call, extent: Extent) {
@@ -517,7 +529,11 @@ impl Interceptor for Coordinator {
         let orphans = self.0.calls.record_reply(&call, &reply, deliverable);
         self.0.redelivery.requeue(orphans);
         let coordinator = self.clone();
-        Box::pin(async move { coordinator.decide_after(&call, &reply, deliverable).await })
+        let hold = self.hold_clock();
+        Box::pin(async move {
+            let _hold = hold;
+            coordinator.decide_after(&call, &reply, deliverable).await
+        })
     }
 
     fn on_notify(
@@ -558,6 +574,10 @@ impl Interceptor for Coordinator {
 
     fn is_delayed(&self, call: &Call) -> bool {
         self.0.shared.state().interventions.is_delayed(call.id)
+    }
+
+    fn hold_clock(&self) -> Option<Hold> {
+        self.0.shared.time().hold()
     }
 
     fn is_black_holed(&self, call: CallId) -> bool {

@@ -11,6 +11,7 @@ use futures::future::BoxFuture;
 use nix::sys::signal::Signal;
 use rehearsal_checker::history::{Event, Handling, History};
 use rehearsal_checker::model::{Delivery, FaultCounts};
+use rehearsal_clock::Time;
 use rehearsal_core::call::Side;
 use rehearsal_core::ids::{CallId, Caller, DependencyName, FaultId, Incarnation};
 use rehearsal_manifest::Manifest;
@@ -129,10 +130,16 @@ pub(super) struct Shared {
     /// coordinator.
     injector: OnceLock<Weak<dyn Injector>>,
     state: Mutex<State>,
+    time: Time,
 }
 
 impl Shared {
-    pub(super) fn new(manifest: Arc<Manifest>, history: Arc<History>, queues: QueueNames) -> Self {
+    pub(super) fn new(
+        manifest: Arc<Manifest>,
+        history: Arc<History>,
+        queues: QueueNames,
+        time: Time,
+    ) -> Self {
         let queues = Arc::new(queues);
         let journal = Journal::new(Arc::clone(&manifest), Arc::clone(&history));
         let state = Mutex::new(State {
@@ -153,7 +160,12 @@ impl Shared {
             queues,
             injector: OnceLock::new(),
             state,
+            time,
         }
+    }
+
+    pub(super) fn time(&self) -> &Time {
+        &self.time
     }
 
     pub(super) fn queues(&self) -> &QueueNames {

@@ -37,6 +37,8 @@ struct Entries {
     answered: Vec<AnsweredCall>,
     unanswered: BTreeMap<CallId, SurveyedCall>,
     hits: Vec<Hit>,
+    /// The real time at which each connection was opened, until its first call.
+    logins: BTreeMap<ConnectionId, Instant>,
     /// For each connection, whether a child process uses it. It is `None` unless it was asked for.
     origins: Option<BTreeMap<ConnectionId, bool>>,
 }
@@ -80,6 +82,35 @@ impl Survey {
         later.unwrap_or_default().to_vec()
     }
 
+    /// Shows `keep` the answered calls after the first `seen`, and forgets those that it rejects.
+    /// Updates `seen`.
+    pub(crate) fn retain_new(&self, seen: &mut usize, mut keep: impl FnMut(&AnsweredCall) -> bool) {
+        if let Some(entries) = self.entries().as_mut() {
+            let new = entries.answered.split_off(*seen);
+            entries
+                .answered
+                .extend(new.into_iter().filter(|it| keep(it)));
+            *seen = entries.answered.len();
+        }
+    }
+
+    pub(super) fn record_connect(&self, connection: ConnectionId) {
+        if let Some(entries) = self.entries().as_mut() {
+            entries.logins.insert(connection, Instant::now());
+        }
+    }
+
+    pub(super) fn record_disconnect(&self, connection: ConnectionId) {
+        if let Some(entries) = self.entries().as_mut() {
+            entries.logins.remove(&connection);
+        }
+    }
+
+    /// Returns the real time at which the latest unused connection was opened.
+    pub(crate) fn latest_login(&self) -> Option<Instant> {
+        self.entries().as_ref()?.logins.values().max().copied()
+    }
+
     /// Returns the calls that are waiting for a reply.
     pub(crate) fn open(&self) -> Vec<SurveyedCall> {
         let mut calls: Vec<SurveyedCall> = {
@@ -109,9 +140,10 @@ impl Survey {
                 normalized: Arc::new(normalized.clone()),
                 values: value_digests(call),
                 takes_permanent_lock: call.request.inner().takes_permanent_lock(),
-                began: Instant::now(),
+                began: self.shared.time().now(),
             };
             entries.unanswered.insert(call.id, surveyed);
+            entries.logins.remove(&call.connection);
         }
     }
 
@@ -145,7 +177,7 @@ impl Survey {
                 call: surveyed,
                 is_from_child: origin == Some(&true),
                 is_awaited,
-                answered: Instant::now(),
+                answered: self.shared.time().now(),
                 kind,
                 is_durable,
                 wrote,
@@ -175,7 +207,7 @@ impl Survey {
                 fault,
                 incarnation,
                 call: call.id,
-                at: Instant::now(),
+                at: self.shared.time().now(),
             });
         }
     }

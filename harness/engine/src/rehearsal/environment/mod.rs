@@ -30,9 +30,10 @@ use crate::servers::{ProvisionRequest, placeholders};
 use rehearsal_checker::history::Entry;
 use rehearsal_checker::history::Event;
 use rehearsal_checker::history::History;
+use rehearsal_clock::{Library, Obstacle, Time};
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::ids::{RunId, StageName};
-use rehearsal_core::private_dir::create_output_dir;
+use rehearsal_core::private_dir::{PrivateDir, create_output_dir};
 use rehearsal_core::redact::redactor;
 use rehearsal_manifest::StageTrigger;
 use rehearsal_manifest::{Manifest, Provide};
@@ -145,6 +146,7 @@ impl Environment {
         let context = RunResources {
             manifest: Arc::clone(&manifest),
             relays: encryption.relays(),
+            library: install_library(kind, &registry),
             registry,
             program: options.program,
             logs,
@@ -399,8 +401,15 @@ impl Environment {
         if let Some(directory) = &scratch {
             settings.insert(scratch::NAME.to_owned(), directory.placeholder_value());
         }
+        let number = self.rehearsals.fetch_add(1, Ordering::Relaxed) + 1;
+        let time = match plan.has_clock().then(|| self.servers.new_clock(number)) {
+            None => Time::Real,
+            Some(Ok(clock)) => Time::Skipping(Arc::new(clock)),
+            Some(Err(obstacle)) => Time::Blocked(obstacle),
+        };
         let provision_request = ProvisionRequest {
-            number: self.rehearsals.fetch_add(1, Ordering::Relaxed) + 1,
+            number,
+            time: time.clone(),
             dedicated: plan.dedicated_servers().clone(),
             settings,
             stubs,
@@ -415,6 +424,7 @@ impl Environment {
             addresses: Arc::clone(&self.addresses),
             requests,
             scratch,
+            time,
         };
         if let Err(error) = self
             .provision_each(&provision_request, &mut dependencies)
@@ -492,6 +502,18 @@ impl Environment {
             })
             .collect()
     }
+}
+
+fn install_library(driver: DriverKind, registry: &Registry) -> Result<Library, Obstacle> {
+    if driver != DriverKind::PROCESSES {
+        return Err(Obstacle::Containers);
+    }
+    let unavailable = |error: &dyn std::error::Error| Obstacle::Unavailable(error.to_string());
+    // The run's own directory is private, but PostgreSQL may run as another user.
+    let directory = registry.create_directory(&std::env::temp_dir(), "clock");
+    let directory = directory.map_err(|error| unavailable(&error))?;
+    PrivateDir::create_searchable(&directory).map_err(|error| unavailable(&error))?;
+    Library::install(directory)
 }
 
 /// Removes what interrupted runs have left behind, and sends a description to `report`.

@@ -9,9 +9,10 @@
 //!   queue.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
+use rehearsal_clock::Time;
 
 use super::copies::is_copy;
 use super::move_endpoints;
@@ -27,6 +28,8 @@ pub(crate) struct UndeclaredKeys {
     lists: BTreeSet<Bytes>,
     /// The sorted sets that have had a member with a future time as its score.
     schedules: BTreeSet<Bytes>,
+    /// The time that the scores refer to.
+    pub(crate) time: Time,
 }
 
 impl UndeclaredKeys {
@@ -41,7 +44,8 @@ impl UndeclaredKeys {
     pub(super) fn record_command(&mut self, command: &Command, is_queue: impl Fn(&[u8]) -> bool) {
         let (known, mut keys) = match command.name.as_str() {
             "ZADD" => {
-                let is_future = |(_, score): &(Bytes, f64)| seconds_until(*score) > Some(0);
+                let is_future =
+                    |(_, score): &(Bytes, f64)| seconds_until(*score, &self.time) > Some(0);
                 if !command.zadd_members().iter().any(is_future) {
                     return;
                 }
@@ -77,7 +81,7 @@ impl UndeclaredKeys {
     /// If a member of the sorted set `key` is a scheduled job, returns the number of seconds until
     /// the job is due. The number is negative if the job is overdue.
     pub(crate) fn due_in(&mut self, key: &Bytes, member: &[u8], score: f64) -> Option<i64> {
-        let seconds = seconds_until(score)?;
+        let seconds = seconds_until(score, &self.time)?;
         let is_bare_id = member
             .iter()
             .all(|byte| byte.is_ascii_alphanumeric() || b"-_:.".contains(byte));
@@ -92,9 +96,9 @@ impl UndeclaredKeys {
 
 /// Reads a score as a Unix time in seconds, milliseconds, microseconds or nanoseconds. Returns the
 /// rounded number of seconds until that time, or `None` if the score is not within a year of now.
-fn seconds_until(score: f64) -> Option<i64> {
+fn seconds_until(score: f64, time: &Time) -> Option<i64> {
     const YEAR: f64 = 365.0 * 86_400.0;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).ok()?;
+    let now = time.wall_time().duration_since(UNIX_EPOCH).ok()?;
     let offsets = [1.0, 1e3, 1e6, 1e9].map(|unit| score / unit - now.as_secs_f64());
     let offset = offsets.into_iter().find(|offset| offset.abs() < YEAR)?;
     #[expect(
@@ -112,7 +116,7 @@ mod tests {
     const RETRY: &[u8] = br#"{"jid":"5fa3be71c09d","error":"EOF"}"#;
 
     fn now() -> f64 {
-        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
+        let since_epoch = std::time::SystemTime::now().duration_since(UNIX_EPOCH);
         since_epoch.unwrap().as_secs_f64()
     }
 

@@ -161,7 +161,7 @@ impl Fixture {
         let history = Arc::new(History::create(directory.path()).unwrap());
         let queues =
             BTreeMap::from([(("queue".into(), "orders".to_owned()), "orders-7".to_owned())]);
-        let coordinator = Coordinator::new(manifest, history, queues);
+        let coordinator = Coordinator::new(manifest, history, queues, rehearsal_clock::Time::Real);
         let injector = Arc::new(FakeInjector {
             coordinator: Arc::downgrade(&coordinator.0),
             signals: Mutex::default(),

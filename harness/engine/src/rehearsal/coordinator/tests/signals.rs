@@ -456,7 +456,12 @@ async fn injector_does_not_keep_coordinator_alive() {
         Arc::clone(fixture.coordinator.manifest()),
         Arc::clone(fixture.coordinator.history()),
     );
-    let coordinator = Coordinator::new(manifest, history, BTreeMap::new());
+    let coordinator = Coordinator::new(
+        manifest,
+        history,
+        BTreeMap::new(),
+        rehearsal_clock::Time::Real,
+    );
     let injector: Arc<dyn Injector> = Arc::new(OwningInjector(coordinator.clone()));
     coordinator.set_injector(&injector);
     let (inner, history) = (

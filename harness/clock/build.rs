@@ -1,0 +1,35 @@
+//! Compiles `preload.c` into a shared library, which `src/library.rs` embeds.
+
+use std::path::PathBuf;
+use std::{env, fs};
+
+fn main() {
+    println!("cargo::rerun-if-changed=preload.c");
+    let variable = |name| env::var(name).expect("Cargo sets this variable");
+    let output = PathBuf::from(variable("OUT_DIR")).join("preload.so");
+    let target = variable("TARGET");
+    let targets = ["x86_64-unknown-linux-gnu", "aarch64-unknown-linux-gnu"];
+    if !targets.contains(&target.as_str()) {
+        // An empty library means that every rehearsal runs in real time.
+        return fs::write(output, []).expect("the output directory is writable");
+    }
+    let mut build = cc::Build::new();
+    let mut compiler = build.opt_level(2).debug(false).get_compiler().to_command();
+    // The fortified headers define some of the functions that the library replaces. The headers
+    // also declare some pointers as never null, although programs pass null.
+    compiler.args(["-U_FORTIFY_SOURCE", "-fno-delete-null-pointer-checks"]);
+    compiler.args([
+        "-shared",
+        "-fPIC",
+        "-s",
+        "preload.c",
+        "-ldl",
+        "-lpthread",
+        "-o",
+    ]);
+    let status = compiler.arg(output).status();
+    assert!(
+        status.as_ref().is_ok_and(std::process::ExitStatus::success),
+        "cannot compile preload.c: {status:?}"
+    );
+}

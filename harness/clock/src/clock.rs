@@ -1,0 +1,316 @@
+//! The clock of one rehearsal.
+
+use std::collections::HashMap;
+use std::fs;
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, chown};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use crate::library::{Library, Variables};
+use crate::members::Members;
+use crate::obstacle::Obstacle;
+use crate::table::{Table, Wait, cpu_time, wake};
+
+/// A longer wait always ends on time. It may be a timeout or a heartbeat. Only shorter ones, which
+/// are mostly the pauses of polling loops, can be late by a step.
+const MAX_LATE_WAIT: Duration = Duration::from_millis(2500);
+/// A signal can arrive just before its wait begins, so it is repeated. An entry that ignores this
+/// many is left over from a thread that was canceled or has called `exec`.
+const MAX_WAKES: u8 = 3;
+/// If a woken thread computes for longer than this, the other overdue threads stop waiting for their
+/// turn. It is CPU time, so that a busy machine does not change the order.
+const MAX_TURN: Duration = Duration::from_millis(200);
+/// The same in real time, for a thread that waits for the harness.
+const MAX_REAL_TURN: Duration = Duration::from_secs(2);
+/// A poll or a heartbeat is over within this time, so it is awaited without Tokio's timer, which
+/// would round each pause up to a millisecond.
+const BRIEF: Duration = Duration::from_millis(4);
+/// A polling loop is found asleep at least once in this time, even on a busy machine.
+const COMPUTING: Duration = Duration::from_secs(1);
+
+/// What [`Clock::skip`] needs to know about the rehearsal.
+pub trait System {
+    /// Returns the processes that the harness has started. Returns `None` while the harness or a
+    /// party without the clock owes one of them an answer.
+    fn processes(&mut self) -> Option<Vec<i32>>;
+
+    /// Returns how far the next step may pass the deadline of a short wait, or `None` to stop.
+    fn next_step(&mut self) -> Option<Duration>;
+}
+
+/// Real time plus the time that has been skipped.
+pub struct Clock {
+    library: Library,
+    path: PathBuf,
+    inode: u64,
+    table: Table,
+    holds: AtomicUsize,
+    members: Mutex<Members>,
+    obstacle: OnceLock<Obstacle>,
+}
+
+impl std::fmt::Debug for Clock {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Clock(+{:?})", self.skipped())
+    }
+}
+
+/// Keeps a clock from skipping until it is dropped.
+pub struct Hold(Arc<Clock>);
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        self.0.holds.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+impl Clock {
+    /// Creates a clock whose `name` is unique among those of `library`.
+    ///
+    /// # Errors
+    /// Fails if its table cannot be created.
+    pub fn new(library: &Library, name: &str) -> io::Result<Self> {
+        let path = library.table_path(name);
+        Ok(Self {
+            table: Table::create(&path)?,
+            inode: fs::metadata(&path)?.ino(),
+            library: library.clone(),
+            path,
+            holds: AtomicUsize::new(0),
+            members: Mutex::default(),
+            obstacle: OnceLock::new(),
+        })
+    }
+
+    /// Adds the variables that make a process and its descendants follow this clock.
+    pub fn attach(&self, variables: &mut Variables) {
+        self.library.preload(variables);
+        variables.insert("REHEARSE_CLOCK".into(), self.path.clone().into());
+    }
+
+    /// Makes the new sessions of a PostgreSQL database follow this clock. `owner` is the server's
+    /// user, if it is not the harness's. See [`Library::database_variables`].
+    ///
+    /// # Errors
+    /// Fails if the table cannot be shared.
+    pub fn attach_database(&self, name: &str, owner: Option<u32>) -> io::Result<()> {
+        fs::hard_link(&self.path, self.library.table_path(name))?;
+        chown(&self.path, owner, None)
+    }
+
+    pub fn skipped(&self) -> Duration {
+        self.table.offset()
+    }
+
+    pub fn now(&self) -> Instant {
+        Instant::now() + self.skipped()
+    }
+
+    /// Keeps the clock from skipping, because the harness makes a process wait in real time.
+    pub fn hold(self: &Arc<Self>) -> Hold {
+        self.holds.fetch_add(1, Ordering::SeqCst);
+        Hold(Arc::clone(self))
+    }
+
+    /// Returns whether a process has been found running at each recent call of this function. It is
+    /// then at work, although it makes no calls.
+    pub fn is_computing(&self) -> bool {
+        self.members().longest_run(Instant::now()) >= COMPUTING
+    }
+
+    /// Stops all skipping for good.
+    pub fn block(&self, obstacle: Obstacle) {
+        self.obstacle.get_or_init(|| obstacle);
+    }
+
+    /// Returns the reason why this clock no longer skips.
+    pub fn obstacle(&self) -> Option<&Obstacle> {
+        self.obstacle.get()
+    }
+
+    /// Waits until `end`, or until `system` asks to stop, and skips the time in which nothing runs.
+    ///
+    /// The proxies must run on the same thread. Giving them a turn then shows that they have
+    /// forwarded all that they have received.
+    ///
+    /// # Errors
+    /// Fails at once if a process does not follow the clock, and on every later call.
+    pub async fn skip(&self, end: Instant, system: &mut impl System) -> Result<(), Obstacle> {
+        let mut skipping = Skipping {
+            clock: self,
+            reached: Duration::ZERO,
+            has_stale_waits: false,
+            wakes: HashMap::new(),
+        };
+        let result = skipping.run(end, system).await;
+        result.map_err(|error| self.obstacle.get_or_init(|| error).clone())
+    }
+
+    fn members(&self) -> MutexGuard<'_, Members> {
+        self.members.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn is_quiet(&self, system: &mut impl System) -> Result<bool, Obstacle> {
+        if self.table.has_overflowed() {
+            return Err(Obstacle::TooManyTimers);
+        }
+        let is_held = self.holds.load(Ordering::SeqCst) > 0;
+        let roots = system.processes().filter(|_| !is_held);
+        if let Some(obstacle) = self.obstacle.get() {
+            return Err(obstacle.clone());
+        }
+        let Some(roots) = roots else {
+            return Ok(false);
+        };
+        let mut members = self.members();
+        members.admit(&roots, &self.table, self.inode);
+        members.are_asleep()
+    }
+}
+
+/// One call of [`Clock::skip`].
+struct Skipping<'a> {
+    clock: &'a Clock,
+    /// The time that the last step reached. Earlier deadlines are overdue.
+    reached: Duration,
+    /// Whether the kernel has timeouts that were computed before the last step, and are too long.
+    has_stale_waits: bool,
+    /// How often each overdue wait has been woken.
+    wakes: HashMap<Wait, u8>,
+}
+
+impl Skipping<'_> {
+    async fn run(&mut self, end: Instant, system: &mut impl System) -> Result<(), Obstacle> {
+        let clock = self.clock;
+        let mut turn = (Instant::now(), clock.members().cpu);
+        loop {
+            // The first turn notices new bytes, the second handles them, and the third handles what
+            // the harness has sent to itself, such as a request to a stub.
+            for _ in 0..3 {
+                tokio::task::yield_now().await;
+            }
+            if !clock.is_quiet(system)? {
+                let (busy, cpu) = (turn.0.elapsed(), clock.members().cpu.saturating_sub(turn.1));
+                if cpu > MAX_TURN || busy > MAX_REAL_TURN {
+                    self.ring_alarm();
+                    self.reached = Duration::ZERO;
+                    self.has_stale_waits |= !self.wakes.is_empty();
+                    self.wakes.clear();
+                }
+                if clock.now() >= end && self.overdue().is_none() {
+                    return Ok(());
+                }
+                self.pause(busy).await;
+                continue;
+            }
+            turn = (Instant::now(), clock.members().cpu);
+            if self.ring_alarm() {
+                continue;
+            }
+            if let Some(wait) = self.overdue() {
+                clock.table.offer_alarm();
+                *self.wakes.entry(wait).or_default() += 1;
+                self.wake(&wait);
+                continue;
+            }
+            let remaining = end.saturating_duration_since(clock.now());
+            match (!remaining.is_zero()).then(|| system.next_step()).flatten() {
+                Some(min_step) => self.step(min_step, remaining),
+                None => return Ok(()),
+            }
+        }
+    }
+
+    /// Waits a little for a system that has been `busy` for some time.
+    async fn pause(&mut self, busy: Duration) {
+        if busy < BRIEF {
+            return std::thread::sleep(busy / 4);
+        }
+        // Real time passes now, so the other threads need the right timeouts.
+        if std::mem::take(&mut self.has_stale_waits) {
+            self.wake_after(self.reached);
+        }
+        tokio::time::sleep((busy / 8).min(BRIEF)).await;
+    }
+
+    /// Returns the waits whose threads can react to a deadline.
+    fn waits(&self) -> Vec<Wait> {
+        let (table, members) = (&self.clock.table, self.clock.members());
+        let mut waits = table.waits();
+        waits.retain(|it| {
+            let is_member = members.contains(it.process);
+            if !is_member && cpu_time(it.process).is_none() {
+                table.remove(it);
+            }
+            is_member
+                && !members.is_stopped(it.process)
+                && self.wakes.get(it).is_none_or(|count| *count < MAX_WAKES)
+        });
+        waits
+    }
+
+    fn overdue(&self) -> Option<Wait> {
+        let first = self.waits().into_iter().min_by_key(|it| it.deadline);
+        first.filter(|it| it.deadline <= self.reached)
+    }
+
+    fn step(&mut self, min_step: Duration, max_step: Duration) {
+        let now = self.clock.table.now();
+        let waits = self.waits().into_iter();
+        let waits = waits.map(|it| (it.deadline.saturating_sub(now), it.length));
+        let step = step_length(waits, min_step).min(max_step);
+        self.clock.table.advance(step);
+        (self.reached, self.has_stale_waits) = (now + step, true);
+        self.wakes.retain(|_, count| *count >= MAX_WAKES);
+    }
+
+    /// Returns whether a process has asked for its alarm.
+    fn ring_alarm(&self) -> bool {
+        let process = self.clock.table.take_alarm();
+        let process = process.filter(|it| self.clock.members().contains(*it));
+        process.is_some_and(|it| kill(Pid::from_raw(it), Signal::SIGALRM).is_ok())
+    }
+
+    fn wake(&self, wait: &Wait) {
+        if self.clock.members().can_wake(wait.process) && !wake(wait) {
+            self.clock.table.remove(wait);
+        }
+    }
+
+    fn wake_after(&self, time: Duration) {
+        let waits = self.clock.table.waits().into_iter();
+        for wait in waits.filter(|it| it.deadline > time) {
+            self.wake(&wait);
+        }
+    }
+}
+
+impl Drop for Skipping<'_> {
+    fn drop(&mut self) {
+        self.ring_alarm();
+        if self.has_stale_waits || self.overdue().is_some() {
+            self.wake_after(Duration::ZERO);
+        }
+    }
+}
+
+/// Returns how far the clock can move, given the remaining time and the length of each wait.
+fn step_length(waits: impl Iterator<Item = (Duration, Duration)>, min_step: Duration) -> Duration {
+    let limits = waits.map(|(remaining, length)| {
+        if length > MAX_LATE_WAIT {
+            remaining
+        } else {
+            remaining.max(min_step)
+        }
+    });
+    limits.min().unwrap_or(Duration::MAX)
+}
+
+#[cfg(test)]
+mod tests;

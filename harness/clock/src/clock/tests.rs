@@ -1,0 +1,89 @@
+use std::io::{BufRead as _, BufReader};
+use std::process::{Child, Command, Stdio};
+
+use super::*;
+
+const HOUR: Duration = Duration::from_hours(1);
+
+struct Program(Child);
+
+impl System for Program {
+    fn processes(&mut self) -> Option<Vec<i32>> {
+        let is_running = self.0.try_wait().unwrap().is_none();
+        Some(Vec::from_iter(
+            is_running.then(|| self.0.id().cast_signed()),
+        ))
+    }
+
+    fn next_step(&mut self) -> Option<Duration> {
+        Some(Duration::ZERO)
+    }
+}
+
+impl Drop for Program {
+    fn drop(&mut self) {
+        self.0.kill().unwrap();
+        self.0.wait().unwrap();
+    }
+}
+
+fn start(script: &str) -> (Arc<Clock>, Program, tempfile::TempDir) {
+    let directory = tempfile::tempdir().unwrap();
+    let library = Library::install(directory.path().to_owned()).unwrap();
+    let (clock, mut variables) = (Clock::new(&library, "one").unwrap(), Variables::new());
+    clock.attach(&mut variables);
+    let mut command = Command::new("bash");
+    command.args(["-c", script]).envs(variables);
+    let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
+    (Arc::new(clock), Program(child.unwrap()), directory)
+}
+
+/// Runs `script` for three hours, and returns its output.
+async fn run(script: &str) -> Result<Vec<String>, Obstacle> {
+    let (clock, mut program, _directory) = start(script);
+    clock.skip(clock.now() + 3 * HOUR, &mut program).await?;
+    let lines = BufReader::new(program.0.stdout.take().unwrap()).lines();
+    Ok(lines.map(Result::unwrap).collect())
+}
+
+#[tokio::test]
+async fn timers_of_several_processes_fire_in_order() {
+    let script = "for n in 3 1 2; do (sleep ${n}000; echo $((SECONDS / 1000))) & done; wait";
+    assert_eq!(run(script).await.unwrap(), ["1", "2", "3"]);
+}
+
+#[tokio::test]
+async fn wall_clock_and_timeouts_of_reads_follow() {
+    let script = "a=$(date +%s); read -t 7200; echo $((($(date +%s) - a) / 3600))";
+    assert_eq!(run(script).await.unwrap(), ["2"]);
+}
+
+#[tokio::test]
+async fn child_without_the_library_is_an_obstacle() {
+    let found = run("env -i cat; echo").await;
+    assert_eq!(found, Err(Obstacle::NotLoaded("cat".to_owned())));
+}
+
+#[tokio::test]
+async fn does_not_skip_while_a_process_computes_or_the_clock_is_held() {
+    for (script, is_held) in [("while :; do :; done", false), ("read -t 60", true)] {
+        let (clock, mut program, _directory) = start(script);
+        let _hold = is_held.then(|| clock.hold());
+        let end = clock.now() + Duration::from_millis(200);
+        clock.skip(end, &mut program).await.unwrap();
+        assert_eq!(clock.skipped(), Duration::ZERO, "{script}");
+    }
+}
+
+#[test]
+fn only_short_waits_can_be_late() {
+    let millis = Duration::from_millis;
+    let step = |waits: &[(u64, u64)], min_step| {
+        let waits = waits.iter().map(|it| (millis(it.0), millis(it.1)));
+        step_length(waits, millis(min_step))
+    };
+    assert_eq!(step(&[(30, 100), (900, 30_000)], 0), millis(30));
+    assert_eq!(step(&[(30, 100), (900, 30_000)], 500), millis(500));
+    assert_eq!(step(&[(30, 100), (900, 30_000)], 4000), millis(900));
+    assert_eq!(step(&[(20_000, 30_000)], 4000), millis(20_000));
+}

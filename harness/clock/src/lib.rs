@@ -1,0 +1,26 @@
+//! A clock that skips forward while nothing can run.
+//!
+//! A small library, `preload.c`, is loaded into the system's processes and servers. It adds an offset
+//! to their clocks, and publishes their timed waits in a shared table. [`Clock::skip`] repeats these
+//! steps:
+//!
+//! ```text
+//! every thread sleeps ─▶ raise the offset to the next deadline ─▶ wake the overdue threads in order
+//! ```
+//!
+//! Between two steps, time passes as usual. Work therefore takes as long as it would without the
+//! clock, and a busy machine cannot make a process miss a deadline by more than it otherwise would.
+
+mod clock;
+mod library;
+mod members;
+mod obstacle;
+mod pace;
+mod table;
+mod time;
+
+pub use clock::{Clock, Hold, System};
+pub use library::{Library, Variables};
+pub use obstacle::Obstacle;
+pub use pace::{MAX_IDLE_STEP, MAX_STEP, Occurrence, Pace};
+pub use time::Time;

@@ -1,0 +1,23 @@
+//! The reasons why time cannot be skipped.
+
+/// Something that does not follow the clock. Skipping would let its peers time out.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Obstacle {
+    #[error("`{0}` is a Go program, which reads the time directly from the kernel")]
+    Go(String),
+    #[error(
+        "`{0}` has not loaded the clock library; it is linked statically, or its environment was \
+         cleared"
+    )]
+    NotLoaded(String),
+    #[error("the server of `{0}` does not follow the clock")]
+    Server(String),
+    #[error("RabbitMQ measures {0} in real time")]
+    BrokerTimer(&'static str),
+    #[error("processes in containers do not follow the clock")]
+    Containers,
+    #[error("the processes have more timers than the clock can track")]
+    TooManyTimers,
+    #[error("the clock is not available on this machine: {0}")]
+    Unavailable(String),
+}

@@ -1,0 +1,192 @@
+//! The memory that the harness shares with `preload.c`, and the system calls that `nix` lacks.
+
+#![expect(
+    unsafe_code,
+    reason = "no crate offers shared atomics or `tgkill` safely"
+)]
+
+use std::fs::File;
+use std::io;
+use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+use std::sync::atomic::AtomicI64;
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
+
+use nix::libc;
+
+/// The number of `SIGSTKFLT`, which is `WAKE` in `preload.c`.
+pub(crate) const WAKE: i32 = 16;
+const ALARM_OFFER: i64 = -1;
+const CAPACITY: usize = 1024;
+
+/// `struct table` in `preload.c`.
+#[repr(C)]
+struct Layout {
+    offset: AtomicI64,
+    /// How many processes have ever joined. `arrivals` is a ring of their IDs.
+    arrived: AtomicI64,
+    /// No entry of `waits` from this index on has ever been used.
+    used: AtomicI64,
+    overflowed: AtomicI64,
+    /// [`ALARM_OFFER`], the process that has accepted the offer, or zero.
+    alarm: AtomicI64,
+    arrivals: [AtomicI64; CAPACITY],
+    /// The thread, process, deadline and length of each wait.
+    waits: [[AtomicI64; 4]; CAPACITY],
+}
+
+/// A timed wait of one thread.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Wait {
+    index: usize,
+    pub(crate) thread: i32,
+    pub(crate) process: i32,
+    /// The end of the wait, as in [`Table::now`].
+    pub(crate) deadline: Duration,
+    pub(crate) length: Duration,
+}
+
+pub(crate) struct Table(*mut Layout);
+
+// SAFETY: The layout consists of atomics, and the mapping belongs to no thread.
+unsafe impl Send for Table {}
+// SAFETY: As above.
+unsafe impl Sync for Table {}
+
+impl Table {
+    pub(crate) fn create(path: &Path) -> io::Result<Self> {
+        let mut options = File::options();
+        options.read(true).write(true).create_new(true).mode(0o600);
+        let (file, size) = (options.open(path)?, size_of::<Layout>());
+        file.set_len(size as u64)?;
+        let (access, file) = (libc::PROT_READ | libc::PROT_WRITE, file.as_raw_fd());
+        // SAFETY: This creates a new mapping, so it affects no existing memory.
+        let memory = unsafe {
+            libc::mmap(
+                std::ptr::null_mut(),
+                size,
+                access,
+                libc::MAP_SHARED,
+                file,
+                0,
+            )
+        };
+        if memory == libc::MAP_FAILED {
+            return Err(io::Error::last_os_error());
+        }
+        Ok(Self(memory.cast()))
+    }
+
+    fn layout(&self) -> &Layout {
+        // SAFETY: The mapping lasts as long as `self`, and any bytes are a valid `Layout`.
+        unsafe { &*self.0 }
+    }
+
+    pub(crate) fn offset(&self) -> Duration {
+        duration(&self.layout().offset)
+    }
+
+    pub(crate) fn advance(&self, step: Duration) {
+        let nanos = i64::try_from(step.as_nanos()).expect("a step is shorter than a century");
+        self.layout().offset.fetch_add(nanos, SeqCst);
+    }
+
+    /// Returns the monotonic time that the processes see.
+    pub(crate) fn now(&self) -> Duration {
+        read_clock(libc::CLOCK_MONOTONIC).unwrap_or_default() + self.offset()
+    }
+
+    pub(crate) fn has_overflowed(&self) -> bool {
+        self.layout().overflowed.load(SeqCst) != 0
+    }
+
+    /// Offers to send `SIGALRM` for the next thread that is woken, if its alarm is due.
+    pub(crate) fn offer_alarm(&self) {
+        self.layout().alarm.store(ALARM_OFFER, SeqCst);
+    }
+
+    /// Withdraws the offer, and returns the process that has accepted it.
+    pub(crate) fn take_alarm(&self) -> Option<i32> {
+        let process = self.layout().alarm.swap(0, SeqCst);
+        process.try_into().ok().filter(|it| *it > 0)
+    }
+
+    /// Returns the processes that have joined after the first `known`, and updates that count.
+    pub(crate) fn arrivals(&self, known: &mut usize) -> Vec<i32> {
+        let arrived: usize = number(&self.layout().arrived);
+        let new = (*known).max(arrived.saturating_sub(CAPACITY))..arrived;
+        *known = arrived;
+        new.map(|it| number(&self.layout().arrivals[it % CAPACITY]))
+            .collect()
+    }
+
+    pub(crate) fn waits(&self) -> Vec<Wait> {
+        let used = self.layout().waits.iter().take(number(&self.layout().used));
+        let waits = used.enumerate().filter_map(|(index, entry)| {
+            let [thread, process, deadline, length] = entry;
+            // The library writes the deadline last, so it shows that the entry is complete.
+            let deadline = Some(duration(deadline)).filter(|it| !it.is_zero())?;
+            Some(Wait {
+                index,
+                thread: number(thread),
+                process: number(process),
+                deadline,
+                length: duration(length),
+            })
+        });
+        waits.collect()
+    }
+
+    /// Frees the entry of a thread that no longer exists.
+    pub(crate) fn remove(&self, wait: &Wait) {
+        let [thread, _, deadline, _] = &self.layout().waits[wait.index];
+        if number::<i32>(thread) == wait.thread {
+            deadline.store(0, SeqCst);
+            thread.store(0, SeqCst);
+        }
+    }
+}
+
+impl Drop for Table {
+    fn drop(&mut self) {
+        // SAFETY: No reference to the layout outlives `self`.
+        unsafe { libc::munmap(self.0.cast(), size_of::<Layout>()) };
+    }
+}
+
+/// The processes can write anything into the table, so a value out of range counts as zero.
+fn number<T: TryFrom<i64> + Default>(word: &AtomicI64) -> T {
+    T::try_from(word.load(SeqCst)).unwrap_or_default()
+}
+
+fn duration(word: &AtomicI64) -> Duration {
+    Duration::from_nanos(number(word))
+}
+
+fn read_clock(clock: libc::clockid_t) -> Option<Duration> {
+    let mut time = libc::timespec {
+        tv_sec: 0,
+        tv_nsec: 0,
+    };
+    // SAFETY: `time` is valid for writing.
+    let result = unsafe { libc::clock_gettime(clock, &raw mut time) };
+    let (seconds, nanos) = (time.tv_sec.try_into().ok()?, time.tv_nsec.try_into().ok()?);
+    (result == 0).then(|| Duration::new(seconds, nanos))
+}
+
+/// Returns the CPU time of all threads of a process, or `None` if the process is gone.
+pub(crate) fn cpu_time(process: i32) -> Option<Duration> {
+    // This is how `clock_getcpuclockid` builds the ID on Linux.
+    read_clock((!process << 3) | 2)
+}
+
+/// Makes a thread compute its timeout again. Returns `false` if the thread is gone.
+pub(crate) fn wake(wait: &Wait) -> bool {
+    #[cfg(target_os = "linux")]
+    // SAFETY: The call takes only numbers.
+    return unsafe { libc::syscall(libc::SYS_tgkill, wait.process, wait.thread, WAKE) } == 0;
+    #[cfg(not(target_os = "linux"))]
+    false
+}

@@ -1,0 +1,119 @@
+//! Checks the table of runtimes in `docs/concepts/time.md`. A runtime that is not installed is skipped.
+
+use std::io::{ErrorKind, Read as _};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use rehearsal_clock::{Clock, Library, Obstacle, System, Variables};
+
+struct Program(Child);
+
+impl System for Program {
+    fn processes(&mut self) -> Option<Vec<i32>> {
+        let is_running = matches!(self.0.try_wait(), Ok(None));
+        Some(Vec::from_iter(
+            is_running.then(|| self.0.id().cast_signed()),
+        ))
+    }
+
+    fn next_step(&mut self) -> Option<Duration> {
+        let is_running = matches!(self.0.try_wait(), Ok(None));
+        is_running.then_some(Duration::from_secs(30))
+    }
+}
+
+/// Runs `program` on a file with `source` for up to two hours, and returns its output. Returns
+/// `None` if the program is not installed.
+#[expect(clippy::print_stderr, clippy::unwrap_used, reason = "this is a test")]
+async fn run(program: &str, file: &str, source: &str) -> Option<Result<String, Obstacle>> {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join(file), source).unwrap();
+    let library = Library::install(directory.path().to_owned()).unwrap();
+    let (clock, mut variables) = (Clock::new(&library, "one").unwrap(), Variables::new());
+    clock.attach(&mut variables);
+    let words: Vec<&str> = program.split(' ').chain([file]).collect();
+    let mut command = Command::new(words[0]);
+    command.args(&words[1..]).envs(variables);
+    let mut program = match command
+        .current_dir(&directory)
+        .stdout(Stdio::piped())
+        .spawn()
+    {
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            eprintln!("SKIPPED: {} is not installed", words[0]);
+            return None;
+        }
+        started => Program(started.unwrap()),
+    };
+    let skipped = clock
+        .skip(clock.now() + Duration::from_hours(2), &mut program)
+        .await;
+    program.0.kill().unwrap();
+    program.0.wait().unwrap();
+    Some(skipped.map(|()| {
+        let mut output = String::new();
+        program
+            .0
+            .stdout
+            .unwrap()
+            .read_to_string(&mut output)
+            .unwrap();
+        output.trim().to_owned()
+    }))
+}
+
+/// Each program waits for an hour in several ways, and prints how many hours its wall clock shows.
+macro_rules! runtimes {
+    ($($name:ident: $program:literal, $file:literal, $source:literal;)*) => {
+        $(#[tokio::test]
+        async fn $name() {
+            if let Some(output) = run($program, $file, $source).await {
+                assert_eq!(output.as_deref(), Ok("1"));
+            }
+        })*
+    };
+}
+
+runtimes! {
+    python: "python3", "a.py", "
+import asyncio, os, signal, threading, time
+start = time.time()
+time.sleep(900)
+threading.Event().wait(900)
+asyncio.run(asyncio.sleep(900))
+signal.signal(signal.SIGALRM, lambda *_: (print(int((time.time() - start) / 3600), flush=True), os._exit(0)))
+signal.alarm(900)
+os.read(os.pipe()[0], 1)";
+    node: "node", "a.js", "
+const start = Date.now();
+setTimeout(() => console.log(Math.round((Date.now() - start) / 3.6e6)), 3.6e6);";
+    ruby: "ruby", "a.rb", "
+start = Time.now
+sleep 1200
+Thread.new { IO.select([IO.pipe[0]], nil, nil, 1200) }.join
+Mutex.new.then { |it| it.synchronize { ConditionVariable.new.wait(it, 1200) } }
+puts ((Time.now - start) / 3600).round";
+    php: "php", "a.php", "<?php
+$start = time();
+sleep(1800);
+usleep(1800000000);
+echo round((time() - $start) / 3600);";
+    java: "java", "A.java", "
+class A {
+    public static void main(String[] arguments) throws Exception {
+        long start = System.currentTimeMillis();
+        Thread.sleep(1_800_000);
+        new java.util.concurrent.CountDownLatch(1).await(30, java.util.concurrent.TimeUnit.MINUTES);
+        System.out.println(Math.round((System.currentTimeMillis() - start) / 3.6e6));
+    }
+}";
+}
+
+#[tokio::test]
+async fn go_is_detected() {
+    // The `go` command is itself a Go program, and it waits for the compiler or the program.
+    let source = "package main\nimport \"time\"\nfunc main() { time.Sleep(2 * time.Second) }";
+    if let Some(output) = run("go run", "a.go", source).await {
+        assert!(matches!(output, Err(Obstacle::Go(_))), "{output:?}");
+    }
+}

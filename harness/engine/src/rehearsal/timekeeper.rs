@@ -1,0 +1,332 @@
+//! Lets the time of a rehearsal pass, and skips it if the rehearsal has a clock.
+//!
+//! The clock sees whether the processes sleep. This module adds what only the harness knows: whether
+//! it owes a process an answer, and which calls are new.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
+
+use rehearsal_clock::{Clock, MAX_IDLE_STEP, MAX_STEP, Obstacle, Occurrence, Pace, System, Time};
+use rehearsal_core::call::ReplyKind;
+use rehearsal_core::ids::{CallId, Incarnation};
+use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_manifest::Provide;
+use rehearsal_process::Pid;
+use rehearsal_proxy::dependency::ClockScope;
+
+use super::coordinator::Coordinator;
+use super::dependencies::Dependencies;
+use super::processes::Processes;
+use super::resources::Resources;
+
+/// During a login, a proxy checks its peer on another thread, and a database session joins the clock.
+/// A connection that has made no call for this long is past that, and only waits in a pool.
+const LOGIN_TIME: Duration = Duration::from_secs(1);
+/// A session can briefly wait for a process of the server that serves all rehearsals. A statement
+/// that takes longer than this waits for a lock or a timer of its own rehearsal.
+const STATEMENT_TIME: Duration = Duration::from_millis(250);
+/// A wait that has taken this much real time is given up, however far it has come.
+const MAX_REAL_TIME: Duration = Duration::from_mins(10);
+/// A start takes real time, so a crash loop would need minutes to reach the horizon.
+const MAX_RESTARTS: usize = 12;
+
+/// The time of one rehearsal.
+pub struct Timekeeper {
+    coordinator: Coordinator,
+    dependencies: Arc<Dependencies>,
+    processes: Processes,
+    state: Mutex<State>,
+}
+
+struct State {
+    pace: Pace<(Incarnation, Arc<NormalizedCall>, ReplyKind)>,
+    /// The number of the survey's calls that `pace` has seen.
+    seen: usize,
+    /// The real time at which each open statement was first seen.
+    statements: BTreeMap<CallId, Instant>,
+    /// The parts of long waits in which every call was routine.
+    silences: Vec<Range<Instant>>,
+    /// The real time of the last step.
+    stepped: Instant,
+}
+
+/// The options of a [`LongWait`]. Only `max_stall` is real time.
+#[derive(Clone, Copy, Debug)]
+pub struct WaitOptions {
+    pub length: Duration,
+    /// For how long after a new call every timer fires exactly on time.
+    pub exact: Duration,
+    /// If set, [`LongWait::next`] returns when new calls are followed by this much silence. The wait
+    /// then also has a limited number of steps.
+    pub pause: Option<Duration>,
+    /// How long the system may stay busy before the wait is given up.
+    pub max_stall: Duration,
+    /// Whether no work is pending, which allows longer steps.
+    pub is_idle: bool,
+}
+
+/// The reason why [`LongWait::next`] has returned.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Passed {
+    /// The system has done something new, and is silent again.
+    Activity,
+    /// The whole time has passed.
+    End,
+    /// The system is too busy for the time to pass.
+    Busy,
+    Blocked(Obstacle),
+}
+
+impl Timekeeper {
+    pub(super) fn new(resources: &Resources) -> Self {
+        let time = resources.dependencies.time.clone();
+        let state = State {
+            pace: Pace::new(time.now()),
+            seen: 0,
+            statements: BTreeMap::new(),
+            silences: Vec::new(),
+            stepped: Instant::now(),
+        };
+        (resources.coordinator.history()).follow_clock(move || time.skipped());
+        Self {
+            coordinator: resources.coordinator.clone(),
+            dependencies: Arc::clone(&resources.dependencies),
+            processes: resources.processes.clone(),
+            state: Mutex::new(state),
+        }
+    }
+
+    pub fn time(&self) -> &Time {
+        &self.dependencies.time
+    }
+
+    /// Waits for a short time, in which every timer fires exactly on time.
+    pub async fn pass(&self, duration: Duration) {
+        let end = self.time().now() + duration;
+        if let Some(clock) = self.time().clock() {
+            // The clock keeps its obstacle for the report.
+            let _ = clock.skip(end, &mut Exactly(self)).await;
+        }
+        let remaining = end.saturating_duration_since(self.time().now());
+        if !remaining.is_zero() {
+            tokio::time::sleep(remaining).await;
+        }
+    }
+
+    /// Begins a wait that would be too long in real time. Returns `None` if time cannot be skipped.
+    pub fn begin(&self, options: WaitOptions) -> Option<LongWait<'_>> {
+        let clock = self.time().clock().filter(|it| it.obstacle().is_none())?;
+        if options.pause.is_some() {
+            self.state().pace.limit(options.length, clock.now());
+        }
+        Some(LongWait {
+            keeper: self,
+            clock,
+            options,
+            started: clock.now(),
+            deadline: Instant::now() + MAX_REAL_TIME,
+            reported: clock.now(),
+            processes: self.processes.ids().into_iter().collect(),
+            restarts: 0,
+            result: None,
+        })
+    }
+
+    /// Returns the parts of the long waits in which the system only followed its routine.
+    pub fn silences(&self) -> Vec<Range<SystemTime>> {
+        let (now, wall_time) = (self.time().now(), self.time().wall_time());
+        let convert =
+            |it: &Range<Instant>| wall_time - (now - it.start)..wall_time - (now - it.end);
+        self.state().silences.iter().map(convert).collect()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// See [`Lease::is_ready_to_skip`](rehearsal_proxy::dependency::Lease::is_ready_to_skip).
+    fn are_servers_ready(&self) -> Result<bool, Obstacle> {
+        let mut servers = self.dependencies.provided.values();
+        servers.try_fold(true, |all, it| Ok(it.lease.is_ready_to_skip()? && all))
+    }
+
+    /// See [`System::processes`].
+    fn followers(&self) -> Option<Vec<i32>> {
+        let (coordinator, survey) = (&self.coordinator, self.coordinator.call_survey());
+        // The harness times restarts, faults and outages in real time.
+        let is_acting = !self.processes.starting().is_empty()
+            || coordinator.log().has_faults_in_progress()
+            || !coordinator.outages().temporary_outages().is_empty();
+        if is_acting
+            || survey
+                .latest_login()
+                .is_some_and(|it| it.elapsed() < LOGIN_TIME)
+        {
+            return None;
+        }
+        let (open, statements) = (survey.open(), &mut self.state().statements);
+        statements.retain(|id, _| open.iter().any(|it| it.id == *id));
+        for call in open {
+            let declared = &coordinator.manifest().dependencies[&call.normalized.dependency];
+            let provided = self.dependencies.provided.get(&call.normalized.dependency);
+            if declared.provide == Provide::Stub
+                || provided.is_some_and(|it| it.clock_scope == Some(ClockScope::Proxy))
+                || declared.protocol.is_database()
+                    && statements
+                        .entry(call.id)
+                        .or_insert_with(Instant::now)
+                        .elapsed()
+                        < STATEMENT_TIME
+            {
+                return None;
+            }
+        }
+        let servers = self
+            .dependencies
+            .provided
+            .values()
+            .filter(|it| it.clock_scope == Some(ClockScope::Server));
+        let servers = servers
+            .filter_map(|it| it.dedicated.as_ref())
+            .flat_map(|it| it.processes());
+        Some(
+            servers
+                .chain(self.processes.ids())
+                .map(Pid::as_raw)
+                .collect(),
+        )
+    }
+}
+
+/// Steps to every deadline.
+struct Exactly<'a>(&'a Timekeeper);
+
+impl System for Exactly<'_> {
+    fn processes(&mut self) -> Option<Vec<i32>> {
+        // A short wait can sit out a server's timer, and skip again afterward.
+        let is_ready = self.0.are_servers_ready().unwrap_or(false);
+        self.0.followers().filter(|_| is_ready)
+    }
+
+    fn next_step(&mut self) -> Option<Duration> {
+        Some(Duration::ZERO)
+    }
+}
+
+/// A wait whose steps grow while the system only repeats itself. Its routine calls are left out of
+/// [`Rehearsal::answered_calls`](super::Rehearsal::answered_calls), because there are thousands.
+pub struct LongWait<'a> {
+    keeper: &'a Timekeeper,
+    clock: &'a Clock,
+    options: WaitOptions,
+    started: Instant,
+    /// The real time at which the wait is given up.
+    deadline: Instant,
+    /// Earlier calls have been reported as [`Passed::Activity`].
+    reported: Instant,
+    /// The processes that have run during the wait, and how many of them it has seen start.
+    processes: BTreeSet<Pid>,
+    restarts: usize,
+    result: Option<Passed>,
+}
+
+impl LongWait<'_> {
+    pub fn waited(&self) -> Duration {
+        self.clock.now() - self.started
+    }
+
+    /// Lets time pass. The wait is over unless the result is [`Passed::Activity`].
+    pub async fn next(&mut self) -> Passed {
+        // The caller may have read the calls up to now, so they must stay.
+        self.read_calls(false);
+        let (keeper, clock, options, deadline) =
+            (self.keeper, self.clock, self.options, self.deadline);
+        keeper.state().stepped = Instant::now();
+        let stalled = async {
+            loop {
+                let limit = deadline.min(keeper.state().stepped + options.max_stall);
+                if Instant::now() >= limit {
+                    break;
+                }
+                tokio::time::sleep_until(limit.into()).await;
+            }
+        };
+        // The extra pause lets work finish that has begun just before the end.
+        let end = self.started + options.length + options.pause.unwrap_or_default();
+        let passed = tokio::select! {
+            skipped = clock.skip(end, self) => skipped.err().map(Passed::Blocked),
+            () = stalled => Some(Passed::Busy),
+        };
+        let (mut state, now) = (keeper.state(), clock.now());
+        let since = state.pace.latest_new().max(self.reported);
+        state.silences.push(since..now);
+        self.reported = now;
+        passed.or(self.result.take()).unwrap_or(Passed::End)
+    }
+
+    fn read_calls(&self, forgets_routine: bool) {
+        let State {
+            pace,
+            seen,
+            silences,
+            ..
+        } = &mut *self.keeper.state();
+        self.keeper
+            .coordinator
+            .call_survey()
+            .retain_new(seen, |it| {
+                let key = (
+                    it.call.incarnation.clone(),
+                    Arc::clone(&it.call.normalized),
+                    it.kind,
+                );
+                let occurrence = Occurrence {
+                    at: it.answered,
+                    is_write: it.is_durable && it.kind != ReplyKind::Empty,
+                    moves_messages: it.sent + it.received + it.settled > 0,
+                };
+                let since = pace.latest_new().max(self.reported);
+                let is_routine = pace.record(key, occurrence);
+                if !is_routine && it.answered > since + self.options.exact {
+                    silences.push(since..it.answered);
+                }
+                !(is_routine && forgets_routine)
+            });
+    }
+}
+
+impl System for LongWait<'_> {
+    fn processes(&mut self) -> Option<Vec<i32>> {
+        let is_ready = self.keeper.are_servers_ready();
+        let is_ready = is_ready.map_err(|it| self.clock.block(it)).ok()?;
+        self.keeper.followers().filter(|_| is_ready)
+    }
+
+    fn next_step(&mut self) -> Option<Duration> {
+        self.read_calls(true);
+        for process in self.keeper.processes.ids() {
+            self.restarts += usize::from(self.processes.insert(process));
+        }
+        if self.restarts > MAX_RESTARTS && self.options.pause.is_some() {
+            self.result = Some(Passed::Busy);
+            return None;
+        }
+        let (mut state, now) = (self.keeper.state(), self.clock.now());
+        let latest = state.pace.latest_new();
+        if latest > self.reported && self.options.pause.is_some_and(|it| now - latest >= it) {
+            self.result = Some(Passed::Activity);
+            return None;
+        }
+        state.stepped = Instant::now();
+        let max_step = if self.options.is_idle {
+            MAX_IDLE_STEP
+        } else {
+            MAX_STEP
+        };
+        let step = state.pace.next_step(now, self.options.exact, max_step);
+        self.result = step.is_none().then_some(Passed::Busy);
+        step
+    }
+}
