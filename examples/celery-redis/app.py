@@ -10,17 +10,10 @@ app.conf.update(
     task_acks_late=ACKNOWLEDGEMENT != "early",
     task_reject_on_worker_lost=ACKNOWLEDGEMENT == "rejecting",
     worker_enable_remote_control=False,
-    broker_transport_options={
-        "visibility_timeout": int(os.environ.get("VISIBILITY", 3600)),
-        # Check for timed-out messages every second instead of every 100 seconds.
-        "unacked_restore_interval": 1,
-        "unacked_restore_throttle": 1,
-        "unacked_mutex_expire": 2,
-    },
 )
 
 
-@app.task(autoretry_for=[OSError], default_retry_delay=0)
+@app.task(autoretry_for=[OSError])
 def charge(job):
     urllib.request.urlopen(os.environ["SERVICE_URL"] + "/charges", json.dumps({"job": job}).encode())
 

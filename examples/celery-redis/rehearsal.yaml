@@ -6,7 +6,6 @@ dependencies:
   service: { protocol: http, provide: stub, routes: [{ on: POST /charges }] }
 settings:
   acknowledgement: { default: late, doc: "When to acknowledge: early, late, or rejecting (late with task_reject_on_worker_lost)." }
-  visibility: { default: 3600, doc: The visibility timeout in seconds. }
   countdown: { default: 0, doc: Seconds until a task is due. }
 processes:
   api:
@@ -15,7 +14,7 @@ processes:
     listens: true
   worker:
     command: celery --app app worker --concurrency 1 --without-gossip --without-mingle --without-heartbeat
-    environment: { REDIS_URL: "${redis.url}", SERVICE_URL: "${service.url}", ACKNOWLEDGEMENT: "${setting.acknowledgement}", VISIBILITY: "${setting.visibility}" }
+    environment: { REDIS_URL: "${redis.url}", SERVICE_URL: "${service.url}", ACKNOWLEDGEMENT: "${setting.acknowledgement}" }
     consumes: redis
 messages:
   submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" } }

@@ -5,11 +5,10 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import dramatiq
 from dramatiq.brokers.redis import RedisBroker
 
-# Treat a worker as dead after 8 seconds instead of 60, and check for dead workers on every fetch.
-dramatiq.set_broker(RedisBroker(url=os.environ["REDIS_URL"], heartbeat_timeout=8_000, maintenance_chance=1_000_000))
+dramatiq.set_broker(RedisBroker(url=os.environ["REDIS_URL"]))
 
 
-@dramatiq.actor(max_retries=1, min_backoff=100, max_backoff=100)
+@dramatiq.actor(max_retries=1)
 def charge(job):
     urllib.request.urlopen(os.environ["SERVICE_URL"] + "/charges", json.dumps({"job": job}).encode())
 

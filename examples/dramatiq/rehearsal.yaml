@@ -2,7 +2,7 @@
 version: 1
 name: dramatiq
 dependencies:
-  redis: { protocol: redis, provide: embedded, uses: dramatiq, recovery: 8s }
+  redis: { protocol: redis, provide: embedded, uses: dramatiq }
   service: { protocol: http, provide: stub, routes: [{ on: POST /charges }] }
 processes:
   api:

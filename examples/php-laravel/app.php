@@ -27,4 +27,4 @@ $app->instance(Contracts\Bus\Dispatcher::class, new Illuminate\Bus\Dispatcher($a
 $app->instance('redis', new Illuminate\Redis\RedisManager($app, 'phpredis', ['default' => ['url' => getenv('REDIS_URL')]]));
 
 $queue = new Illuminate\Queue\Capsule\Manager($app);
-$queue->addConnection(['driver' => 'redis', 'queue' => 'default', 'retry_after' => 5]);
+$queue->addConnection(['driver' => 'redis', 'queue' => 'default', 'retry_after' => 90]);

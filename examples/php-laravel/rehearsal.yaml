@@ -4,7 +4,7 @@ name: php-laravel
 prepare: [{ command: [psql, "${database.url}", -f, schema.sql] }]
 dependencies:
   database: { protocol: postgres, provide: embedded }
-  redis: { protocol: redis, provide: embedded, uses: laravel, recovery: 5s }
+  redis: { protocol: redis, provide: embedded, uses: laravel }
 processes:
   api:
     command: [php, -S, "${listen}", api.php]

@@ -2,13 +2,9 @@ require "net/http"
 require "pg"
 require "sidekiq"
 
-# Retry within seconds. By default, Sidekiq waits for at least 15 seconds.
-Sidekiq.options[:poll_interval_average] = 1
-
 # Charges an order and stores a receipt. Sidekiq runs the whole job again if any part of it fails.
 class ChargeJob
   include Sidekiq::Worker
-  sidekiq_retry_in { 1 }
 
   def perform(order)
     headers = { "Content-Type" => "application/json" }

@@ -4,7 +4,8 @@ Feature: Celery on Redis
     Given the messages M1 to M5
     And the worker gets error 503 at "POST /charges" of M2 once
     When all messages are submitted
-    Then the totals are
+    Then all messages are completed within 5 minutes
+    And the totals are
       | completed         | 5 |
       | left in queue     | 0 |
       | external requests | 5 |
@@ -12,10 +13,10 @@ Feature: Celery on Redis
 
   Scenario: the whole worker crashes with task_acks_late
     Given the message M1
-    And the visibility is 8
     And the worker is killed before "POST /charges" of M1 once
     When all messages are submitted
-    Then the totals are
+    Then M1 is completed within 70 minutes
+    And the totals are
       | completed         | 1 |
       | left in queue     | 0 |
       | external requests | 1 |

@@ -24,9 +24,9 @@ Feature: Limitations of Celery on Redis
   # The message is redelivered while the worker waits for the ETA, and every delivery runs the task.
   Scenario: the ETA is later than the visibility timeout
     Given the message M1
-    And the visibility is 2
-    And the countdown is 8
+    And the countdown is 4000
     When all messages are submitted
+    And 70 minutes pass
     Then the totals are
       | completed         | 1 |
       | left in queue     | 0 |

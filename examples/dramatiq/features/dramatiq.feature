@@ -4,7 +4,8 @@ Feature: Dramatiq on Redis
     Given the messages M1 to M5
     And the worker gets error 503 at "POST /charges" of M2 once
     When all messages are submitted
-    Then the totals are
+    Then all messages are completed within 5 minutes
+    And the totals are
       | completed         | 5 |
       | left in queue     | 0 |
       | external requests | 5 |
@@ -14,7 +15,8 @@ Feature: Dramatiq on Redis
     Given the message M1
     And the worker is killed before "POST /charges" of M1 once
     When all messages are submitted
-    Then the totals are
+    Then M1 is completed within 6 hours
+    And the totals are
       | completed         | 1 |
       | left in queue     | 0 |
       | external requests | 1 |
@@ -24,6 +26,7 @@ Feature: Dramatiq on Redis
     Given the messages M1 to M2
     And the worker gets error 503 at "POST /charges" of M2 every time
     When all messages are submitted
+    And 5 minutes pass
     Then the totals are
       | completed     | 1 |
       | left in queue | 0 |

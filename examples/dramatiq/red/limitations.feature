@@ -5,7 +5,8 @@ Feature: Limitations of Dramatiq on Redis
     Given the message M1
     And the worker is killed at charged of M1 once
     When all messages are submitted
-    Then the totals are
+    Then M1 reaches charged 2 times within 6 hours
+    And the totals are
       | completed         | 1 |
       | left in queue     | 0 |
       | external requests | 1 |
