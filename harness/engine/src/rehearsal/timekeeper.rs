@@ -299,6 +299,10 @@ impl LongWait<'_> {
 
 impl System for LongWait<'_> {
     fn processes(&mut self) -> Option<Vec<i32>> {
+        // A start has its own limit, and can take longer than `max_stall` on a slow machine.
+        if !self.keeper.processes.starting().is_empty() {
+            self.keeper.state().stepped = Instant::now();
+        }
         let is_ready = self.keeper.are_servers_ready();
         let is_ready = is_ready.map_err(|it| self.clock.block(it)).ok()?;
         self.keeper.followers().filter(|_| is_ready)
