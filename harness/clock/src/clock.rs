@@ -31,6 +31,10 @@ const MAX_REAL_TURN: Duration = Duration::from_secs(2);
 /// A poll or a heartbeat is over within this time, so it is awaited without Tokio's timer, which
 /// would round each pause up to a millisecond.
 const BRIEF: Duration = Duration::from_millis(4);
+/// A thread that is preempted inside the kernel can look asleep although it has work. A step of this
+/// length could then end a whole test, so the system must stay quiet for [`CONFIRMATION`] first.
+const LONG_STEP: Duration = Duration::from_mins(1);
+const CONFIRMATION: Duration = Duration::from_millis(25);
 /// A polling loop is found asleep at least once in this time, even on a busy machine.
 const COMPUTING: Duration = Duration::from_secs(1);
 
@@ -146,6 +150,7 @@ impl Clock {
             clock: self,
             reached: Duration::ZERO,
             has_stale_waits: false,
+            is_confirmed: false,
             wakes: HashMap::new(),
         };
         let result = skipping.run(end, system).await;
@@ -181,6 +186,8 @@ struct Skipping<'a> {
     reached: Duration,
     /// Whether the kernel has timeouts that were computed before the last step, and are too long.
     has_stale_waits: bool,
+    /// Whether nothing has run during the pause before a [`LONG_STEP`].
+    is_confirmed: bool,
     /// How often each overdue wait has been woken.
     wakes: HashMap<Wait, u8>,
 }
@@ -196,6 +203,7 @@ impl Skipping<'_> {
                 tokio::task::yield_now().await;
             }
             if !clock.is_quiet(system)? {
+                self.is_confirmed = false;
                 let (busy, cpu) = (turn.0.elapsed(), clock.members().cpu.saturating_sub(turn.1));
                 if cpu > MAX_TURN || busy > MAX_REAL_TURN {
                     self.ring_alarm();
@@ -221,7 +229,7 @@ impl Skipping<'_> {
             }
             let remaining = end.saturating_duration_since(clock.now());
             match (!remaining.is_zero()).then(|| system.next_step()).flatten() {
-                Some(min_step) => self.step(min_step, remaining),
+                Some(min_step) => self.step(min_step, remaining).await,
                 None => return Ok(()),
             }
         }
@@ -260,11 +268,15 @@ impl Skipping<'_> {
         first.filter(|it| it.deadline <= self.reached)
     }
 
-    fn step(&mut self, min_step: Duration, max_step: Duration) {
+    async fn step(&mut self, min_step: Duration, max_step: Duration) {
         let now = self.clock.table.now();
         let waits = self.waits().into_iter();
         let waits = waits.map(|it| (it.deadline.saturating_sub(now), it.length));
         let step = step_length(waits, min_step).min(max_step);
+        if step >= LONG_STEP && !std::mem::replace(&mut self.is_confirmed, true) {
+            return tokio::time::sleep(CONFIRMATION).await;
+        }
+        self.is_confirmed = false;
         self.clock.table.advance(step);
         (self.reached, self.has_stale_waits) = (now + step, true);
         self.wakes.retain(|_, count| *count >= MAX_WAKES);
