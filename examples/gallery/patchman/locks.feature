@@ -1,11 +1,14 @@
 Feature: The periodic task retries an interrupted report
-  Scenario Outline: The worker is killed at <stage>
+  Scenario: The worker is killed before it takes its locks
     Given the message M1
-    And the worker is killed at <stage> of any message once
+    And the worker is killed at report loaded of any message once
     When M1 is submitted
-    Then the processed flag of M1 becomes "true" within 60s
+    Then the processed flag of M1 becomes "true" within 10 minutes
 
-    Examples:
-      | stage         |
-      | report loaded |
-      | host locked   |
+  Scenario: The worker is killed after it locks the host
+    Given the message M1
+    And the worker is killed at host locked of any message once
+    When M1 is submitted
+    And 115 minutes pass
+    Then the processed flag of M1 is still "false"
+    And the processed flag of M1 becomes "true" within 15 minutes

@@ -2,7 +2,7 @@ version: 1
 name: patchman
 dependencies:
   database: { protocol: postgres, provide: embedded }
-  redis: { protocol: redis, provide: embedded, uses: celery, recovery: 5s }
+  redis: { protocol: redis, provide: embedded, uses: celery }
 prepare:
   - command: [sh, -c, django-admin migrate && django-admin shell < seed.py]
     environment: &base { PYTHONPATH: ., DJANGO_SETTINGS_MODULE: settings, DATABASE_URL: "${database.url}" }

@@ -1,4 +1,4 @@
-"""Patchman's own settings, with the addresses of the servers and a shorter retry interval."""
+"""Patchman's own settings, with the addresses of the servers."""
 import os
 from urllib.parse import urlsplit
 
@@ -11,9 +11,8 @@ DATABASES["default"] = {
     "OPTIONS": {"dsn": os.environ["DATABASE_URL"]},
 }
 CELERY_BROKER_URL = CACHES["default"]["LOCATION"] = os.environ.get("REDIS_URL", "")
-CELERY_BROKER_TRANSPORT_OPTIONS.update(visibility_timeout=1, unacked_mutex_expire=1)
 # Patchman retries unprocessed reports every five minutes. Its other periodic tasks are left out.
-CELERY_BEAT_SCHEDULE = {"retry": {"task": "reports.tasks.process_reports", "schedule": 5}}
+CELERY_BEAT_SCHEDULE = {"retry": {"task": "reports.tasks.process_reports", "schedule": 300}}
 # A scenario rejects messages without a job ID, so this task uses a queue that the manifest does not declare.
 CELERY_TASK_ROUTES = {"reports.tasks.process_reports": {"queue": "periodic"}}
 CELERY_TASK_QUEUES = {"celery": {}, "periodic": {"routing_key": "periodic"}}
