@@ -44,3 +44,15 @@ Feature: Crashes at the attempt limit
       | progress | stage        |
       | decided  | stepped-back |
       | written  | quarantined  |
+
+  Scenario: a crash on the way to quarantine is not another failure
+    Given the message M1
+    And M1 is malformed
+    And the worker is killed at attempt-recorded of M1 the 4th time
+    When M1 is submitted
+    Then the totals are
+      | attempts counted            | 3 |
+      | quarantined (attempt limit) | 1 |
+      | left in queue               | 0 |
+    And M1 was received 5 times
+    And the stored failure count of M1 is 3

@@ -158,6 +158,27 @@ pub(super) async fn close_undecoded_attempt(
     Ok(state == "died")
 }
 
+/// Stops counting the crashes that came after the job had failed `limit` times, and returns whether
+/// there were any. Those workers could only have quarantined the job, so it did not fail again.
+pub(super) async fn excuse_late_crashes(
+    connection: &mut PgConnection,
+    job: Uuid,
+    series: i32,
+    limit: u32,
+) -> Result<bool, sqlx::Error> {
+    let updated = sqlx::query(
+        "update attempts set counted = false, reason = 'the worker crashed after the attempt limit'
+         where started_at is null and delivery in (select delivery from attempts
+             where job_id = $1 and series = $2 and counted order by received_at offset $3)",
+    )
+    .bind(job)
+    .bind(series)
+    .bind(i64::from(limit))
+    .execute(connection)
+    .await?;
+    Ok(updated.rows_affected() > 0)
+}
+
 async fn close_attempt(
     connection: &mut PgConnection,
     message_id: &str,

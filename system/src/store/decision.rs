@@ -10,7 +10,7 @@ use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::attempts::{AttemptKey, step_back};
-use super::crashes::{close_dead_attempts, link_attempts_to_job};
+use super::crashes::{close_dead_attempts, excuse_late_crashes, link_attempts_to_job};
 use super::dependencies::Dependency;
 use super::fleet::pause_for_crashes;
 use super::{Context, Store, StoreError};
@@ -174,15 +174,7 @@ async fn decide(
             .fetch_optional(&mut *connection)
             .await?;
     let (failures, last_failure, last_dependency): (i64, Option<String>, Option<String>) =
-        sqlx::query_as(
-            "select count(*), (array_agg(reason order by ended_at desc))[1],
-                (array_agg(dependency order by ended_at desc))[1]
-         from attempts where job_id = $1 and series = $2 and counted",
-        )
-        .bind(job)
-        .bind(series)
-        .fetch_one(&mut *connection)
-        .await?;
+        count_failures(connection, job, series, thresholds.attempt_limit).await?;
     let facts = Facts {
         state: &state,
         write: write.as_deref(),
@@ -198,6 +190,31 @@ async fn decide(
     let decision = facts.decide(document);
     apply(connection, attempt, &decision).await?;
     Ok(decision)
+}
+
+/// Returns the number of a job's failures, and the reason and the dependency of the last one.
+async fn count_failures(
+    connection: &mut PgConnection,
+    job: Uuid,
+    series: i32,
+    limit: u32,
+) -> Result<(i64, Option<String>, Option<String>), sqlx::Error> {
+    loop {
+        let failures: (i64, _, _) = sqlx::query_as(
+            "select count(*), (array_agg(reason order by ended_at desc))[1],
+                (array_agg(dependency order by ended_at desc))[1]
+             from attempts where job_id = $1 and series = $2 and counted",
+        )
+        .bind(job)
+        .bind(series)
+        .fetch_one(&mut *connection)
+        .await?;
+        if failures.0 <= i64::from(limit)
+            || !excuse_late_crashes(connection, job, series, limit).await?
+        {
+            return Ok(failures);
+        }
+    }
 }
 
 /// Starts the attempt or steps back, according to `decision`.
