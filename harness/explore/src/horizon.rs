@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rehearsal_core::state::StoreKind;
-use rehearsal_engine::rehearsal::WaitOptions;
+use rehearsal_engine::rehearsal::{Passed, WaitOptions};
 use rehearsal_manifest::Manifest;
 
 use crate::compare::{Comparison, Difference, DifferenceKind, Direction};
@@ -31,6 +31,14 @@ pub(crate) enum Age {
 }
 
 impl Age {
+    /// Explains why a wait of this length has ended early, if the system is the reason.
+    pub(crate) fn shortfall(self, passed: &Passed) -> Option<&'static str> {
+        (*passed == Passed::Busy).then_some(match self {
+            Self::Late => "the system is too busy to skip five minutes",
+            Self::Horizon => "the system is too busy to reach `limits.horizon`",
+        })
+    }
+
     pub(crate) fn options(self, manifest: &Manifest, pace: Pace, is_idle: bool) -> WaitOptions {
         let recoveries = manifest.dependencies.values().filter_map(|it| it.recovery);
         let limits = &manifest.limits;
@@ -180,5 +188,14 @@ mod tests {
         let is_new = |after, before| has_new_differences(&comparison(after), &comparison(before));
         assert!(!is_new(&[Missing], &[Missing, Unexpected]));
         assert!(is_new(&[Missing, Duplicate], &[Missing]));
+    }
+
+    #[test]
+    fn every_wait_that_a_busy_system_ends_has_a_note() {
+        for age in [Age::Late, Age::Horizon] {
+            assert!(age.shortfall(&Passed::Busy).is_some());
+            assert_eq!(age.shortfall(&Passed::End), None);
+            assert_eq!(age.shortfall(&Passed::Activity), None);
+        }
     }
 }

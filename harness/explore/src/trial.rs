@@ -442,17 +442,16 @@ impl<'a> Trial<'a> {
             self.watch_for_late_effects(deployment, last, &start)
                 .await?;
         }
-        let is_busy = last
+        let shortfall = last
             .waits
             .iter()
-            .any(|it| it.passed == Passed::Busy && it.age == Age::Horizon);
+            .find_map(|it| it.age.shortfall(&it.passed));
         let obstacle = rehearsal
             .timekeeper()
             .time()
             .obstacle()
             .map(ToString::to_string);
-        let obstacle = obstacle
-            .or(is_busy.then(|| "the system is too busy to reach `limits.horizon`".to_owned()));
+        let obstacle = obstacle.or(shortfall.map(str::to_owned));
         if last.is_idle() {
             rehearsal.record_idle().await?;
         }
