@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
 use futures::future::{BoxFuture, OptionFuture};
-use rehearsal_clock::{Hold, Obstacle};
+use rehearsal_clock::Hold;
 use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::ids::CallId;
 use rehearsal_proxy::call::{ProtocolResponse, QueueEffect};
@@ -35,6 +35,7 @@ use super::errors::{INTERNAL_ERROR, InjectedError, NACK};
 use super::frame::{self, AmqpCommand, CommandParser, HEARTBEAT, MalformedAmqp, PROTOCOL_HEADER};
 use super::method::{self, DELIVER, Method, Source, id};
 use super::session::{Channel, ForwardedEffects};
+use super::view::timing::check_silence;
 use super::view::{BrokerView, Disconnector};
 
 /// The maximum number of bytes buffered in one direction. Further bytes stay in the socket.
@@ -359,13 +360,13 @@ impl AmqpConnection {
         let (Some(timeout), Some(clock)) = (self.heartbeat, self.view.time.clock()) else {
             return;
         };
+        let is_consumer = self.channels.values().any(|it| !it.consumers.is_empty());
         let silence = self.skipped.saturating_sub(before);
         if !silence.is_zero() {
             self.output.extend_from_slice(HEARTBEAT);
         }
-        // A broker on the same clock would have closed the connection and requeued its messages.
-        if silence > 2 * timeout && self.channels.values().any(|it| !it.consumers.is_empty()) {
-            clock.block(Obstacle::BrokerTimer("the heartbeat timeout of a consumer"));
+        if let Err(obstacle) = check_silence(silence, timeout, is_consumer) {
+            clock.block(obstacle);
         }
     }
 

@@ -8,7 +8,7 @@
 //! nack or reject it.
 
 mod table;
-mod timing;
+pub(super) mod timing;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

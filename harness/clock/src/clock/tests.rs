@@ -75,6 +75,29 @@ async fn does_not_skip_while_a_process_computes_or_the_clock_is_held() {
     }
 }
 
+/// Allows one step, and then finds work.
+struct OneStep(Program, Option<Duration>);
+
+impl System for OneStep {
+    fn processes(&mut self) -> Option<Vec<i32>> {
+        self.0.processes()
+    }
+
+    fn next_step(&mut self) -> Option<Duration> {
+        self.1.take()
+    }
+}
+
+#[tokio::test]
+async fn a_long_step_needs_a_second_look() {
+    for (length, is_taken) in [(LONG_STEP / 2, true), (2 * LONG_STEP, false)] {
+        let (clock, program, _directory) = start("read -t 7200");
+        let mut system = OneStep(program, Some(Duration::ZERO));
+        clock.skip(clock.now() + length, &mut system).await.unwrap();
+        assert_eq!(!clock.skipped().is_zero(), is_taken, "{length:?}");
+    }
+}
+
 #[test]
 fn only_short_waits_can_be_late() {
     let millis = Duration::from_millis;

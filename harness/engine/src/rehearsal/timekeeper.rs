@@ -128,8 +128,7 @@ impl Timekeeper {
             started: clock.now(),
             deadline: Instant::now() + MAX_REAL_TIME,
             reported: clock.now(),
-            processes: self.processes.ids().into_iter().collect(),
-            restarts: 0,
+            restarts: Restarts::new(self.processes.ids()),
             result: None,
         })
     }
@@ -226,10 +225,30 @@ pub struct LongWait<'a> {
     deadline: Instant,
     /// Earlier calls have been reported as [`Passed::Activity`].
     reported: Instant,
-    /// The processes that have run during the wait, and how many of them it has seen start.
-    processes: BTreeSet<Pid>,
-    restarts: usize,
+    restarts: Restarts,
     result: Option<Passed>,
+}
+
+/// Counts the processes that start during a wait.
+struct Restarts {
+    seen: BTreeSet<Pid>,
+    initial: usize,
+}
+
+impl Restarts {
+    fn new(running: Vec<Pid>) -> Self {
+        let seen = BTreeSet::from_iter(running);
+        Self {
+            initial: seen.len(),
+            seen,
+        }
+    }
+
+    /// Records the processes that run now, and returns whether too many have started.
+    fn is_crash_loop(&mut self, running: Vec<Pid>) -> bool {
+        self.seen.extend(running);
+        self.seen.len() - self.initial > MAX_RESTARTS
+    }
 }
 
 impl LongWait<'_> {
@@ -310,10 +329,8 @@ impl System for LongWait<'_> {
 
     fn next_step(&mut self) -> Option<Duration> {
         self.read_calls(true);
-        for process in self.keeper.processes.ids() {
-            self.restarts += usize::from(self.processes.insert(process));
-        }
-        if self.restarts > MAX_RESTARTS && self.options.pause.is_some() {
+        if self.options.pause.is_some() && self.restarts.is_crash_loop(self.keeper.processes.ids())
+        {
             self.result = Some(Passed::Busy);
             return None;
         }
@@ -332,5 +349,21 @@ impl System for LongWait<'_> {
         let step = state.pace.next_step(now, self.options.exact, max_step);
         self.result = step.is_none().then_some(Passed::Busy);
         step
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_new_processes_make_a_crash_loop() {
+        let fleet: Vec<Pid> = (100..150).map(Pid::from_raw).collect();
+        let mut restarts = Restarts::new(fleet.clone());
+        for crashing in (1..).take(MAX_RESTARTS) {
+            assert!(!restarts.is_crash_loop(fleet.clone()));
+            assert!(!restarts.is_crash_loop(vec![Pid::from_raw(crashing)]));
+        }
+        assert!(restarts.is_crash_loop(vec![Pid::from_raw(99)]));
     }
 }

@@ -6,6 +6,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use rehearsal_clock::Obstacle;
+
 /// The broker does not say whether it will deliver a waiting message. If it has not done so after
 /// this much real time, the queue has no consumer with room for the message.
 const DELIVERY_TIME: Duration = Duration::from_secs(1);
@@ -61,13 +63,96 @@ impl Expectations {
     }
 }
 
+/// Checks the skipped time in which a client with this heartbeat `timeout` has sent nothing.
+///
+/// # Errors
+/// Fails if a broker on the same clock would have closed the connection and requeued its messages.
+pub(in crate::proxy) fn check_silence(
+    silence: Duration,
+    timeout: Duration,
+    is_consumer: bool,
+) -> Result<(), Obstacle> {
+    if is_consumer && silence > 2 * timeout {
+        return Err(Obstacle::BrokerTimer("the heartbeat timeout of a consumer"));
+    }
+    Ok(())
+}
+
 fn is_recent(change: Option<Instant>, now: Instant) -> bool {
     change.is_some_and(|it| now - it < DELIVERY_TIME)
 }
 
 #[cfg(test)]
 mod tests {
+    use rehearsal_manifest::protocol::amqp::AmqpQueue;
+
     use super::*;
+    use crate::proxy::message::AmqpMessage;
+    use crate::proxy::routing::{Route, TopologyChange};
+    use crate::proxy::view::{Disconnector, QueueTracker};
+
+    /// Returns a tracker whose queue `jobs` is in the manifest, after `queue` was declared.
+    fn tracker(queue: &str, argument: &str) -> QueueTracker {
+        let jobs = AmqpQueue {
+            name: "jobs".to_owned(),
+            dead_letter: None,
+            unconsumed: false,
+            declare: false,
+        };
+        let mut tracker = QueueTracker::default();
+        tracker.listed.insert("jobs".to_owned(), jobs);
+        tracker.topology.apply(TopologyChange::Queue {
+            name: queue.to_owned(),
+            passive: false,
+            temporary: false,
+            arguments: vec![(argument.to_owned().into(), "1000".into())],
+        });
+        tracker
+    }
+
+    fn publish(tracker: &mut QueueTracker, queue: &str) -> Arc<AmqpMessage> {
+        let route = Route {
+            queues: [queue.to_owned()].into(),
+            unknown: None,
+        };
+        let message = Arc::new(AmqpMessage::json("{}"));
+        tracker.publish(&route, &message);
+        message
+    }
+
+    #[test]
+    fn a_timer_runs_only_for_a_message_that_can_expire() {
+        for (queue, argument, is_running) in [
+            ("jobs", "x-message-ttl", true),
+            ("jobs", "x-max-length", false),
+            ("delay", "x-dead-letter-exchange", true),
+            ("events", "x-max-length", false),
+        ] {
+            let mut tracker = tracker(queue, argument);
+            assert_eq!(tracker.running_timer(), None);
+            publish(&mut tracker, queue);
+            assert_eq!(tracker.running_timer().is_some(), is_running, "{argument}");
+        }
+    }
+
+    #[test]
+    fn a_delivery_stops_the_clock_when_its_acknowledgement_is_overdue() {
+        let mut tracker = tracker("jobs", "x-message-ttl");
+        let message = publish(&mut tracker, "jobs");
+        let receipt = tracker.deliver(("jobs", "jobs"), &message, false, &Disconnector::default());
+        assert_eq!(tracker.running_timer(), None);
+        let delivery = tracker.deliveries.get_mut(&receipt.unwrap()).unwrap();
+        delivery.delivered -= CONSUMER_TIMEOUT;
+        assert!(tracker.running_timer().is_some());
+    }
+
+    #[test]
+    fn only_a_consumer_that_misses_two_heartbeats_stops_the_clock() {
+        let timeout = Duration::from_mins(1);
+        assert!(check_silence(2 * timeout, timeout, true).is_ok());
+        assert!(check_silence(3 * timeout, timeout, true).is_err());
+        assert!(check_silence(3 * timeout, timeout, false).is_ok());
+    }
 
     #[test]
     fn a_waiting_message_is_expected_only_for_a_while() {
