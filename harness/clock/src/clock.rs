@@ -46,6 +46,11 @@ pub trait System {
 
     /// Returns how far the next step may pass the deadline of a short wait, or `None` to stop.
     fn next_step(&mut self) -> Option<Duration>;
+
+    /// Returns how many of the current [`Hold`]s belong to calls that will never be answered.
+    fn abandoned_holds(&self) -> usize {
+        0
+    }
 }
 
 /// Real time plus the time that has been skipped.
@@ -165,7 +170,7 @@ impl Clock {
         if self.table.has_overflowed() {
             return Err(Obstacle::TooManyTimers);
         }
-        let is_held = self.holds.load(Ordering::SeqCst) > 0;
+        let is_held = self.holds.load(Ordering::SeqCst) > system.abandoned_holds();
         let roots = system.processes().filter(|_| !is_held);
         if let Some(obstacle) = self.obstacle.get() {
             return Err(obstacle.clone());

@@ -27,6 +27,9 @@ pub(crate) const MIN_PAUSE: Duration = Duration::from_millis(300);
 /// The least time without work that separates two messages of a control run. It keeps the last
 /// calls for one message from racing with the next message.
 const MESSAGE_PAUSE: Duration = Duration::from_millis(500);
+/// How long a client may wait for a reply. The longest default timeout of a common client is ten
+/// minutes, which the SDKs for language models have.
+const MAX_CLIENT_TIMEOUT: Duration = Duration::from_mins(11);
 
 /// The work that was left when the time limit passed.
 #[derive(Debug, Default)]
@@ -112,6 +115,15 @@ pub(crate) fn poll_interval(quiet: Duration, is_skipping: bool) -> Duration {
         return (quiet / 3).max(TICK);
     }
     (quiet / 10).clamp(TICK, 10 * TICK)
+}
+
+/// Returns how much longer to wait for a client's timeout, or `None` if the client has none. It has
+/// `waited` for its reply, which took `real` time. `limit` is `limits.idle`.
+pub(crate) fn timeout_step(waited: Duration, real: Duration, limit: Duration) -> Option<Duration> {
+    let remaining = MAX_CLIENT_TIMEOUT.max(limit).saturating_sub(waited);
+    // A step takes real time if the system cannot skip, so it must not be longer than the limit.
+    let step = (waited / 8).max(TICK).min(remaining);
+    Some(step.min(limit.saturating_sub(real))).filter(|it| !it.is_zero())
 }
 
 /// Returns whether a queue holds nothing but messages that are not due yet.
@@ -414,5 +426,18 @@ mod tests {
         assert!(is_unusual_work(&queue(0, 1), false, &filter));
         assert!(!is_unusual_work(&queue(0, 1), true, &filter));
         assert!(is_unusual_work(&queue(1, 1), true, &filter));
+    }
+
+    #[test]
+    fn a_timeout_is_awaited_for_longer_in_skipped_time() {
+        let waits = |waited, real, limit| {
+            let [waited, real, limit] = [waited, real, limit].map(Duration::from_secs);
+            timeout_step(waited, real, limit).is_some()
+        };
+        assert!(waits(29, 29, 30));
+        assert!(!waits(30, 30, 30));
+        assert!(waits(600, 5, 30));
+        assert!(!waits(660, 5, 30));
+        assert!(waits(660, 5, 900));
     }
 }

@@ -16,10 +16,10 @@ use serde_json::Value;
 
 use crate::activity::{BLOCKED, Others};
 use crate::classify::Rejection;
-use crate::clock::{sleep, wait_until};
+use crate::clock::{now, sleep, wait_until};
 use crate::deployment::{Deployment, message};
 use crate::fault_kind::FaultKind;
-use crate::finish::{MIN_PAUSE, Pace, TICK};
+use crate::finish::{MIN_PAUSE, Pace, TICK, timeout_step};
 use crate::point::{BadField, Phase, Site, TestCase};
 use crate::routine::Routine;
 
@@ -43,8 +43,8 @@ pub(crate) struct Injected {
     pub(crate) shortfall: Option<String>,
     /// Facts about the faults that limit what a pass means.
     pub(crate) notes: Vec<String>,
-    /// Whether a process was still waiting for a call that is never answered at the time limit.
-    pub(crate) has_no_timeout: bool,
+    /// How long a process has waited for a call that is never answered, if it did not give up.
+    pub(crate) endless_wait: Option<Duration>,
     /// Whether a process stopped waiting for a call that a race test held. That is an error for the
     /// process, so any damage need not come from the race.
     pub(crate) has_timed_out: bool,
@@ -269,7 +269,7 @@ impl FaultPhase<'_> {
                 self.deployment.release_deliveries();
             }
             if part.fault == FaultKind::Hang {
-                injected.has_no_timeout = !self.wait_for_timeout(fault, &hit).await;
+                injected.endless_wait = self.wait_for_timeout(fault, &hit).await;
             }
             if part.fault == FaultKind::Race {
                 (shortfall, injected.has_timed_out) =
@@ -385,13 +385,24 @@ impl FaultPhase<'_> {
         result
     }
 
-    /// Returns whether the caller stops waiting for a held call within the time limit.
-    async fn wait_for_timeout(&self, fault: FaultId, hit: &Hit) -> bool {
+    /// Waits until the caller gives up on a held call. Returns how long it has waited if it does not.
+    async fn wait_for_timeout(&self, fault: FaultId, hit: &Hit) -> Option<Duration> {
+        let (deployment, started) = (self.deployment, now());
+        let keeper = deployment.rehearsal().timekeeper();
+        keeper.abandon(hit.call);
         self.slot.release();
-        let has_ended = || !self.deployment.activity(|it| it.is_open(hit.call));
-        let has_ended = wait_until(self.deployment.manifest().limits.idle, has_ended).await;
-        self.deployment.rehearsal().disarm(fault);
-        has_ended
+        let endless_wait = loop {
+            if !deployment.activity(|it| it.is_open(hit.call)) {
+                break None;
+            }
+            let (waited, limit) = (deployment.now() - hit.at, deployment.manifest().limits.idle);
+            match timeout_step(waited, now() - started, limit) {
+                Some(step) => keeper.pass(step).await,
+                None => break Some(waited),
+            }
+        };
+        deployment.rehearsal().disarm(fault);
+        endless_wait
     }
 
     /// Lets the other jobs of the first message and then the second message run while a call is

@@ -714,11 +714,8 @@ impl<'a> Trial<'a> {
                 .assessment
                 .add(Mark::Inconclusive, ReasonId::FaultIncomplete, text);
         }
-        if observed.injected.has_no_timeout {
-            let text = format!(
-                "the process still waited for the reply after {:?}",
-                manifest.limits.idle
-            );
+        if let Some(waited) = observed.injected.endless_wait.map(describe) {
+            let text = format!("the process still waited for the reply after {waited}");
             result
                 .assessment
                 .add(Mark::Stuck, ReasonId::NoTimeout, text);

@@ -50,6 +50,8 @@ struct State {
     silences: Vec<Range<Instant>>,
     /// The real time of the last step.
     stepped: Instant,
+    /// See [`Timekeeper::abandon`].
+    abandoned: Option<CallId>,
 }
 
 /// The options of a [`LongWait`]. Only `max_stall` is real time.
@@ -88,6 +90,7 @@ impl Timekeeper {
             statements: BTreeMap::new(),
             silences: Vec::new(),
             stepped: Instant::now(),
+            abandoned: None,
         };
         (resources.coordinator.history()).follow_clock(move || time.skipped());
         Self {
@@ -113,6 +116,17 @@ impl Timekeeper {
         if !remaining.is_zero() {
             tokio::time::sleep(remaining).await;
         }
+    }
+
+    /// Lets time be skipped although a fault holds `call`, because it will never be answered.
+    pub fn abandon(&self, call: CallId) {
+        self.state().abandoned = Some(call);
+    }
+
+    /// Returns the abandoned call while it is held.
+    fn abandoned(&self) -> Option<CallId> {
+        let call = self.state().abandoned;
+        call.filter(|it| self.coordinator.is_held(*it))
     }
 
     /// Begins a wait that would be too long in real time. Returns `None` if time cannot be skipped.
@@ -165,7 +179,9 @@ impl Timekeeper {
         {
             return None;
         }
-        let (open, statements) = (survey.open(), &mut self.state().statements);
+        let (mut open, abandoned) = (survey.open(), self.abandoned());
+        open.retain(|it| Some(it.id) != abandoned);
+        let statements = &mut self.state().statements;
         statements.retain(|id, _| open.iter().any(|it| it.id == *id));
         for call in open {
             let declared = &coordinator.manifest().dependencies[&call.normalized.dependency];
@@ -211,6 +227,10 @@ impl System for Exactly<'_> {
 
     fn next_step(&mut self) -> Option<Duration> {
         Some(Duration::ZERO)
+    }
+
+    fn abandoned_holds(&self) -> usize {
+        self.0.abandoned().into_iter().count()
     }
 }
 

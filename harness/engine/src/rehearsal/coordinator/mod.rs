@@ -273,6 +273,11 @@ impl Coordinator {
         &self.0.pending_work
     }
 
+    /// Returns whether a fault holds `call`.
+    pub(crate) fn is_held(&self, call: CallId) -> bool {
+        self.0.shared.state().interventions.holds_call(call)
+    }
+
     /// Decides what happens to a request. The faults that the request triggers are applied first.
     /// If those faults leave the request unchanged, the active outages are applied next.
     async fn decide_before(&self, call: &Call, messages: &BTreeSet<MessageName>) -> RequestAction {
