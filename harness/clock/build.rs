@@ -22,6 +22,7 @@ fn main() {
         "-shared",
         "-fPIC",
         "-s",
+        "-Wl,--entry=probe",
         "preload.c",
         "-ldl",
         "-lpthread",

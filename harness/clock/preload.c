@@ -30,6 +30,7 @@
 #include <sys/mman.h>
 #include <sys/select.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/time.h>
 #include <sys/timerfd.h>
@@ -48,11 +49,12 @@
 
 /* src/table.rs has the same layout. Times are nanoseconds on the shifted monotonic clock. */
 #define CAPACITY 1024
+#define ID_BITS 24
 typedef int64_t nanos;
 typedef _Atomic int64_t word;
 struct wait { word thread, process, deadline, length; };
 struct table {
-    word offset, arrived, used, overflowed, alarm;
+    word offset, arrived, used, overflowed, alarm, proc_device;
     word arrivals[CAPACITY];
     struct wait waits[CAPACITY];
 };
@@ -68,7 +70,7 @@ static struct table *table;
 static const char *clocks;
 static int (*next_clock_gettime)(clockid_t, struct timespec *);
 static struct timer timers[MAX_TIMERS];
-THREAD_LOCAL int own_process, own_thread;
+THREAD_LOCAL int64_t own_process, own_thread;
 THREAD_LOCAL volatile sig_atomic_t was_woken;
 /* The current wait for an absolute time. glibc reads `real` again after a signal. */
 THREAD_LOCAL struct absolute { nanos shifted; struct timespec real; } *volatile absolute;
@@ -148,13 +150,18 @@ static nanos to_monotonic(nanos time) {
 
 /* The table */
 
-/* `getpid` is relative to the PID namespace, and the harness may be outside it. */
+/* `getpid` is relative to the PID namespace, and the harness may be outside it. The harness's /proc
+ * shows its IDs. A container has another /proc, so it names its namespace for the harness to look up. */
 static void identify(void) {
     char link[64] = {0}, *rest;
-    int saved = errno;
-    if (readlink("/proc/thread-self", link, sizeof link - 1) > 0) {
+    struct stat file;
+    int saved = errno, is_shared = stat("/proc", &file) == 0 && (int64_t)file.st_dev == table->proc_device;
+    if (is_shared && readlink("/proc/thread-self", link, sizeof link - 1) > 0) {
         own_process = strtol(link, &rest, 10);
         own_thread = strtol(rest + strlen("/task/"), NULL, 10);
+    } else if (stat("/proc/self/ns/pid", &file) == 0) {
+        own_process = (int64_t)file.st_ino << ID_BITS | getpid();
+        own_thread = (int64_t)file.st_ino << ID_BITS | kernel(SYS_gettid, 0, 0, 0, 0, 0, 0);
     } else {
         table->overflowed = 1;
     }
@@ -506,3 +513,6 @@ __attribute__((constructor)) static void start(void) {
     if (one) follow(one);
     pthread_atfork(NULL, NULL, arrive);
 }
+
+/* The entry point. The harness runs the library as a program to see whether an image can load it. */
+__attribute__((visibility("hidden"))) void probe(void) { kernel(SYS_exit_group, 0, 0, 0, 0, 0, 0); }

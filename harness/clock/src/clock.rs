@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::fs;
 use std::io;
-use std::os::unix::fs::{MetadataExt as _, chown};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -40,7 +40,7 @@ const COMPUTING: Duration = Duration::from_secs(1);
 
 /// What [`Clock::skip`] needs to know about the rehearsal.
 pub trait System {
-    /// Returns the processes that the harness has started. Returns `None` while the harness or a
+    /// Returns the processes that the harness has started, with 0 for one that it cannot see. Returns `None` while the harness or a
     /// party without the clock owes one of them an answer.
     fn processes(&mut self) -> Option<Vec<i32>>;
 
@@ -113,6 +113,20 @@ impl Clock {
         chown(&self.path, owner, None)
     }
 
+    /// Lets processes follow this clock whatever user they run as, as they do in containers.
+    ///
+    /// # Errors
+    /// Fails if the table cannot be shared.
+    pub fn share(&self) -> io::Result<()> {
+        fs::set_permissions(&self.path, fs::Permissions::from_mode(0o666))
+    }
+
+    /// Returns the files that a container must have at the same paths: the library, and the table
+    /// to which it writes.
+    pub fn files(&self) -> [PathBuf; 2] {
+        [self.library.file(), self.path.clone()]
+    }
+
     pub fn skipped(&self) -> Duration {
         self.table.offset()
     }
@@ -178,6 +192,9 @@ impl Clock {
         let Some(roots) = roots else {
             return Ok(false);
         };
+        if roots.contains(&0) {
+            return Err(Obstacle::Invisible);
+        }
         let mut members = self.members();
         members.admit(&roots, &self.table, self.inode);
         members.are_asleep()
@@ -255,7 +272,7 @@ impl Skipping<'_> {
     /// Returns the waits whose threads can react to a deadline.
     fn waits(&self) -> Vec<Wait> {
         let (table, members) = (&self.clock.table, self.clock.members());
-        let mut waits = table.waits();
+        let mut waits = table.waits(|it| members.resolve(it));
         waits.retain(|it| {
             let is_member = members.contains(it.process);
             if !is_member && cpu_time(it.process).is_none() {
@@ -289,8 +306,9 @@ impl Skipping<'_> {
 
     /// Returns whether a process has asked for its alarm.
     fn ring_alarm(&self) -> bool {
-        let process = self.clock.table.take_alarm();
-        let process = process.filter(|it| self.clock.members().contains(*it));
+        let (process, members) = (self.clock.table.take_alarm(), self.clock.members());
+        let process = process.and_then(|it| members.resolve(it));
+        let process = process.filter(|it| members.contains(*it));
         process.is_some_and(|it| kill(Pid::from_raw(it), Signal::SIGALRM).is_ok())
     }
 
@@ -301,8 +319,11 @@ impl Skipping<'_> {
     }
 
     fn wake_after(&self, time: Duration) {
-        let waits = self.clock.table.waits().into_iter();
-        for wait in waits.filter(|it| it.deadline > time) {
+        let waits = self
+            .clock
+            .table
+            .waits(|it| self.clock.members().resolve(it));
+        for wait in waits.into_iter().filter(|it| it.deadline > time) {
             self.wake(&wait);
         }
     }

@@ -39,7 +39,7 @@ impl Library {
         Ok(library)
     }
 
-    fn file(&self) -> PathBuf {
+    pub fn file(&self) -> PathBuf {
         self.directory.join("preload.so")
     }
 

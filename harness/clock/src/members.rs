@@ -5,8 +5,12 @@ use std::fs::{self, File};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::time::{Duration, Instant};
 
+use nix::errno::Errno;
+use nix::sys::signal::kill;
+use nix::unistd::Pid;
+
 use crate::obstacle::Obstacle;
-use crate::table::{Table, WAKE, cpu_time};
+use crate::table::{Id, Table, WAKE, cpu_time};
 
 /// The processes that must sleep before time can be skipped.
 #[derive(Default)]
@@ -26,6 +30,8 @@ struct Process {
     /// The files `stat` and `children` of each thread. They stay open, because they are read
     /// thousands of times, and because an open file cannot refer to a later process with the same ID.
     threads: Vec<(File, File)>,
+    /// The ID of each thread in its own PID namespace, and in the harness's.
+    ids: Vec<(Id, i32)>,
     /// The name under which it was last seen to follow the clock. `exec` changes the name.
     follows_as: Option<String>,
     is_stopped: bool,
@@ -49,7 +55,13 @@ impl Members {
     /// Adds the processes that the harness has started, and those that have joined `table`. The
     /// second kind includes database sessions and daemons, which descend from none of the first.
     pub(crate) fn admit(&mut self, roots: &[i32], table: &Table, inode: u64) {
-        let mut arrivals = table.arrivals(&mut self.arrivals);
+        let mut arrivals = Vec::new();
+        for arrival in table.arrivals(&mut self.arrivals) {
+            match arrival {
+                Id::Global(id) => arrivals.push(id),
+                Id::Local { namespace, .. } => arrivals.extend(processes_in(namespace)),
+            }
+        }
         // The ID may belong to an unrelated process by now, which must never get a signal.
         arrivals.retain(|it| !self.processes.contains_key(it) && maps_file(*it, inode));
         for id in roots.iter().chain(&arrivals) {
@@ -115,6 +127,16 @@ impl Members {
         have_run
     }
 
+    /// Returns the harness's ID of a process or a thread. Those of containers are all known once
+    /// [`Self::are_asleep`] is true.
+    pub(crate) fn resolve(&self, id: Id) -> Option<i32> {
+        if let Id::Global(id) = id {
+            return Some(id);
+        }
+        let mut ids = self.processes.values().flat_map(|it| &it.ids);
+        ids.find_map(|(local, global)| (*local == id).then_some(*global))
+    }
+
     pub(crate) fn contains(&self, process: i32) -> bool {
         self.processes.contains_key(&process)
     }
@@ -140,7 +162,9 @@ impl Process {
         let stats: Option<Vec<Stat>> = stats.map(|(it, _)| Stat::parse(&read(it)?)).collect();
         let Some(stats) = stats.filter(|all| all.first().is_some_and(|it| it.threads == all.len()))
         else {
+            // A thread that starts in between changes the count, so it is found next time.
             self.threads = open_threads(id);
+            self.ids = local_ids(id);
             return Ok(false);
         };
         if stats.iter().any(|it| matches!(it.state, 'R' | 'D')) {
@@ -160,6 +184,9 @@ impl Process {
             return Err(Obstacle::NotLoaded(main.name));
         }
         if self.follows_as.as_ref() != Some(&main.name) {
+            if kill(Pid::from_raw(id), None) == Err(Errno::EPERM) {
+                return Err(Obstacle::OtherUser(main.name));
+            }
             // Go handles every signal, and its programs that use C load the library in vain.
             if is_go(id) {
                 return Err(Obstacle::Go(main.name));
@@ -198,6 +225,36 @@ fn open_threads(process: i32) -> Vec<(File, File)> {
         Some((open("stat")?, open("children")?))
     });
     threads.collect()
+}
+
+/// Returns the numbers among the names in a directory of `/proc`.
+fn list_ids(directory: &str) -> impl Iterator<Item = i32> + use<> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.filter_map(|it| it.file_name().to_str()?.parse().ok())
+}
+
+fn pid_namespace(process: i32) -> Option<u64> {
+    Some(fs::metadata(format!("/proc/{process}/ns/pid")).ok()?.ino())
+}
+
+fn processes_in(namespace: u64) -> impl Iterator<Item = i32> {
+    list_ids("/proc").filter(move |it| pid_namespace(*it) == Some(namespace))
+}
+
+fn local_ids(process: i32) -> Vec<(Id, i32)> {
+    let namespace = pid_namespace(process);
+    let ids = list_ids(&format!("/proc/{process}/task")).filter_map(|thread| {
+        let status = fs::read_to_string(format!("/proc/{process}/task/{thread}/status")).ok()?;
+        let (namespace, id) = namespace.zip(innermost_id(&status))?;
+        Some((Id::Local { namespace, id }, thread))
+    });
+    ids.collect()
+}
+
+/// Returns a thread's ID in its own PID namespace, given its `status` file.
+fn innermost_id(status: &str) -> Option<i32> {
+    let ids = status.lines().find_map(|it| it.strip_prefix("NSpid:"))?;
+    ids.split_ascii_whitespace().next_back()?.parse().ok()
 }
 
 fn maps_file(process: i32, inode: u64) -> bool {
@@ -259,5 +316,14 @@ mod tests {
         };
         assert_eq!(Stat::parse(line), Some(expected));
         assert!(!Stat::parse(&line.replace("32770", "2")).unwrap().can_wake);
+    }
+
+    #[test]
+    fn reads_the_id_inside_a_container() {
+        assert_eq!(
+            innermost_id("Pid:\t812\nNSpid:\t812\t7\nNSpgid:\t1\n"),
+            Some(7)
+        );
+        assert_eq!(innermost_id("Pid:\t812\n"), None);
     }
 }

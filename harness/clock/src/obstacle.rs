@@ -14,8 +14,14 @@ pub enum Obstacle {
     Server(String),
     #[error("RabbitMQ measures {0} in real time")]
     BrokerTimer(&'static str),
-    #[error("processes in containers do not follow the clock")]
-    Containers,
+    #[error("the image `{0}` cannot load the clock library, which needs a recent glibc")]
+    Image(String),
+    #[error("`{0}` runs as another user, so the harness cannot wake it")]
+    OtherUser(String),
+    #[error("the harness cannot see the processes in the containers")]
+    Invisible,
+    #[error("the kernel resends the packets that a partition has dropped in real time")]
+    Partition,
     #[error("the processes have more timers than the clock can track")]
     TooManyTimers,
     #[error("the clock is not available on this machine: {0}")]

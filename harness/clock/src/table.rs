@@ -8,7 +8,7 @@
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::SeqCst;
@@ -20,6 +20,8 @@ use nix::libc;
 pub(crate) const WAKE: i32 = 16;
 const ALARM_OFFER: i64 = -1;
 const CAPACITY: usize = 1024;
+/// The kernel's IDs have at most 22 bits.
+const ID_BITS: u32 = 24;
 
 /// `struct table` in `preload.c`.
 #[repr(C)]
@@ -32,15 +34,38 @@ struct Layout {
     overflowed: AtomicI64,
     /// [`ALARM_OFFER`], the process that has accepted the offer, or zero.
     alarm: AtomicI64,
+    /// The device number of the harness's `/proc`.
+    proc_device: AtomicI64,
     arrivals: [AtomicI64; CAPACITY],
     /// The thread, process, deadline and length of each wait.
     waits: [[AtomicI64; 4]; CAPACITY],
+}
+
+/// How a process or a thread names itself in the table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Id {
+    /// The ID that the harness sees.
+    Global(i32),
+    /// The ID inside a container, whose PID namespace has this inode number.
+    Local { namespace: u64, id: i32 },
+}
+
+impl Id {
+    fn parse(word: i64) -> Self {
+        let id = i32::try_from(word & ((1 << ID_BITS) - 1)).expect("the mask fits");
+        match word.cast_unsigned() >> ID_BITS {
+            0 => Self::Global(id),
+            namespace => Self::Local { namespace, id },
+        }
+    }
 }
 
 /// A timed wait of one thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Wait {
     index: usize,
+    /// The entry's `thread`, as the library wrote it.
+    owner: i64,
     pub(crate) thread: i32,
     pub(crate) process: i32,
     /// The end of the wait, as in [`Table::now`].
@@ -76,7 +101,10 @@ impl Table {
         if memory == libc::MAP_FAILED {
             return Err(io::Error::last_os_error());
         }
-        Ok(Self(memory.cast()))
+        let table = Self(memory.cast());
+        let device = std::fs::metadata("/proc")?.dev().cast_signed();
+        table.layout().proc_device.store(device, SeqCst);
+        Ok(table)
     }
 
     fn layout(&self) -> &Layout {
@@ -108,30 +136,33 @@ impl Table {
     }
 
     /// Withdraws the offer, and returns the process that has accepted it.
-    pub(crate) fn take_alarm(&self) -> Option<i32> {
+    pub(crate) fn take_alarm(&self) -> Option<Id> {
         let process = self.layout().alarm.swap(0, SeqCst);
-        process.try_into().ok().filter(|it| *it > 0)
+        (process > 0).then(|| Id::parse(process))
     }
 
     /// Returns the processes that have joined after the first `known`, and updates that count.
-    pub(crate) fn arrivals(&self, known: &mut usize) -> Vec<i32> {
+    pub(crate) fn arrivals(&self, known: &mut usize) -> Vec<Id> {
         let arrived: usize = number(&self.layout().arrived);
         let new = (*known).max(arrived.saturating_sub(CAPACITY))..arrived;
         *known = arrived;
-        new.map(|it| number(&self.layout().arrivals[it % CAPACITY]))
+        new.map(|it| Id::parse(self.layout().arrivals[it % CAPACITY].load(SeqCst)))
             .collect()
     }
 
-    pub(crate) fn waits(&self) -> Vec<Wait> {
+    /// Returns the waits of the threads whose IDs `resolve` knows.
+    pub(crate) fn waits(&self, resolve: impl Fn(Id) -> Option<i32>) -> Vec<Wait> {
         let used = self.layout().waits.iter().take(number(&self.layout().used));
         let waits = used.enumerate().filter_map(|(index, entry)| {
             let [thread, process, deadline, length] = entry;
             // The library writes the deadline last, so it shows that the entry is complete.
             let deadline = Some(duration(deadline)).filter(|it| !it.is_zero())?;
+            let owner = thread.load(SeqCst);
             Some(Wait {
                 index,
-                thread: number(thread),
-                process: number(process),
+                owner,
+                thread: resolve(Id::parse(owner))?,
+                process: resolve(Id::parse(process.load(SeqCst)))?,
                 deadline,
                 length: duration(length),
             })
@@ -142,7 +173,7 @@ impl Table {
     /// Frees the entry of a thread that no longer exists.
     pub(crate) fn remove(&self, wait: &Wait) {
         let [thread, _, deadline, _] = &self.layout().waits[wait.index];
-        if number::<i32>(thread) == wait.thread {
+        if thread.load(SeqCst) == wait.owner {
             deadline.store(0, SeqCst);
             thread.store(0, SeqCst);
         }

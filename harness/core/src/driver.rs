@@ -18,4 +18,6 @@ pub struct ContainerSettings {
     pub cpus: Option<f64>,
     /// The rehearsal's `${scratch}` directory, which is mounted at the same path as on the host.
     pub scratch: Option<PathBuf>,
+    /// The preloaded library and the table of the rehearsal's clock, which are mounted likewise.
+    pub clock: Option<[PathBuf; 2]>,
 }

@@ -10,6 +10,7 @@
 use std::fmt::Debug;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -25,6 +26,12 @@ pub trait Driver: Send + Sync + 'static {
 
     /// Reserves a [`Placement`] for one process instance. Dropping the placement releases it.
     fn placement(&self) -> BoxFuture<'_, Result<Arc<dyn Placement>, StartError>>;
+
+    /// Returns an image in which a program cannot start if it preloads `library`.
+    fn incompatible_image<'a>(&'a self, library: &'a Path) -> BoxFuture<'a, Option<String>> {
+        let _ = library;
+        Box::pin(async { None })
+    }
 
     /// Removes the driver's resources. Call this after all its processes have exited.
     fn close(&self) -> BoxFuture<'_, ()> {

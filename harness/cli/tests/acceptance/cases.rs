@@ -16,7 +16,11 @@ const CASES: PythonFixture = PythonFixture {
 const SHARED: &str = "shared";
 
 fn assert_holds(test: &str) {
-    let has_servers = || needs::redis() && (!test.ends_with("rabbitmq") || needs::rabbitmq());
+    let has_servers = || {
+        needs::redis()
+            && (!test.ends_with("rabbitmq") || needs::rabbitmq())
+            && (!test.ends_with("containers") || needs::docker())
+    };
     let Some(path) = CASES.path().filter(|_| has_servers()) else {
         return;
     };
@@ -94,4 +98,5 @@ cases! {
     celery_on_rabbitmq,
     hour_long_lease,
     late_second_charge,
+    time_in_containers,
 }

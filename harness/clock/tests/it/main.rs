@@ -62,13 +62,30 @@ async fn run(program: &str, file: &str, source: &str) -> Option<Result<String, O
     }))
 }
 
+/// Runs a program as a container does: as PID 1, with its own `/proc`.
+const CONTAINED: &str = "unshare --pid --fork --mount-proc --kill-child";
+
+/// Returns the command that runs `program` as in a container, if this machine allows that.
+#[expect(clippy::print_stderr, reason = "this is a test")]
+fn contained(program: &str) -> Option<String> {
+    let probe = format!("{CONTAINED} true && command -v {program}");
+    let output = Command::new("sh").args(["-c", &probe]).output();
+    if output.is_ok_and(|it| it.status.success()) {
+        return Some(format!("{CONTAINED} {program}"));
+    }
+    eprintln!("SKIPPED: cannot run {program} in a PID namespace");
+    None
+}
+
 /// Each program waits for an hour in several ways, and prints how many hours its wall clock shows.
 macro_rules! runtimes {
     ($($name:ident: $program:literal, $file:literal, $source:literal;)*) => {
         $(#[tokio::test]
         async fn $name() {
-            if let Some(output) = run($program, $file, $source).await {
-                assert_eq!(output.as_deref(), Ok("1"));
+            for command in std::iter::once($program.to_owned()).chain(contained($program)) {
+                if let Some(output) = run(&command, $file, $source).await {
+                    assert_eq!(output.as_deref(), Ok("1"), "{command}");
+                }
             }
         })*
     };
@@ -84,6 +101,11 @@ asyncio.run(asyncio.sleep(900))
 signal.signal(signal.SIGALRM, lambda *_: (print(int((time.time() - start) / 3600), flush=True), os._exit(0)))
 signal.alarm(900)
 os.read(os.pipe()[0], 1)";
+    bash: "bash", "a.sh", "
+start=$(date +%s)
+(sleep 1800 &) | cat
+sleep 1800
+echo $((($(date +%s) - start) / 3600))";
     node: "node", "a.js", "
 const start = Date.now();
 setTimeout(() => console.log(Math.round((Date.now() - start) / 3.6e6)), 3.6e6);";

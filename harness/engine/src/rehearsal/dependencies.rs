@@ -119,10 +119,11 @@ impl Dependencies {
         &self.settings
     }
 
-    /// Returns `settings` with the scratch directory mounted.
+    /// Returns `settings` with the scratch directory and the clock mounted.
     pub(super) fn container_settings(&self, settings: &ContainerSettings) -> ContainerSettings {
         ContainerSettings {
             scratch: self.scratch.as_ref().map(|it| it.path().to_owned()),
+            clock: self.time.clock().map(|it| it.files()),
             ..settings.clone()
         }
     }

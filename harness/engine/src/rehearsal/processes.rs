@@ -382,6 +382,9 @@ impl Processes {
         if placement.is_host() {
             placement.partition().await?;
         }
+        if let Some(clock) = self.0.dependencies.time.clock() {
+            clock.block(rehearsal_clock::Obstacle::Partition);
+        }
         let fault = self.0.coordinator.faults().begin_partition(incarnation);
         if let Err(error) = placement.partition().await {
             self.0

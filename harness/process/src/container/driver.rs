@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -19,6 +20,7 @@ use super::image::Image;
 use super::incarnation;
 use super::network::Network;
 use super::pause::{PauseContainer, PausePool};
+use super::preload;
 use crate::{Child, Driver, OpenFuture, Placement, PlacementError, Port, ProcessSpec, StartError};
 
 /// The driver that runs each process in its own container.
@@ -26,6 +28,8 @@ use crate::{Child, Driver, OpenFuture, Placement, PlacementError, Port, ProcessS
 pub struct Containers {
     engine: Engine,
     pause_pool: PausePool,
+    /// The images that the manifest names.
+    images: Arc<BTreeSet<String>>,
     started: Arc<AtomicU32>,
     watchers: TaskTracker,
 }
@@ -60,13 +64,14 @@ impl Containers {
     ) -> Result<Self, EngineError> {
         let named: BTreeSet<String> = settings.iter().filter_map(|it| it.image.clone()).collect();
         Image::Process.ensure(engine, progress).await?;
-        for name in named {
-            Image::Named(name).ensure(engine, progress).await?;
+        for name in &named {
+            Image::Named(name.clone()).ensure(engine, progress).await?;
         }
         let network = Network::create(engine, "processes").await?;
         Ok(Self {
             engine: engine.clone(),
             pause_pool: PausePool::new(engine.clone(), network, "processes")?,
+            images: Arc::new(named),
             started: Arc::default(),
             watchers: TaskTracker::new(),
         })
@@ -93,6 +98,17 @@ impl Driver for Containers {
         })
     }
 
+    fn incompatible_image<'a>(&'a self, library: &'a Path) -> BoxFuture<'a, Option<String>> {
+        Box::pin(async {
+            for image in self.images.iter() {
+                if !preload::can_load(&self.engine, image, library).await {
+                    return Some(image.clone());
+                }
+            }
+            None
+        })
+    }
+
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             self.watchers.close();
@@ -105,7 +121,7 @@ impl Driver for Containers {
 impl Placement for Pod {
     fn start<'a>(
         &'a self,
-        spec: ProcessSpec,
+        mut spec: ProcessSpec,
         settings: &'a ContainerSettings,
     ) -> BoxFuture<'a, Result<Child, StartError>> {
         Box::pin(async move {
@@ -120,6 +136,9 @@ impl Placement for Pod {
                 .name
                 .replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
             let name = engine.labels.name(&format!("{number}-{safe_name}"));
+            if let Some(image) = settings.image.as_ref().filter(|_| settings.clock.is_some()) {
+                preload::keep_libraries(engine, image, &mut spec.environment).await;
+            }
             incarnation::start(engine, watchers, &self.pause, &name, spec, settings).await
         })
     }

@@ -200,15 +200,24 @@ fn request(
         request = request.with_mount(mount);
     }
     if let Some(scratch) = &settings.scratch {
-        let path = scratch.display().to_string();
-        request = request.with_mount(Mount::bind_mount(path.clone(), path));
+        request = request.with_mount(mount_at_same_path(scratch));
+    }
+    if let Some([library, table]) = &settings.clock {
+        let library = mount_at_same_path(library).with_access_mode(AccessMode::ReadOnly);
+        request = request
+            .with_mount(library)
+            .with_mount(mount_at_same_path(table));
     }
     if let Some(certificates) = engine.registry().certificates() {
-        let path = certificates.display().to_string();
-        let mount = Mount::bind_mount(path.clone(), path);
+        let mount = mount_at_same_path(&certificates);
         request = request.with_mount(mount.with_access_mode(AccessMode::ReadOnly));
     }
     Ok(request)
+}
+
+pub(super) fn mount_at_same_path(path: &Path) -> Mount {
+    let path = path.display().to_string();
+    Mount::bind_mount(path.clone(), path)
 }
 
 /// A container's main process as seen from the host.
@@ -349,7 +358,7 @@ impl Watcher {
             self.shared
                 .publish_exit(ExitOutcome::Signal(Signal::SIGKILL as i32));
         }
-        let outcome = self.outcome().await;
+        let outcome = exit_outcome(&self.engine, &self.container).await;
         let _ = tokio::time::timeout(OUTPUT_TIMEOUT, self.pump).await;
         self.shared.publish_exit(outcome);
         self.engine.remove_container(&self.container).await;
@@ -389,25 +398,25 @@ impl Watcher {
             }
         }
     }
+}
 
-    /// Waits for the engine to report the exit status.
-    async fn outcome(&self) -> ExitOutcome {
-        let options = WaitContainerOptionsBuilder::new()
-            .condition("not-running")
-            .build();
-        let docker = self.engine.docker();
-        let mut waiting = Box::pin(docker.wait_container(&self.container, Some(options)));
-        let code = match waiting.next().await {
-            Some(Ok(ended)) => ended.status_code,
-            Some(Err(ApiError::DockerContainerWaitError { code, .. })) => code,
-            Some(Err(_)) | None => return ExitOutcome::Unknown,
-        };
-        let Ok(code) = i32::try_from(code) else {
-            return ExitOutcome::Unknown;
-        };
-        match i64::from(code) - SIGNAL_EXIT_BASE {
-            number @ 1..=64 => ExitOutcome::Signal(i32::try_from(number).unwrap_or_default()),
-            _ => ExitOutcome::Code(code),
-        }
+/// Waits for the engine to report a container's exit status.
+pub(super) async fn exit_outcome(engine: &Engine, container: &str) -> ExitOutcome {
+    let options = WaitContainerOptionsBuilder::new()
+        .condition("not-running")
+        .build();
+    let docker = engine.docker();
+    let mut waiting = Box::pin(docker.wait_container(container, Some(options)));
+    let code = match waiting.next().await {
+        Some(Ok(ended)) => ended.status_code,
+        Some(Err(ApiError::DockerContainerWaitError { code, .. })) => code,
+        Some(Err(_)) | None => return ExitOutcome::Unknown,
+    };
+    let Ok(code) = i32::try_from(code) else {
+        return ExitOutcome::Unknown;
+    };
+    match i64::from(code) - SIGNAL_EXIT_BASE {
+        number @ 1..=64 => ExitOutcome::Signal(i32::try_from(number).unwrap_or_default()),
+        _ => ExitOutcome::Code(code),
     }
 }

@@ -33,6 +33,7 @@ mod label;
 mod network;
 mod output;
 mod pause;
+mod preload;
 mod sweep;
 
 pub use dependency::{ContainerOptions, DependencyContainer};

@@ -30,7 +30,7 @@ use crate::servers::{ProvisionRequest, placeholders};
 use rehearsal_checker::history::Entry;
 use rehearsal_checker::history::Event;
 use rehearsal_checker::history::History;
-use rehearsal_clock::{Library, Obstacle, Time};
+use rehearsal_clock::{Clock, Library, Obstacle, Time};
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::ids::{RunId, StageName};
 use rehearsal_core::private_dir::{PrivateDir, create_output_dir};
@@ -79,6 +79,10 @@ pub struct Environment {
     servers: Servers,
     addresses: Arc<StableAddresses>,
     driver: Arc<dyn Driver>,
+    /// Whether the driver runs the processes in containers.
+    has_containers: bool,
+    /// An image that cannot load the clock's library. The first rehearsal with a clock looks for it.
+    incompatible_image: tokio::sync::OnceCell<Option<String>>,
     versions: BTreeMap<String, String>,
     rehearsals: AtomicU32,
     /// Whether a message was submitted in any rehearsal.
@@ -146,7 +150,7 @@ impl Environment {
         let context = RunResources {
             manifest: Arc::clone(&manifest),
             relays: encryption.relays(),
-            library: install_library(kind, &registry),
+            library: install_library(&registry),
             registry,
             program: options.program,
             logs,
@@ -167,6 +171,8 @@ impl Environment {
             servers,
             addresses,
             driver,
+            has_containers: kind.needs_engine,
+            incompatible_image: tokio::sync::OnceCell::new(),
             versions,
             rehearsals: AtomicU32::new(0),
             submitted: AtomicBool::new(false),
@@ -224,6 +230,21 @@ impl Environment {
             report(&format!("cannot cache the database: {error}"));
         }
         Ok(())
+    }
+
+    /// Creates the clock of the rehearsal with this `number`, if the whole system can follow it.
+    async fn new_clock(&self, number: u32) -> Result<Clock, Obstacle> {
+        let clock = self.servers.new_clock(number)?;
+        let [library, _] = clock.files();
+        let find = || self.driver.incompatible_image(&library);
+        if let Some(image) = self.incompatible_image.get_or_init(find).await {
+            return Err(Obstacle::Image(image.clone()));
+        }
+        if self.has_containers {
+            let shared = clock.share();
+            shared.map_err(|error| Obstacle::Unavailable(error.to_string()))?;
+        }
+        Ok(clock)
     }
 
     /// Restores the prepared databases, or returns the reason why the cache cannot supply them.
@@ -402,10 +423,11 @@ impl Environment {
             settings.insert(scratch::NAME.to_owned(), directory.placeholder_value());
         }
         let number = self.rehearsals.fetch_add(1, Ordering::Relaxed) + 1;
-        let time = match plan.has_clock().then(|| self.servers.new_clock(number)) {
-            None => Time::Real,
-            Some(Ok(clock)) => Time::Skipping(Arc::new(clock)),
-            Some(Err(obstacle)) => Time::Blocked(obstacle),
+        let time = if plan.has_clock() {
+            let clock = self.new_clock(number).await;
+            clock.map_or_else(Time::Blocked, |it| Time::Skipping(Arc::new(it)))
+        } else {
+            Time::Real
         };
         let provision_request = ProvisionRequest {
             number,
@@ -504,10 +526,7 @@ impl Environment {
     }
 }
 
-fn install_library(driver: DriverKind, registry: &Registry) -> Result<Library, Obstacle> {
-    if driver != DriverKind::PROCESSES {
-        return Err(Obstacle::Containers);
-    }
+fn install_library(registry: &Registry) -> Result<Library, Obstacle> {
     let unavailable = |error: &dyn std::error::Error| Obstacle::Unavailable(error.to_string());
     // The run's own directory is private, but PostgreSQL may run as another user.
     let directory = registry.create_directory(&std::env::temp_dir(), "clock");
