@@ -27,6 +27,10 @@ processes:
     environment: { <<: *all, CELERY_SKIP_CHECKS: 1 }
     consumes: broker
     ready_within: 1m
+  # pretix runs its periodic tasks from cron. The second run finds a mail that is an hour old.
+  cron:
+    command: [sh, -c, "while sleep 1860; do python3 -m pretix runperiodic --tasks pretix.base.services.mail.retry_stuck_inflight_mails; done"]
+    environment: *all
 messages:
   submit:
     process: web
