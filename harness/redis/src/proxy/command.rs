@@ -258,6 +258,10 @@ impl Command {
         match reply {
             RespValue::Error(_) => false,
             reply if reply.is_empty() => self.is_read(),
+            // The first item is a cursor, which the reply has even if nothing was claimed.
+            reply if self.name == "XAUTOCLAIM" => {
+                !reply.items().iter().skip(1).all(RespValue::is_empty)
+            }
             RespValue::Integer(0) => !ZERO_MEANS_UNCHANGED.contains(&self.name.as_str()),
             _ => true,
         }

@@ -50,6 +50,15 @@ fn detects_writes_from_replies() {
     );
     assert!(!wrote("SET a b NX", RespValue::Null));
     assert!(!wrote("LPOP a", RespValue::Null));
+    let claimed = |entries| {
+        let cursor = RespValue::Text(Bytes::from_static(b"0-0"));
+        RespValue::List(vec![cursor, RespValue::List(entries)])
+    };
+    assert!(!wrote("XAUTOCLAIM s g c 0 0", claimed(Vec::new())));
+    assert!(wrote(
+        "XAUTOCLAIM s g c 0 0",
+        claimed(vec![RespValue::Integer(1)])
+    ));
     assert!(!wrote("GET a", RespValue::Text(Bytes::from_static(b"b"))));
     assert!(!wrote(
         "LPUSH a b",
