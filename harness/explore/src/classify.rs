@@ -311,7 +311,8 @@ impl Assessment {
 
 /// Describes how long a test has waited for `unfinished`, and how to make it wait longer.
 fn time_limit(unfinished: &Unfinished, manifest: &Manifest) -> (String, String) {
-    let (limit, key) = match unfinished.waited {
+    // A busy system may have skipped almost nothing. Only `limits.idle` can then give it more time.
+    let (limit, key) = match unfinished.waited.filter(|it| *it > manifest.limits.idle) {
         Some(waited) => (rehearsal_core::duration::describe(waited), "horizon"),
         None => (format!("{:?}", manifest.limits.idle), "idle"),
     };
