@@ -47,7 +47,7 @@ pub trait System {
     /// Returns how far the next step may pass the deadline of a short wait, or `None` to stop.
     fn next_step(&mut self) -> Option<Duration>;
 
-    /// Returns how many of the current [`Hold`]s belong to calls that will never be answered.
+    /// Returns how many of the current [`Hold`]s belong to calls that are meant to wait long.
     fn abandoned_holds(&self) -> usize {
         0
     }

@@ -293,6 +293,14 @@ impl Activity<'_> {
         self.last_other_call(held, since).is_some()
     }
 
+    /// Returns whether another instance of `held`'s role has received a message after `since`.
+    pub(crate) fn has_other_received(&self, held: &Incarnation, since: Instant) -> bool {
+        self.calls.after(since).any(|it| {
+            let caller = &it.call.incarnation;
+            caller.role == held.role && caller != held && it.received > 0
+        })
+    }
+
     /// Returns whether the instance that took over waits for a lock, or has been back at its
     /// routine for `pause`.
     pub(crate) fn are_others_done(
@@ -443,6 +451,20 @@ mod tests {
         calls.set_running(&[worker(1, 2)], at(0), at(20));
         assert_eq!(calls.running[&worker(1, 2)].first_call(), Some(at(10)));
         assert_eq!(calls.most_starts(), 2);
+    }
+
+    #[test]
+    fn a_sweep_by_another_instance_is_not_a_delivery() {
+        let has_received = |caller, made| {
+            let calls = calls(&[], &[by(worker(caller, 1), made)]);
+            ask(&calls, 500, |it| {
+                it.has_other_received(&worker(1, 1), at(100))
+            })
+        };
+        assert!(has_received(2, receive(200)));
+        assert!(!has_received(2, call("UPDATE", 200)));
+        assert!(!has_received(2, receive(50)));
+        assert!(!has_received(1, receive(200)));
     }
 
     #[test]

@@ -556,6 +556,9 @@ impl FaultPhase<'_> {
         let has_taken_over = wait_until(timeout, has_taken_over).await;
         if has_taken_over {
             wait_until(limits.idle, || self.are_others_done(held, since)).await;
+            if is_paused {
+                self.wait_for_second_takeover(hit).await?;
+            }
         }
         if is_paused && rehearsal.incarnations().contains(held) {
             rehearsal.signal_one(held.clone(), Signal::SIGCONT).await?;
@@ -567,6 +570,25 @@ impl FaultPhase<'_> {
             }
             _ => None,
         })
+    }
+
+    /// Gives the other instances one more delivery if they have left the message in its queue. The
+    /// first comes so early that a lease in a database still protects the suspended process.
+    async fn wait_for_second_takeover(&self, hit: &Hit) -> Result<(), RehearsalError> {
+        let (deployment, held) = (self.deployment, &hit.incarnation);
+        let pending = deployment.pending().await?;
+        if !pending.iter().any(|it| matches!(it, Reason::Queue { .. }))
+            || deployment.rehearsal().has_lock_waits().await?
+        {
+            return Ok(());
+        }
+        let (since, limit) = (deployment.now(), deployment.manifest().limits.idle);
+        deployment.rehearsal().timekeeper().abandon(hit.call);
+        let has_received = || deployment.activity(|it| it.has_other_received(held, since));
+        if deployment.wait_until(limit, has_received).await {
+            wait_until(limit, || self.are_others_done(held, since)).await;
+        }
+        Ok(())
     }
 
     fn has_taken_over(&self, held: &Incarnation, since: Instant) -> bool {

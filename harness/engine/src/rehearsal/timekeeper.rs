@@ -118,7 +118,7 @@ impl Timekeeper {
         }
     }
 
-    /// Lets time be skipped although a fault holds `call`, because it will never be answered.
+    /// Lets time be skipped although a fault holds `call`, because its caller is meant to wait long.
     pub fn abandon(&self, call: CallId) {
         self.state().abandoned = Some(call);
     }
