@@ -508,7 +508,7 @@ operator:
 # Values that a scenario can read, as in `Then the client state of M1 is "succeeded"`.
 observations:
   state: { dependency: database, query: "select state from jobs where id = $1::uuid" }
-  result row: { dependency: database, query: "select job_id::text from results where job_id = $1::uuid" }
+  result row: { dependency: database, query: "select job_id::text from results where job_id = $1::uuid limit 1" }
   failure row: { dependency: database, query: "select job_id::text from failures where job_id = $1::uuid limit 1" }
   # A message without a known job is recorded under its queue message ID.
   quarantine row: { dependency: database, query: "select label from quarantine where coalesce(job_id::text, message_id) = $1 limit 1" }
