@@ -1,6 +1,5 @@
 """PgQueuer: an API that enqueues jobs, and a task that calls a payment service."""
 import asyncio, json, os, sys, urllib.request
-from datetime import timedelta
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import asyncpg
@@ -21,7 +20,7 @@ async def work():
         request = urllib.request.Request(os.environ["SERVICE_URL"] + "/charges", body, method="POST")
         await asyncio.to_thread(urllib.request.urlopen, request)
 
-    await pgq.run(dequeue_timeout=timedelta(seconds=1), heartbeat_timeout=timedelta(seconds=2))
+    await pgq.run()
 
 
 async def enqueue(name):

@@ -17,10 +17,10 @@ def charge(context, name):
 
 if os.environ.get("RETRY_STALLED"):
     # https://procrastinate.readthedocs.io/en/stable/howto/production/retry_stalled_jobs.html
-    @app.periodic(cron="* * * * * */2")
+    @app.periodic(cron="*/10 * * * *")
     @app.task(name="retry_stalled", queueing_lock="retry_stalled", pass_context=True)
     async def retry_stalled(context, timestamp):
-        for job in await app.job_manager.get_stalled_jobs(seconds_since_heartbeat=3):
+        for job in await app.job_manager.get_stalled_jobs():
             await app.job_manager.retry_job(job)
 
 

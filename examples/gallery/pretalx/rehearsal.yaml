@@ -2,7 +2,7 @@ version: 1
 name: pretalx
 dependencies:
   database: { protocol: postgres, provide: embedded }
-  redis: { protocol: redis, provide: embedded, uses: celery, recovery: 5s }
+  redis: { protocol: redis, provide: embedded, uses: celery }
   mail: { protocol: smtp, provide: stub }
 prepare:
   - command: [sh, -c, django-admin migrate && python3 seed.py]

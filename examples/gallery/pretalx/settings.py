@@ -1,4 +1,4 @@
-"""pretalx's own settings, with the database's address and a short recovery time."""
+"""pretalx's own settings, with the database's address."""
 import os
 from urllib.parse import urlsplit
 
@@ -8,5 +8,4 @@ from pretalx.settings import *
 
 DATABASES["default"]["NAME"] = urlsplit(os.environ["DATABASE_URL"]).path[1:]
 DATABASES["default"]["OPTIONS"] = {"dsn": os.environ["DATABASE_URL"]}
-CELERY_BROKER_TRANSPORT_OPTIONS = {"visibility_timeout": 1, "unacked_mutex_expire": 1}
 CELERY_RESULT_BACKEND = os.environ.get("PRETALX_CELERY_BROKER")

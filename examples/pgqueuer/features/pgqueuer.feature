@@ -13,7 +13,8 @@ Feature: PgQueuer
     Given the message M1
     And the worker is killed before "POST /charges" of M1 once
     When all messages are submitted
-    Then the totals are
+    Then M1 is completed within 5 minutes
+    And the totals are
       | completed         | 1 |
       | left in queue     | 0 |
       | external requests | 1 |

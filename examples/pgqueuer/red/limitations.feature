@@ -5,4 +5,5 @@ Feature: Limitations of PgQueuer
     Given the message M1
     And the worker is killed after "POST /charges" of M1 once
     When all messages are submitted
+    And 5 minutes pass
     Then the system is idle
