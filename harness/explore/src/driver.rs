@@ -409,14 +409,19 @@ impl Explorer {
     }
 
     /// Runs tests in parallel and yields each outcome with its index. No new test starts once
-    /// `deadline` has passed or the run is interrupted. Tests that have already started are
-    /// canceled only if [`Interrupt::is_urgent`] is true.
+    /// `deadline` has passed. An interrupt also cancels the running tests, because a wait for the
+    /// horizon can take minutes.
     fn run_tests(
         &self,
         tests: Vec<(usize, TestCase)>,
         deadline: Option<Instant>,
         inspect: Option<Sender<Inspection>>,
     ) -> impl Iterator<Item = (usize, Result<Outcome, RehearsalError>)> {
+        // The first interrupt is how the user ends an inspection, whose result is still wanted.
+        let is_canceled = match inspect {
+            Some(_) => Interrupt::is_urgent,
+            None => Interrupt::is_raised,
+        };
         let pending = tests.into_iter().take_while(move |_| {
             !self.interrupt.is_raised() && deadline.is_none_or(|end| now() < end)
         });
@@ -428,7 +433,7 @@ impl Explorer {
         });
         let scheduler = Scheduler::new(self.context.request.jobs, 0);
         let scheduler = scheduler.serial(self.context.manifest().is_serial());
-        let results = scheduler.run(jobs, || self.interrupt.is_urgent());
+        let results = scheduler.run(jobs, move || is_canceled(&self.interrupt));
         results.map(|(index, result)| (index, result.map_err(RehearsalError::Thread).flatten()))
     }
 
