@@ -267,7 +267,7 @@ pub(crate) fn fix(shape: Shape) -> &'static str {
             "give the write a key that is the same on every attempt, or record that it is done"
         }
         Shape::NoTimeout => {
-            "give the call a timeout; if it has one, set `limits.idle` to a longer time"
+            "give the call a timeout; if it has a longer one, set `limits.idle` above it"
         }
         Shape::LostUpdate => "change the value in one statement, or lock the row with `for update`",
         Shape::CheckThenAct => {

@@ -66,7 +66,8 @@ keys! {
         example: "15m",
     }
     /// How long `explore` lets the system run if work is still unfinished after `idle`. This time
-    /// is skipped, so it takes seconds. A longer `recovery` of a dependency replaces it.
+    /// is skipped. A longer `limits.recovery`, or `recovery` of a dependency, replaces it. A test waits
+    /// a tenth longer, so that a timer of exactly this length fires.
     HORIZON("horizon") { shape: Duration, default: Literal("2h"), example: "6h" }
     /// The longest time that the system may take to recover from a fault, in its own time. If a
     /// test of `explore` takes longer, that is a finding. Setting this also keeps `explore` from

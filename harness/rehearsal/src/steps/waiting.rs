@@ -65,7 +65,7 @@ pub(super) fn definitions() -> Vec<Step> {
             .alias("I wait {duration}")
             .with_synonyms("sleep later skip clock advance")
             .doc("Lets the system run for this long. A duration of `limits.step` or more is skipped, \
-             so it takes seconds. If you can wait for an event instead, the scenario is more reliable.")
+             so an hour takes seconds. If you can wait for an event instead, the scenario is more reliable.")
             .example("When 2 hours pass")
             .untimed()
             .run(async |world: &mut ScenarioWorld, duration: Duration| {
@@ -145,7 +145,9 @@ async fn within(
             (Some(Passed::End), _) => return Ok(()),
             (_, Some(obstacle)) => obstacle.to_string(),
             (Some(_), None) => {
-                "the system is never idle, or the harness holds one of its calls".to_owned()
+                "the system is never idle, the harness holds one of its calls, or skipping has \
+                 taken ten minutes"
+                    .to_owned()
             }
             (None, None) => "the system was started without a clock".to_owned(),
         };
