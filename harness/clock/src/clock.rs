@@ -4,15 +4,15 @@ use std::collections::HashMap;
 use std::fs;
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use rehearsal_preload::{Library, Variables};
 
-use crate::library::{Library, Variables};
 use crate::members::Members;
 use crate::obstacle::Obstacle;
 use crate::table::{Table, Wait, cpu_time, wake};
@@ -83,9 +83,14 @@ impl Clock {
     /// Creates a clock whose `name` is unique among those of `library`.
     ///
     /// # Errors
-    /// Fails if its table cannot be created.
+    /// Fails if its table cannot be created, or the kernel lacks what the clock needs.
     pub fn new(library: &Library, name: &str) -> io::Result<Self> {
-        let path = library.table_path(name);
+        if !Path::new("/proc/thread-self/children").exists() {
+            return Err(io::Error::other(
+                "the kernel does not list a process's children",
+            ));
+        }
+        let path = library.directory().join(name);
         Ok(Self {
             table: Table::create(&path)?,
             inode: fs::metadata(&path)?.ino(),
@@ -109,7 +114,7 @@ impl Clock {
     /// # Errors
     /// Fails if the table cannot be shared.
     pub fn attach_database(&self, name: &str, owner: Option<u32>) -> io::Result<()> {
-        fs::hard_link(&self.path, self.library.table_path(name))?;
+        fs::hard_link(&self.path, self.library.directory().join(name))?;
         chown(&self.path, owner, None)
     }
 
@@ -121,10 +126,9 @@ impl Clock {
         fs::set_permissions(&self.path, fs::Permissions::from_mode(0o666))
     }
 
-    /// Returns the files that a container must have at the same paths: the library, and the table
-    /// to which it writes.
-    pub fn files(&self) -> [PathBuf; 2] {
-        [self.library.file(), self.path.clone()]
+    /// Returns the file of the table, which a container must have at the same path.
+    pub fn table_file(&self) -> &Path {
+        &self.path
     }
 
     pub fn skipped(&self) -> Duration {

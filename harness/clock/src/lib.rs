@@ -1,7 +1,7 @@
 //! A clock that skips forward while nothing can run.
 //!
-//! A small library, `preload.c`, is loaded into the system's processes and servers. It adds an offset
-//! to their clocks, and publishes their timed waits in a shared table. [`Clock::skip`] repeats these
+//! The library of the `preload` crate is loaded into the system's processes and servers. It adds an
+//! offset to their clocks, and publishes their timed waits in a shared table. [`Clock::skip`] repeats these
 //! steps:
 //!
 //! ```text
@@ -12,7 +12,6 @@
 //! clock, and a busy machine cannot make a process miss a deadline by more than it otherwise would.
 
 mod clock;
-mod library;
 mod members;
 mod obstacle;
 mod pace;
@@ -20,7 +19,7 @@ mod table;
 mod time;
 
 pub use clock::{Clock, Hold, System};
-pub use library::{Library, Variables};
 pub use obstacle::Obstacle;
 pub use pace::{MAX_IDLE_STEP, MAX_STEP, Occurrence, Pace};
+pub use rehearsal_preload::{Library, Variables};
 pub use time::Time;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use nix::errno::Errno;
 use nix::sys::signal::kill;
 use nix::unistd::Pid;
+use rehearsal_preload::program::{self, Unaffected};
 
 use crate::obstacle::Obstacle;
 use crate::table::{Id, Table, WAKE, cpu_time};
@@ -267,23 +268,8 @@ fn maps_file(process: i32, inode: u64) -> bool {
     maps.is_ok_and(|all| all.lines().filter(|it| it.contains("rw-s")).any(is_table))
 }
 
-/// Returns whether a process runs a program with the sections of the Go linker.
 fn is_go(process: i32) -> bool {
-    let section_names = || {
-        let program = File::open(format!("/proc/{process}/exe")).ok()?;
-        let number = |at: u64, size: usize| {
-            let mut bytes = [0; 8];
-            program.read_exact_at(&mut bytes[..size], at).ok()?;
-            Some(u64::from_le_bytes(bytes))
-        };
-        // elf(5): `e_shoff`, `e_shentsize` and `e_shstrndx`, and then `sh_offset` and `sh_size`.
-        let header = number(0x28, 8)?.checked_add(number(0x3a, 2)? * number(0x3e, 2)?)?;
-        let size = number(header.checked_add(0x20)?, 8)?.min(program.metadata().ok()?.size());
-        let mut names = vec![0; size.try_into().ok()?];
-        (program.read_exact_at(&mut names, number(header + 0x18, 8)?)).ok()?;
-        Some(String::from_utf8_lossy(&names).into_owned())
-    };
-    section_names().is_some_and(|it| it.contains(".go.buildinfo") || it.contains(".gopclntab"))
+    program::inspect(format!("/proc/{process}/exe").as_ref()) == Some(Unaffected::Go)
 }
 
 #[cfg(test)]

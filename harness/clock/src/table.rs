@@ -1,4 +1,4 @@
-//! The memory that the harness shares with `preload.c`, and the system calls that `nix` lacks.
+//! The memory that the harness shares with `clock.c`, and the system calls that `nix` lacks.
 
 #![expect(
     unsafe_code,
@@ -16,14 +16,14 @@ use std::time::Duration;
 
 use nix::libc;
 
-/// The number of `SIGSTKFLT`, which is `WAKE` in `preload.c`.
+/// The number of `SIGSTKFLT`, which is `WAKE` in `clock.c`.
 pub(crate) const WAKE: i32 = 16;
 const ALARM_OFFER: i64 = -1;
 const CAPACITY: usize = 1024;
 /// The kernel's IDs have at most 22 bits.
 const ID_BITS: u32 = 24;
 
-/// `struct table` in `preload.c`.
+/// `struct table` in `clock.c`.
 #[repr(C)]
 struct Layout {
     offset: AtomicI64,

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use rehearsal_preload::Variables;
+
 use crate::clock::{Clock, Hold};
-use crate::library::Variables;
 use crate::obstacle::Obstacle;
 
 /// The time that the processes of one rehearsal see.

@@ -16,8 +16,8 @@ pub struct ContainerSettings {
     pub image: Option<String>,
     /// The CPU limit, in cores.
     pub cpus: Option<f64>,
-    /// The rehearsal's `${scratch}` directory, which is mounted at the same path as on the host.
-    pub scratch: Option<PathBuf>,
-    /// The preloaded library and the table of the rehearsal's clock, which are mounted likewise.
-    pub clock: Option<[PathBuf; 2]>,
+    /// The preloaded library, which is mounted read-only at the same path as on the host.
+    pub library: Option<PathBuf>,
+    /// Files and directories that are mounted likewise and can be written, such as `${scratch}`.
+    pub shared: Vec<PathBuf>,
 }

@@ -23,11 +23,20 @@ use rehearsal_proxy::tls::{Authority, Remote, Tls};
 
 use crate::protocols::runtime;
 
+/// The port for mail submission over TLS (RFC 8314).
+const IMPLICIT_TLS_PORT: u16 = 465;
+
 #[derive(Default)]
 pub(crate) struct Encryption {
     authority: OnceLock<Arc<Authority>>,
-    /// The dependencies whose proxies offer TLS to the system under test.
+    /// The dependencies whose proxies accept TLS from the system under test.
+    accepted: BTreeSet<DependencyName>,
+    /// Those of them whose placeholders ask for TLS.
     offered: BTreeSet<DependencyName>,
+    /// The mail servers whose clients start with the handshake.
+    implicit: BTreeSet<DependencyName>,
+    /// The host names for which the proxies stand in.
+    hosts: Vec<String>,
     /// Whether the HTTP proxies answer `CONNECT`.
     has_tunnels: bool,
     tls_dependencies: BTreeMap<DependencyName, TlsDependency>,
@@ -52,6 +61,18 @@ impl Encryption {
             ..Self::default()
         };
         for (name, dependency) in &manifest.dependencies {
+            let addresses = &dependency.addresses;
+            if dependency.tls.accepted {
+                encryption.accepted.insert(name.clone());
+                let hosts = addresses.iter().filter(|it| !it.is_socket());
+                encryption.hosts.extend(hosts.map(|it| it.host.clone()));
+            }
+            if addresses
+                .iter()
+                .any(|it| it.port == Some(IMPLICIT_TLS_PORT))
+            {
+                encryption.implicit.insert(name.clone());
+            }
             if dependency.tls.offered {
                 encryption.offered.insert(name.clone());
             }
@@ -68,8 +89,9 @@ impl Encryption {
         listen_ip: IpAddr,
         registry: &Registry,
     ) -> io::Result<()> {
-        if !self.offered.is_empty() || self.has_tunnels {
-            let authority = Authority::new(listen_ip, &registry.create_certificates()?)?;
+        if !self.accepted.is_empty() || self.has_tunnels {
+            let authority =
+                Authority::new(listen_ip, &self.hosts, &registry.create_certificates()?)?;
             self.authority.get_or_init(|| Arc::new(authority));
         }
         Ok(())
@@ -82,7 +104,8 @@ impl Encryption {
                 .authority
                 .get()
                 .cloned()
-                .filter(|_| self.offered.contains(name)),
+                .filter(|_| self.accepted.contains(name)),
+            is_implicit: self.implicit.contains(name),
             tunnels: self.authority.get().cloned().filter(|_| self.has_tunnels),
             remote: self
                 .tls_dependencies
@@ -117,13 +140,9 @@ impl Encryption {
         relays
     }
 
-    /// Returns the configuration of a relay between the `prepare` commands and a database.
-    pub(crate) fn prepare_relay(
-        &self,
-        name: &DependencyName,
-        database: SocketAddr,
-    ) -> ProxyContext {
-        let upstream = self.relays().server_address(database);
+    /// Returns the configuration of a relay between the `prepare` commands and a server.
+    pub(crate) fn prepare_relay(&self, name: &DependencyName, server: SocketAddr) -> ProxyContext {
+        let upstream = self.relays().server_address(server);
         relay_context(name, upstream, self.config_for(name))
     }
 
@@ -140,6 +159,7 @@ impl Encryption {
         };
         for (placeholder, value) in &mut values {
             if placeholder.rsplit('.').next() == Some("url")
+                && self.offered.contains(name)
                 && let Some((scheme @ ("http" | "redis" | "amqp"), rest)) = value.split_once("://")
             {
                 *value = format!("{scheme}s://{rest}");
@@ -149,6 +169,11 @@ impl Encryption {
         values
     }
 
+    /// Returns the list of authorities that includes the run's own.
+    pub(crate) fn bundle(&self) -> Option<std::path::PathBuf> {
+        self.authority.get().map(|it| it.bundle())
+    }
+
     /// Returns the environment variables that make a process trust the proxies' certificates.
     pub(crate) fn variables(&self) -> Variables {
         let variables = self
@@ -156,9 +181,7 @@ impl Encryption {
             .get()
             .into_iter()
             .flat_map(|it| it.variables());
-        variables
-            .map(|(name, file)| (name.into(), file.into()))
-            .collect()
+        variables.map(|(name, file)| (name.into(), file)).collect()
     }
 }
 

@@ -239,7 +239,8 @@ impl Servers {
     /// # Errors
     /// Returns the first thing that could not follow the clock.
     pub(crate) fn new_clock(&self, number: u32) -> Result<Clock, Obstacle> {
-        let library = self.context.library.as_ref().map_err(Clone::clone)?;
+        let library = self.context.library.as_ref();
+        let library = library.map_err(|reason| Obstacle::Unavailable(reason.clone()))?;
         for (name, dependency) in &self.context.manifest.dependencies {
             match dependency.provide {
                 Provide::Stub | Provide::Process { .. } => {}
@@ -380,4 +381,18 @@ pub(crate) fn placeholders(
     parts
         .map(|(part, value)| (format!("{name}.{part}"), value))
         .collect()
+}
+
+/// Returns dummy AWS credentials, so that an SDK neither fails nor looks for real ones.
+pub(crate) fn aws_variables() -> rehearsal_process::Variables {
+    let variables = [
+        ("AWS_ACCESS_KEY_ID", "rehearsal"),
+        ("AWS_SECRET_ACCESS_KEY", "rehearsal"),
+        ("AWS_REGION", "us-east-1"),
+        ("AWS_DEFAULT_REGION", "us-east-1"),
+        ("AWS_EC2_METADATA_DISABLED", "true"),
+    ];
+    variables
+        .map(|(name, value)| (name.into(), value.into()))
+        .into()
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use rehearsal_core::ids::{CallId, Incarnation, RoleName};
 use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_engine::rehearsal::{AnsweredCall, SurveyedCall};
-use rehearsal_manifest::{Manifest, Template};
+use rehearsal_manifest::Manifest;
 
 use crate::routine::{ProcessCalls, Routine};
 
@@ -361,16 +361,8 @@ pub(crate) fn is_started_up(manifest: &Manifest, runs: &[&Calls], now: Instant) 
 /// Returns whether a process has the address of a dependency, and is not a server.
 fn makes_calls_unasked(manifest: &Manifest, role: &RoleName) -> bool {
     let process = &manifest.processes[role];
-    let templates = process.command.words.iter();
-    let templates = templates.chain(process.command.environment.values());
-    let mut placeholders = templates.flat_map(Template::placeholders);
-    let is_given = placeholders.any(|placeholder| {
-        let name = placeholder.split('.').next().unwrap_or_default();
-        name == "http_proxy" || manifest.dependencies.keys().any(|it| it.as_str() == name)
-    });
-    let mut dependencies = manifest.dependencies.values();
-    let is_hard_coded = dependencies.any(|it| it.address.is_some());
-    !process.listens && (is_given || is_hard_coded)
+    let is_given = manifest.given_to(&process.command).next().is_some();
+    !process.listens && (is_given || manifest.has_addresses())
 }
 
 /// Returns the longest time between two calls that did work.

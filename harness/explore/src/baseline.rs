@@ -11,7 +11,7 @@ use rehearsal_core::sql::updated_columns;
 use rehearsal_engine::rehearsal::{AnsweredCall, RehearsalError};
 use rehearsal_manifest::presets::Library;
 use rehearsal_manifest::protocol::postgres::PgConfig;
-use rehearsal_manifest::{Dependency, Manifest, nearest, presets};
+use rehearsal_manifest::{Dependency, Manifest, nearest};
 use rehearsal_run::Slot;
 
 use crate::activity::longest_pause;
@@ -79,7 +79,7 @@ impl Baseline {
                 nearest: nearest(name, known.iter().map(String::as_str)),
             });
         }
-        let libraries = libraries(manifest, &first.calls);
+        let libraries = libraries(manifest);
         let queue_bookkeeping = queue_bookkeeping(manifest, &libraries, &first.calls);
         let ignore = manifest.explore.ignore.iter().chain(&queue_bookkeeping);
         // The state names a Redis key outside database 0 with a prefix such as `db2:`.
@@ -423,24 +423,16 @@ fn orders(count: u32) -> Vec<Vec<u32>> {
     orders
 }
 
-/// Returns the worker library of each dependency. It is recognized from `calls` if the manifest
-/// names none.
-fn libraries(manifest: &Manifest, calls: &[AnsweredCall]) -> Vec<(DependencyName, Library)> {
-    let libraries = manifest
+/// Returns the worker libraries that the manifest names. Another library may use similar keys, so a
+/// preset that was only recognized could hide real differences.
+fn libraries(manifest: &Manifest) -> Vec<(DependencyName, Library)> {
+    let named = manifest
         .dependencies
         .iter()
         .filter_map(|(name, dependency)| {
-            let named = dependency.preset.as_ref().map(|it| it.library.clone());
-            let library = named.or_else(|| {
-                let calls = calls.iter().map(|it| &it.call.normalized);
-                let signatures = calls
-                    .filter(|it| it.dependency == *name)
-                    .map(|it| &it.signature);
-                presets::recognize(dependency.protocol, &signatures.collect::<Vec<_>>())
-            });
-            Some((name.clone(), library?))
+            Some((name.clone(), dependency.preset.as_ref()?.library.clone()))
         });
-    libraries.collect()
+    named.collect()
 }
 
 /// Returns the state in which worker libraries keep their own records. That is what their presets

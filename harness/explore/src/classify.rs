@@ -306,6 +306,9 @@ impl Assessment {
             );
             self.reasons.rotate_right(1);
         }
+        // A refusal explains everything that went wrong after it.
+        let refusal = ReasonId::Diagnostic(FindingKind::RefusedConnection);
+        self.reasons.sort_by_key(|it| it.id != refusal);
     }
 }
 

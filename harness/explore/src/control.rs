@@ -8,8 +8,7 @@
 //!
 //! Each has one instance of every process and gets one message at a time, and each delivery waits
 //! for the job or request before it, so no race can affect it. They run at the same time. The idle
-//! run therefore lasts as long as the others, and shows every periodic call that they make. If a
-//! process has a fixed port, they run one after another.
+//! run therefore lasts as long as the others, and shows every periodic call that they make.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
@@ -40,6 +39,7 @@ use crate::outcome::ReasonId;
 use crate::plan::kinds;
 use crate::point::Load;
 use crate::routine::{ProcessCalls, Routine};
+use crate::source::TracedCall;
 
 /// The second run starts its workload later, so that timestamps in whole seconds differ too.
 const STAGGER: Duration = Duration::from_secs(1);
@@ -97,6 +97,7 @@ struct Setup {
     /// The number of messages to declare.
     messages: u32,
     variant: u8,
+    has_stacks: bool,
 }
 
 fn idle_setup(name: &str, variant: u8) -> Setup {
@@ -105,6 +106,7 @@ fn idle_setup(name: &str, variant: u8) -> Setup {
         load: Load::default(),
         messages: 0,
         variant,
+        has_stacks: false,
     }
 }
 
@@ -137,9 +139,6 @@ pub(crate) async fn run_controls(
         })
     });
     let runs: Vec<Serial> = runs.collect();
-    if context.manifest().is_serial() {
-        return run_controls_in_turn(context, &runs, routine).await;
-    }
     let idle = [("idle", 0), ("restart", 1)].map(|(name, variant)| idle_setup(name, variant));
     let all = idle.into_iter().chain(runs.iter().map(Serial::setup));
     let mut deployments = start_all(context, all).await?;
@@ -165,95 +164,11 @@ pub(crate) async fn run_controls(
     })
 }
 
-/// Runs the controls one at a time. A short idle run comes first, because the others need the
-/// routine to tell when their work is finished. The last idle run lasts as long as any of them.
-async fn run_controls_in_turn(
-    context: &Context,
-    runs: &[Serial],
-    routine: &watch::Sender<Arc<Routine>>,
-) -> Result<Controls, ExploreError> {
-    let observe_idle = async |name, period, others: &[(Incarnation, ProcessCalls)]| {
-        run_alone(context, name, 0, async |idle| {
-            let (started_up, first) = (now(), idle.state().await?);
-            sleep(period).await;
-            let last = idle.state().await?;
-            routine.send_replace(learn_routine(idle, started_up, others));
-            Ok([first, last])
-        })
-        .await
-    };
-    let mut period = context.manifest().limits.observe;
-    observe_idle("first-idle", period, &[]).await?;
-    let graceful = context.request.fault_kinds.contains(&FaultKind::Terminate);
-    let mut others = Vec::new();
-    let (before_restart, restarted) = run_alone(context, "restart", 1, async |restart| {
-        others.extend(restart.calls().running.clone());
-        let mut confirmed = Routine::clone(&restart.routine());
-        confirm_routine(&mut confirmed, &others);
-        routine.send_replace(Arc::new(confirmed));
-        let before = restart.state().await?;
-        let mut states = restart_all(restart, graceful).await?;
-        sleep(period).await;
-        states.push(restart.state().await?);
-        others.splice(..0, restart.calls().running.clone());
-        Ok((before, states))
-    })
-    .await?;
-    let mut fault_free: BTreeMap<Load, Vec<FaultFree>> = BTreeMap::new();
-    for run in runs {
-        let started = now();
-        let results = run_together(context, std::slice::from_ref(run)).await?;
-        fault_free
-            .entry(run.load.clone())
-            .or_default()
-            .extend(results);
-        period = period.max(now() - started);
-    }
-    let [first, last] = observe_idle("idle", period, &others).await?;
-    Ok(Controls {
-        idle: vec![first, before_restart, last],
-        restarted,
-        fault_free,
-    })
-}
-
-/// Starts a deployment that gets no messages, and calls `observe` after its startup.
-async fn run_alone<T>(
-    context: &Context,
-    name: &str,
-    variant: u8,
-    observe: impl AsyncFnOnce(&Deployment) -> Result<T, RehearsalError>,
-) -> Result<T, RehearsalError> {
-    let mut deployments = start_all(context, std::iter::once(idle_setup(name, variant))).await?;
-    let observed = match wait_for_startup(&deployments).await {
-        Ok(()) => observe(&deployments[0]).await,
-        Err(error) => Err(error),
-    };
-    deployments
-        .remove(0)
-        .end(Conclusion::Passed, Vec::new())
-        .await;
-    observed
-}
-
 /// Runs more fault-free runs, after the routine is known.
 pub(crate) async fn run_serial(
     context: &Context,
     runs: &[Serial],
 ) -> Result<Vec<FaultFree>, ExploreError> {
-    let at_once = if context.manifest().is_serial() {
-        1
-    } else {
-        usize::MAX
-    };
-    let mut results = Vec::new();
-    for runs in runs.chunks(at_once) {
-        results.extend(run_together(context, runs).await?);
-    }
-    Ok(results)
-}
-
-async fn run_together(context: &Context, runs: &[Serial]) -> Result<Vec<FaultFree>, ExploreError> {
     let deployments = start_all(context, runs.iter().map(Serial::setup)).await?;
     let results = deployments.iter().zip(runs).map(async |(deployment, run)| {
         deployment.watch(async |_, _| Ok(true)).await?;
@@ -264,6 +179,73 @@ async fn run_together(context: &Context, runs: &[Serial]) -> Result<Vec<FaultFre
     });
     let results = try_join_all(results).await;
     end_all(deployments, results).await
+}
+
+/// Submits one message of `kind` to processes that record the stack of each call. Returns `None` if
+/// anything goes wrong, because the hooks may be the cause.
+pub(crate) async fn run_with_stacks(
+    context: &Context,
+    kind: Option<String>,
+) -> Option<Vec<TracedCall>> {
+    let (context, limits) = (&context.in_real_time(), &context.manifest().limits);
+    let run = Serial {
+        load: Load {
+            kind,
+            messages: 1,
+            ..Load::default()
+        },
+        order: vec![1],
+        has_extra: false,
+        has_restart: false,
+        variant: 0,
+        observe: limits.observe,
+        age: None,
+    };
+    let mut setup = run.setup();
+    (setup.name, setup.has_stacks) = (setup.name.replace("fault-free", "source-lines"), true);
+    let deployment = start_all(context, std::iter::once(setup))
+        .await
+        .ok()?
+        .pop()?;
+    let submitted = crate::clock::within(2 * limits.idle, async {
+        deployment.watch(async |_, _| Ok(true)).await?;
+        run.submit(&deployment).await
+    });
+    let work = submitted.await.and_then(Result::ok).map(|it| it.calls);
+    let traced = work.map(|work| trace(&deployment, &work));
+    deployment.end(Conclusion::Passed, Vec::new()).await;
+    traced
+}
+
+/// Returns the calls up to the end of `work`, each with its stacks.
+fn trace(deployment: &Deployment, work: &[AnsweredCall]) -> Vec<TracedCall> {
+    let mut answered = deployment.calls().answered.clone();
+    answered.sort_by_key(|it| it.call.id);
+    let mut by_process: BTreeMap<&Incarnation, Vec<_>> = BTreeMap::new();
+    for it in &answered {
+        by_process
+            .entry(&it.call.incarnation)
+            .or_default()
+            .push(it.call.id);
+    }
+    let stacks = by_process
+        .iter()
+        .flat_map(|(process, calls)| deployment.rehearsal().stacks(process, calls));
+    let mut stacks: BTreeMap<_, _> = stacks.collect();
+    let work: BTreeSet<_> = work.iter().map(|it| it.call.id).collect();
+    let traced = answered
+        .iter()
+        .filter(|it| Some(&it.call.id) <= work.last())
+        .map(|it| TracedCall {
+            process: it.call.incarnation.role.clone(),
+            call: (*it.call.normalized).clone(),
+            reply: it.kind,
+            stacks: stacks.remove(&it.call.id).unwrap_or_default(),
+            is_work: work.contains(&it.call.id),
+            receives: it.received > 0,
+            settles: it.settled > 0,
+        });
+    traced.collect()
 }
 
 impl Serial {
@@ -292,6 +274,7 @@ impl Serial {
             load: self.load.clone(),
             messages: self.count() + u32::from(self.has_extra),
             variant: self.variant,
+            has_stacks: false,
         }
     }
 
@@ -400,9 +383,13 @@ async fn start_all(
                    load,
                    messages,
                    variant,
+                   has_stacks,
                }| {
             let mut plan = context.plan(&load, messages, variant);
             plan.set_delivery_order(DeliveryOrder::Serial);
+            if has_stacks {
+                plan.enable_stacks();
+            }
             for (role, process) in &context.manifest().processes {
                 plan.set_instances(role.clone(), process.instances.min(1));
             }

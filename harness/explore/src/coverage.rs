@@ -75,8 +75,6 @@ pub enum Gap {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Obstacle {
-    /// A second instance cannot start, because the process listens on a fixed port.
-    FixedPort,
     /// Nothing shows that a second instance would get the same work.
     SingleInstance,
     /// The queue has no lease that the harness can end.
@@ -144,9 +142,6 @@ impl fmt::Display for Gap {
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::FixedPort => {
-                "it needs a second instance, but the process listens on a fixed port"
-            }
             Self::SingleInstance => {
                 "it has one instance and consumes no queue; set `consumes` or `instances: 2`"
             }

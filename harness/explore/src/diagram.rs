@@ -10,7 +10,7 @@ use rehearsal_core::text::plural;
 use rehearsal_run::finding::{Diagram, DiagramEvent, EventKind};
 
 use crate::fault_kind::FaultKind;
-use crate::flow::{CallKind, Event, Flow, short_name};
+use crate::flow::{CallKind, Event, Flow, Source, short_name};
 use crate::outcome::Outcome;
 use crate::point::TestCase;
 
@@ -74,7 +74,7 @@ fn with_fault(flow: &Flow, example: &Outcome) -> Vec<Row> {
                     !kind.is_delivery() && ![CallKind::Read, CallKind::Acknowledge].contains(kind);
                 arrow(
                     lane(by),
-                    call,
+                    (call, flow.source_of(by.role.as_str(), call)),
                     *kind,
                     (is_repeated && is_write).then_some("repeated"),
                 )
@@ -103,7 +103,12 @@ fn without_fault(flow: &Flow, example: &Outcome) -> Vec<Row> {
             let is_missing =
                 count(&example.sequence, it.process.as_str(), &it.call) <= earlier.count();
             let mark = is_missing.then_some("missing with the fault");
-            rows.push(arrow(it.process.to_string(), &it.call, it.kind, mark));
+            rows.push(arrow(
+                it.process.to_string(),
+                (&it.call, it.source.as_ref()),
+                it.kind,
+                mark,
+            ));
         }
     }
     shorten(rows, fault)
@@ -124,13 +129,21 @@ fn lane(process: &Incarnation) -> String {
     }
 }
 
-fn arrow(process: String, call: &NormalizedCall, kind: CallKind, mark: Option<&str>) -> Row {
+fn arrow(
+    process: String,
+    (call, source): (&NormalizedCall, Option<&Source>),
+    kind: CallKind,
+    mark: Option<&str>,
+) -> Row {
     let (mut from, mut to) = (process, call.dependency.to_string());
     if kind.is_delivery() {
         std::mem::swap(&mut from, &mut to);
     }
     let (name, kind) = (
-        short_name(call),
+        short_name(call)
+            + &source
+                .map(|it| format!(", {}", it.label()))
+                .unwrap_or_default(),
         mark.map_or(EventKind::Call, |_| EventKind::MarkedCall),
     );
     let text = mark.map(|mark| format!("{name} ({mark})")).unwrap_or(name);

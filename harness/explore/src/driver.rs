@@ -15,9 +15,11 @@ use crate::baseline::{Baseline, Workload};
 use crate::clock::now;
 use crate::compare::DifferenceKind;
 use crate::control::run_controls;
+use crate::control::run_with_stacks;
 use crate::deployment::Context;
 use crate::error::ExploreError;
 use crate::fault_kind::FaultKind;
+use crate::finding::findings;
 use crate::flow::Flow;
 use crate::mark::Mark;
 use crate::outcome::{MarkReason, Outcome, ReasonId};
@@ -28,6 +30,7 @@ use crate::plan::{
 use crate::point::{Load, Phase, Site, TestCase, select};
 use crate::request::Request;
 use crate::results::{OutcomeLog, Outcomes};
+use crate::source::{self, Files};
 use crate::trace::Trace;
 use crate::trial::{Inspection, Trial, TrialResult};
 
@@ -144,6 +147,7 @@ pub fn explore(
     explorer
         .baseline
         .record_comparison(environment.manifest(), &mut plan.coverage);
+    explorer.find_sources(&mut plan, &run.outcomes);
     run.log.save_plan(&plan)?;
     Ok(Exploration {
         interrupted: interrupt.is_raised() && run.outcomes.len() < run.total,
@@ -237,7 +241,7 @@ impl Explorer {
         };
         let own = context.clone();
         let job = move |slot: &Slot| slot.block_on(run_controls(&own, &sender));
-        let controls = run_jobs(&context, vec![job], interrupt)?.remove(0);
+        let controls = run_jobs(vec![job], interrupt)?.remove(0);
         let controls = controls.map_err(RehearsalError::Thread)??;
         let mut explorer = Self {
             baseline: Arc::new(Baseline::new(&context, controls)?),
@@ -362,7 +366,7 @@ impl Explorer {
             }
         });
         let mut traces = Vec::new();
-        for result in run_jobs(&self.context, jobs.into(), &self.interrupt)? {
+        for result in run_jobs(jobs.into(), &self.interrupt)? {
             let result = result?;
             if result.assessment.mark() != Mark::Survived {
                 let mut reasons = vec![format!("{messages} messages were submitted at once")];
@@ -383,6 +387,29 @@ impl Explorer {
             traces.push(result.trace);
         }
         Ok(traces.remove(0).intersect(&traces[0]))
+    }
+
+    /// Finds the source lines of the flows that have findings. A failure only loses those lines.
+    fn find_sources(&self, plan: &mut TestPlan, outcomes: &[Outcome]) {
+        let manifest = self.context.manifest();
+        if manifest.source.as_ref().is_some_and(Vec::is_empty) {
+            return;
+        }
+        let kinds: Vec<_> = findings(plan, outcomes)
+            .into_iter()
+            .map(|it| it.tests[0].kind.clone())
+            .collect();
+        let files = Files::new(manifest);
+        for flow in plan.flows.iter_mut().filter(|it| kinds.contains(&it.kind)) {
+            let (context, kind) = (self.context.clone(), flow.kind.clone());
+            let job = move |slot: &Slot| slot.block_on(run_with_stacks(&context, kind));
+            if !self.interrupt.is_raised()
+                && let Ok(Some(Ok(Some(calls)))) =
+                    run_jobs(vec![job], &self.interrupt).map(|mut it| it.pop())
+            {
+                source::attach(flow, &calls, &files);
+            }
+        }
     }
 
     fn flow_of(&self, kind: Option<&String>) -> &Flow {
@@ -432,7 +459,6 @@ impl Explorer {
             })
         });
         let scheduler = Scheduler::new(self.context.request.jobs, 0);
-        let scheduler = scheduler.serial(self.context.manifest().is_serial());
         let results = scheduler.run(jobs, move || is_canceled(&self.interrupt));
         results.map(|(index, result)| (index, result.map_err(RehearsalError::Thread).flatten()))
     }
@@ -592,15 +618,13 @@ fn without_controls(test: &TestCase, error: &ExploreError) -> Outcome {
     }
 }
 
-/// Runs all `jobs`, at once if possible, and returns their results in order.
+/// Runs all `jobs` at once, and returns their results in order.
 fn run_jobs<T: Send + 'static>(
-    context: &Context,
     jobs: Vec<impl FnOnce(&Slot) -> T + Send + 'static>,
     interrupt: &Interrupt,
 ) -> Result<Vec<T>, ExploreError> {
     let count = jobs.len();
     let scheduler = Scheduler::new(NonZeroUsize::new(count).unwrap_or(NonZeroUsize::MIN), 0);
-    let scheduler = scheduler.serial(context.manifest().is_serial());
     let results = scheduler.run(jobs.into_iter().enumerate(), || interrupt.is_raised());
     let results: BTreeMap<_, _> = results.collect();
     if results.len() < count {

@@ -14,6 +14,7 @@ use crate::fault_kind::FaultKind::{Race, Redelivered};
 use crate::flow::Flow;
 use crate::mark::Mark;
 use crate::outcome::Outcome;
+use crate::place::Place;
 use crate::plan::TestPlan;
 use crate::point::TestCase;
 use crate::shape::{Diagnosis, Owner};
@@ -36,6 +37,8 @@ pub struct Finding {
     pub differences: Vec<Difference>,
     /// The sentence that explains the shape with the names of the calls.
     pub(crate) cause: Option<String>,
+    /// The place of the fault in the source code, if it is known.
+    pub(crate) place: Option<Place>,
 }
 
 /// How much a kind of damage matters to a reader. A finding leads with the lowest rank.
@@ -189,6 +192,7 @@ fn join(flow: &Flow, group: &[Member<'_>]) -> Finding {
     };
     Finding {
         title: wording::title(flow, &lead.window),
+        place: Place::of(flow, &lead.window),
         damage: keys,
         shape: lead.diagnosis.shape(),
         owner,

@@ -55,6 +55,37 @@ pub(crate) struct FlowCall {
     pub(crate) call: NormalizedCall,
     pub(crate) reply: ReplyKind,
     pub(crate) kind: CallKind,
+    /// Only people read this. It affects no verdict and no ID.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) source: Option<Source>,
+}
+
+/// The code that makes a call.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Source {
+    Line {
+        file: String,
+        line: u32,
+        function: String,
+        excerpt: String,
+        /// Whether the file is in an installed package, and so not in the repository.
+        is_installed: bool,
+    },
+    /// The library with this name makes the call by itself.
+    Library(String),
+}
+
+impl Source {
+    /// Returns a short text such as `views.py:12` or `inside Celery`.
+    pub(crate) fn label(&self) -> String {
+        match self {
+            Self::Line { file, line, .. } => {
+                format!("{}:{line}", file.rsplit('/').next().unwrap_or(file))
+            }
+            Self::Library(name) => format!("inside {name}"),
+        }
+    }
 }
 
 /// A worker library that the system uses.
@@ -199,6 +230,7 @@ impl Flow {
                 kind: CallKind::of(answered, manifest),
                 process: step.point.process.clone(),
                 call: step.point.call.clone(),
+                source: None,
             };
             Some((time_of(answered), call))
         });
@@ -220,6 +252,20 @@ impl Flow {
             databases: databases.map(|(name, _)| name.clone()).collect(),
             libraries: libraries.collect(),
         }
+    }
+
+    /// Returns the source of a call, if all such calls of `process` have the same one.
+    pub(crate) fn source_of(&self, process: &str, call: &NormalizedCall) -> Option<&Source> {
+        let mut sources = self
+            .calls_of(process)
+            .filter(|it| it.call.covers(call))
+            .map(|it| it.source.as_ref());
+        let first = sources.next()?;
+        first.filter(|_| sources.all(|it| it == first))
+    }
+
+    pub(crate) fn has_sources(&self) -> bool {
+        self.calls.iter().any(|it| it.source.is_some())
     }
 
     pub(crate) fn calls_of(&self, process: &str) -> impl Iterator<Item = &FlowCall> {

@@ -99,6 +99,7 @@ pub(crate) fn flow(names: &str) -> Flow {
         call: normalized(name),
         reply: ReplyKind::Data,
         kind: kind_of(name),
+        source: None,
     });
     Flow {
         calls: calls.collect(),

@@ -77,10 +77,7 @@ pub(crate) fn prepare(test: &TestCase, manifest: &Manifest, plan: &mut Plan) {
     // A server runs requests in parallel by itself, and a relay or a scheduler is often a singleton.
     let is_scalable = |it: &&Process| {
         test.fault.overlaps()
-            || test.fault == FaultKind::Race
-                && !it.consumes.is_empty()
-                && !it.is_singleton
-                && it.fixed_port.is_none()
+            || test.fault == FaultKind::Race && !it.consumes.is_empty() && !it.is_singleton
     };
     if let Some(process) = manifest.processes.get(&role).filter(is_scalable) {
         plan.set_instances(role.clone(), process.instances.max(2));

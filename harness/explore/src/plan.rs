@@ -605,9 +605,7 @@ impl Planner<'_> {
             let config = &self.manifest().dependencies[dependency].config;
             config.has_visibility(queue)
         });
-        if self.fault.overlaps() && process.fixed_port.is_some() {
-            Some(Obstacle::FixedPort)
-        } else if self.fault.overlaps() && process.is_singleton && !process.consumes.is_empty() {
+        if self.fault.overlaps() && process.is_singleton && !process.consumes.is_empty() {
             Some(Obstacle::Singleton)
         } else if self.fault.overlaps() && process.consumes.is_empty() && process.instances < 2 {
             Some(Obstacle::SingleInstance)

@@ -12,6 +12,7 @@ use rehearsal_run::Shard;
 use rehearsal_run::accepted::{FileError, read_json, replace_json};
 use rehearsal_run::shards::{Command, ShardFile, copy_files};
 
+use crate::flow::Flow;
 use crate::mark::Mark;
 use crate::outcome::Outcome;
 use crate::plan::TestPlan;
@@ -149,6 +150,12 @@ pub fn merge(runs: &[&Path], directory: &Path) -> Result<Merged, FileError> {
             plan.tests.append(&mut merged.plan.tests);
             // Each shard tests the pairs that start with its own faults.
             pairs += plan.pairs;
+            // A shard without findings has not looked for source lines.
+            if merged.plan.flows.iter().any(Flow::has_sources)
+                && !plan.flows.iter().any(Flow::has_sources)
+            {
+                plan.flows = std::mem::take(&mut merged.plan.flows);
+            }
             merged.plan = plan;
         }
     }

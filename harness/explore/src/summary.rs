@@ -27,6 +27,7 @@ use crate::finding::{Finding, findings};
 use crate::gate::{GateResult, Status};
 use crate::mark::Mark;
 use crate::outcome::{FollowUp, Outcome};
+use crate::place::Place;
 use crate::plan::TestPlan;
 use crate::point::{TestCase, TestKey};
 use crate::shape::Owner;
@@ -249,6 +250,7 @@ impl Summary<'_> {
             owner: finding.owner.id().to_owned(),
             state: finding.damage.iter().map(|it| it.state.clone()).collect(),
             details,
+            locations: finding.place.iter().flat_map(Place::locations).collect(),
             rerun: self.rerun.command(&example.test),
             tests,
             with_fault,
@@ -414,7 +416,8 @@ impl Summary<'_> {
 
 /// Returns the cause of a finding, its damage, its owner and the advice.
 fn describe(finding: &Finding, example: &Outcome) -> Vec<Fact> {
-    let mut facts = Vec::from_iter(finding.cause.as_ref().map(|it| Fact::new("cause", it)));
+    let mut facts = Vec::from_iter(finding.place.as_ref().map(Place::fact));
+    facts.extend(finding.cause.as_ref().map(|it| Fact::new("cause", it)));
     let mut damage = describe_all(&finding.differences);
     let reasons = example.reasons.iter().map(ToString::to_string);
     // Missing records are only a symptom if the work is unfinished.

@@ -85,7 +85,7 @@ pub(super) struct Dependency {
     pub(super) protocol: &'static str,
     /// The container image, or `None` for an embedded server or a stub.
     pub(super) image: Option<String>,
-    pub(super) tls: bool,
+    pub(super) addresses: Vec<String>,
     pub(super) uses: Option<String>,
     /// The queues, as in `--queue`: `KEY`, `KEY+PROCESSING` or `KEY@GROUP`.
     pub(super) queues: IndexSet<String>,
@@ -104,8 +104,8 @@ pub(super) struct Process {
     /// The URL path of the health check.
     pub(super) health: Option<String>,
     pub(super) consumes: Vec<String>,
-    /// The dependencies that the process is known to need. `None` means all of them.
-    pub(super) needs: Option<Vec<String>>,
+    /// For a `prepare` command: the files that it reads.
+    pub(super) inputs: Option<Vec<String>>,
     /// Whether this is a server whose protocol has no proxy.
     pub(super) is_unproxied: bool,
     pub(super) todos: Vec<Todo>,
@@ -144,10 +144,14 @@ impl Draft {
             text += "\nprepare:\n";
             for command in &self.prepare {
                 write_todos(&mut text, &command.todos, "  ");
-                command.write(&mut text, "  - ", &mut environments);
+                command.write_command(&mut text, "  - ", &mut environments);
             }
         }
-        text += "\ndependencies:\n";
+        text += if self.dependencies.is_empty() {
+            "\ndependencies: {}\n"
+        } else {
+            "\ndependencies:\n"
+        };
         for dependency in &self.dependencies {
             dependency.write(&mut text);
         }
@@ -155,7 +159,7 @@ impl Draft {
         for process in &self.processes {
             write_todos(&mut text, &process.todos, "  ");
             let _ = writeln!(text, "  {}:", quoted(&process.name));
-            process.write(&mut text, "    ", &mut environments);
+            process.write(&mut text, &mut environments);
         }
         if self.processes.iter().any(|it| it.is_unproxied) {
             text += "\n# Some traffic has no proxy, so the harness waits this long for it.\n";
@@ -169,10 +173,19 @@ impl Draft {
         let mut submit = "  submit:".to_owned();
         match &self.submit {
             Submit::Inline(value) => _ = write!(submit, " {value}"),
-            Submit::Command(command) => command.write(&mut submit, "\n    ", &mut environments),
+            Submit::Command(command) => {
+                command.write_command(&mut submit, "\n    ", &mut environments)
+            }
         }
         for line in submit.lines() {
             let _ = writeln!(text, "{}", line.replacen("  ", indent, 1));
+        }
+        if self.submit_gap.is_some() {
+            let _ = writeln!(
+                text,
+                "  submit: {{ command: {} }}",
+                unfinished_command("messages.submit")
+            );
         }
         text
     }
@@ -222,37 +235,13 @@ impl Draft {
         }
         if self.processes.iter().all(|it| it.is_unproxied) {
             gaps.push("add your application's commands under `processes`".to_owned());
-        }
-        if self.dependencies.is_empty() {
-            gaps.push(
-                "add a queue, database or HTTP service under `dependencies`, or run `rehearse \
-                 init --force` again with `--queue`, `--database` or `--external`"
-                    .to_owned(),
-            );
-        }
-        for one in &self.dependencies {
-            if !one.occurs_in(&text) {
-                self.todos.push(Todo::Check(format!(
-                    "no process has the address of `{}`; pass `{}` to those that connect to it",
-                    one.name,
-                    one.placeholder("url")
-                )));
-            }
-            if one.protocol == "sqs" && one.queues.is_empty() && one.uses.is_none() {
-                gaps.push(format!("list the `queues` of `{}`", one.name));
-            }
+            let name = "application".to_owned();
+            self.processes.push(Process {
+                name,
+                ..Process::default()
+            });
         }
         self.todos.extend(gaps.into_iter().map(Todo::Gap));
-        let mut all = self.dependencies.iter();
-        if all.all(|it| it.uses.is_none() && it.queues.is_empty())
-            && self.find("redis").or(self.find("amqp")).is_some()
-        {
-            self.todos.push(Todo::Check(
-                "found no worker library or queue; if `rehearse record` does not find one either, \
-                 add `uses` or `queues` to the broker"
-                    .to_owned(),
-            ));
-        }
         if self.prepare.is_empty() && self.find("postgres").is_some() {
             self.todos.push(Todo::Check(
                 "the database starts empty; if your processes do not create their tables, add \
@@ -266,6 +255,20 @@ impl Draft {
     pub(super) fn worker(&self) -> Option<&Process> {
         let own = self.processes.iter().filter(|it| !it.is_unproxied);
         own.min_by_key(|it| it.consumes.is_empty())
+    }
+
+    /// Returns a command that has the image and the variables of the worker.
+    pub(super) fn command_like_worker(&self, name: &str, args: Vec<String>) -> Process {
+        let worker = self.worker().cloned().unwrap_or_default();
+        let mut environment = worker.environment;
+        environment.retain(|_, value| !has_placeholder(value));
+        Process {
+            name: name.to_owned(),
+            args,
+            environment,
+            image: worker.image,
+            ..Process::default()
+        }
     }
 
     /// Returns the index of the first dependency with this protocol.
@@ -290,15 +293,8 @@ impl Draft {
 
     /// Returns the index of the first dependency with this protocol, and adds one if necessary.
     pub(super) fn find_or_add(&mut self, protocol: &'static str) -> usize {
-        let name = match protocol {
-            "postgres" => "database",
-            "sqs" => "queue",
-            "amqp" => "broker",
-            "smtp" => "mail",
-            other => other,
-        };
         self.find(protocol)
-            .unwrap_or_else(|| self.add(name, protocol))
+            .unwrap_or_else(|| self.add(usual_name(protocol), protocol))
     }
 }
 
@@ -315,9 +311,10 @@ impl Dependency {
         format!("${{{}.{part}}}", self.name)
     }
 
-    /// Returns whether `text` has a placeholder of this dependency.
+    /// Returns whether `text` has a placeholder or a host name of this dependency.
     pub(super) fn occurs_in(&self, text: &str) -> bool {
         text.contains(&format!("${{{}.", self.name))
+            || self.addresses.iter().any(|it| mentions(text, it))
     }
 
     /// Returns a queue's name in the manifest.
@@ -354,15 +351,19 @@ impl Dependency {
             (None, "smtp") => "provide: stub".to_owned(),
             (None, _) => "provide: embedded".to_owned(),
         });
-        keys.extend(self.tls.then(|| "tls: true".to_owned()));
+        match &self.addresses[..] {
+            [] => {}
+            [only] => keys.push(format!("address: {}", quoted(only))),
+            all => keys.push(format!("address: {}", list(all))),
+        }
         keys.extend(self.uses.iter().map(|it| format!("uses: {}", quoted(it))));
-        if !self.queues.is_empty() {
+        if !self.queues.is_empty() || self.protocol == "sqs" && self.uses.is_none() {
             let entry = |queue: &String| {
                 let name = quoted(&self.queue_name(queue));
                 format!("{name}: {}", self.queue_keys(queue))
             };
             let queues: Vec<String> = self.queues.iter().map(entry).collect();
-            keys.push(format!("queues: {{ {} }}", queues.join(", ")));
+            keys.push(format!("queues: {{ {} }}", queues.join(", ")).replace("{  }", "{}"));
         }
         if let Some(comment) = &self.comment {
             write_comment(text, comment, "  ");
@@ -377,14 +378,39 @@ impl Process {
         self.args.iter().chain(self.environment.values())
     }
 
-    fn write<'d>(
+    fn write_start<'d>(
         &'d self,
         text: &mut String,
         first_indent: &str,
         environments: &mut EnvironmentWriter<'d>,
     ) {
-        let _ = writeln!(text, "{first_indent}command: {}", list(&self.args));
+        let command = if self.args.is_empty() {
+            unfinished_command(&format!("the command of {}", self.name))
+        } else {
+            list(&self.args)
+        };
+        let _ = writeln!(text, "{first_indent}command: {command}");
         environments.write(text, &self.environment);
+    }
+
+    /// Writes the keys of a `prepare` or `submit` command.
+    fn write_command<'d>(
+        &'d self,
+        text: &mut String,
+        first_indent: &str,
+        environments: &mut EnvironmentWriter<'d>,
+    ) {
+        self.write_start(text, first_indent, environments);
+        if let Some(image) = &self.image {
+            let _ = writeln!(text, "    image: {}", quoted(image));
+        }
+        if let Some(inputs) = &self.inputs {
+            let _ = writeln!(text, "    inputs: {}", list(inputs));
+        }
+    }
+
+    fn write<'d>(&'d self, text: &mut String, environments: &mut EnvironmentWriter<'d>) {
+        self.write_start(text, "    ", environments);
         let listens = self.listens.map(|listens| match listens {
             Listens::Assigned => "true".to_owned(),
             Listens::Fixed(port) => port.to_string(),
@@ -405,6 +431,8 @@ impl Process {
             ("listens", listens),
             ("consumes", consumes),
             ("ready", health.map(|it| mapping("http", it))),
+            // A real application can take longer than the default while others start beside it.
+            ("ready_within", Some("1m".to_owned())),
         ] {
             if let Some(value) = value {
                 let _ = writeln!(text, "    {key}: {value}");
@@ -433,6 +461,38 @@ fn write_comment(text: &mut String, comment: &str, indent: &str) {
         let _ = write!(line, " {word}");
     }
     let _ = writeln!(text, "{line}");
+}
+
+/// Returns a command that keeps the manifest valid until the user fills in `key`.
+fn unfinished_command(key: &str) -> String {
+    format!("[sh, -c, \"echo fill in {key} in the manifest >&2; exit 2\"]")
+}
+
+/// Returns the name for the first dependency with this protocol.
+pub(super) fn usual_name(protocol: &str) -> &str {
+    match protocol {
+        "postgres" => "database",
+        "sqs" => "queue",
+        "amqp" => "broker",
+        "smtp" => "mail",
+        other => other,
+    }
+}
+
+/// Returns whether `text` has the port that the harness assigns to a process.
+pub(super) fn has_placeholder(text: &str) -> bool {
+    text.contains("${port}") || text.contains("${listen}")
+}
+
+/// Returns the template that stands for exactly this text.
+pub(super) fn literal(text: &str) -> String {
+    text.replace('$', "$$")
+}
+
+/// Returns whether `host` is a word of `text`.
+pub(super) fn mentions(text: &str, host: &str) -> bool {
+    text.split(|c| !is_name_character(c) && c != '.')
+        .any(|word| word == host)
 }
 
 fn is_name_character(c: char) -> bool {

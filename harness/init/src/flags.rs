@@ -1,15 +1,16 @@
 //! Adds the dependencies, processes and `prepare` commands that command-line options describe.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
-use indexmap::IndexMap;
-
-use super::addresses::Addresses;
 use super::compose::split_words;
-use super::draft::{Draft, Environment, Listens, Process, Todo, manifest_name};
-use super::services::{add_preparation, is_pull_request};
+use super::draft::{
+    Draft, Environment, Listens, Process, Todo, has_placeholder, literal, manifest_name,
+};
+use super::services::is_command_gap;
+use super::substitute::parse_env_file;
 use super::unproxied::{OTHER_BROKERS, unproxied_message, unproxied_server};
-use super::{InitError, Options, listen, scan, variables};
+use super::{InitError, Options, inputs};
 
 pub(super) fn add_dependencies(draft: &mut Draft, options: &Options) -> Result<(), InitError> {
     match options.database.as_deref() {
@@ -61,7 +62,6 @@ fn add_unproxied(draft: &mut Draft, kind: &str, help: &str) -> Result<(), InitEr
     draft.processes.push(Process {
         name,
         listens: Some(Listens::Assigned),
-        needs: Some(Vec::new()),
         is_unproxied: true,
         todos: vec![Todo::Check(unproxied_message(server)), Todo::Gap(gap)],
         ..Process::default()
@@ -69,19 +69,13 @@ fn add_unproxied(draft: &mut Draft, kind: &str, help: &str) -> Result<(), InitEr
     Ok(())
 }
 
-/// Adds each `--process`, and applies `--env`. A process from a Compose file gets the new command.
+/// Adds each `--process`, and applies `environment`. A process from a Compose file gets the new
+/// command.
 pub(super) fn add_processes(
     draft: &mut Draft,
     options: &Options,
-    root: &Path,
+    environment: &Environment,
 ) -> Result<(), InitError> {
-    let mut environment = explicit_environment(options)?;
-    if !draft.in_containers {
-        convert_addresses(draft, &mut environment);
-    }
-    for process in draft.processes.iter_mut().filter(|it| !it.is_unproxied) {
-        process.environment.extend(environment.clone());
-    }
     for spec in &options.process {
         let (name, command) = spec.split_once('=').ok_or_else(|| {
             InitError::new(
@@ -89,142 +83,90 @@ pub(super) fn add_processes(
                 "use NAME=COMMAND, as in `--process 'worker=python3 worker.py'`",
             )
         })?;
-        let name = manifest_name(name);
+        let (name, args) = (manifest_name(name), split(command)?);
         if let Some(known) = draft.processes.iter_mut().find(|it| it.name == name) {
-            known.args = split(command)?;
-            known.todos.retain(|todo| !is_pull_request(todo));
-            if let Some(Listens::Fixed(port)) = known.listens.take() {
-                listen::on_port(known, port);
-            }
-            continue;
+            known.args = args;
+            known.todos.retain(|todo| !is_command_gap(todo));
+        } else {
+            draft.processes.push(Process {
+                name,
+                args,
+                ..Process::default()
+            });
         }
-        let process = read_command(draft, name, command, &environment, root)?;
-        draft.processes.push(process);
     }
     for process in draft.processes.iter_mut().filter(|it| !it.is_unproxied) {
-        if process.texts().any(|it| listen::has_placeholder(it)) {
+        process.environment.extend(environment.clone());
+        if process.texts().any(|it| has_placeholder(it)) {
             process.listens = Some(Listens::Assigned);
         }
+    }
+    for command in draft.prepare.iter_mut().filter(|it| !it.name.is_empty()) {
+        command.environment.extend(environment.clone());
     }
     Ok(())
 }
 
-/// Replaces the addresses of real servers. Values with a placeholder stay as they are.
-fn convert_addresses(draft: &mut Draft, environment: &mut Environment) {
-    let mut process = Process {
-        environment: environment.clone(),
-        ..Process::default()
-    };
-    process.environment.retain(|_, value| !value.contains('$'));
-    let hosts = IndexMap::new();
-    Addresses { draft, hosts }.convert(&mut process);
-    draft.todos.extend(process.todos);
-    for (name, value) in process.environment {
-        if environment.get(&name).is_none_or(|it| !it.contains('$')) {
-            environment.insert(name, value);
-        }
-    }
-}
-
-/// Adds each `--prepare`. With a Compose file, it runs in the image of a process.
+/// Adds each `--prepare`, which gets the image and the variables of the worker. Turns on the cache.
 pub(super) fn add_prepare(
     draft: &mut Draft,
     options: &Options,
     root: &Path,
 ) -> Result<(), InitError> {
     for line in &options.prepare {
-        let model = draft.worker();
-        let mut command = Process {
-            name: "prepare".to_owned(),
-            args: split(line)?,
-            image: model.and_then(|it| it.image.clone()),
-            environment: model.map(|it| it.environment.clone()).unwrap_or_default(),
-            ..Process::default()
-        };
-        if command.image.is_none() {
-            // A copy of the draft keeps stubs that only this command mentions out of the manifest.
-            let mut copy = draft.clone();
-            let mut explicit = explicit_environment(options)?;
-            convert_addresses(&mut copy, &mut explicit);
-            command = read_command(&mut copy, command.name, line, &explicit, root)?;
-            command.todos.clear();
-            replace_stopped_servers(&mut command, &copy);
-        }
-        add_preparation(draft, command, None);
+        draft
+            .prepare
+            .push(draft.command_like_worker("prepare", split(line)?));
+    }
+    if draft.prepare.is_empty() {
+        return Ok(());
+    }
+    let mut inputs = inputs::find(root);
+    draft.notes.insert(
+        "the prepared database is reused until a file in the commands or their `inputs` changes; \
+         add any other file that they read"
+            .to_owned(),
+    );
+    for command in &mut draft.prepare {
+        // No process is running yet.
+        let of_process = ["${process.", "${port}", "${listen}", "${scratch}"];
+        command
+            .environment
+            .retain(|_, value| !of_process.iter().any(|it| value.contains(it)));
+        // The inputs of all commands count together.
+        command.inputs = Some(std::mem::take(&mut inputs));
     }
     Ok(())
 }
 
-/// Only databases run during `prepare`, but settings often require every variable to be set.
-fn replace_stopped_servers(command: &mut Process, draft: &Draft) {
-    let before = command.environment.clone();
-    for one in draft
-        .dependencies
-        .iter()
-        .filter(|it| it.protocol != "postgres")
-    {
-        let url = format!("{}://127.0.0.1:1", one.protocol.replace("sqs", "http"));
-        let address = [("url", &*url), ("host", "127.0.0.1"), ("port", "1")];
-        let login = ["user", "password", "vhost"].map(|part| (part, "none"));
-        for (part, dummy) in address.into_iter().chain(login) {
-            for value in command.environment.values_mut() {
-                *value = value.replace(&one.placeholder(part), dummy);
-            }
-        }
+/// Returns the variables of `--env-file` and `--env`, as templates.
+pub(super) fn environment(options: &Options) -> Result<Environment, InitError> {
+    let mut environment = Environment::new();
+    for file in &options.env_file {
+        let text = rehearsal_core::text::read(file).map_err(|error| {
+            InitError::new(
+                format!("cannot read {}: {error}", file.display()),
+                "check the path in `--env-file`",
+            )
+        })?;
+        let variables = parse_env_file(&text, &BTreeMap::new()).into_iter();
+        environment.extend(variables.map(|(name, value)| (name, literal(&value))));
     }
-    if command.environment != before {
-        let text = "only databases run during `prepare`, so the other addresses are dummy values";
-        command.todos.push(Todo::Check(text.to_owned()));
+    for pair in &options.env {
+        let (name, value) = pair.split_once('=').ok_or_else(|| {
+            InitError::new(
+                format!("`--env {pair}` has no value"),
+                "use `--env NAME=VALUE`",
+            )
+        })?;
+        let value = if value.contains("${") {
+            value.to_owned()
+        } else {
+            literal(value)
+        };
+        environment.insert(name.to_owned(), value);
     }
-}
-
-/// Returns a process that sets the variables that its source files read.
-fn read_command(
-    draft: &mut Draft,
-    name: String,
-    command: &str,
-    explicit: &Environment,
-    root: &Path,
-) -> Result<Process, InitError> {
-    let mut process = Process {
-        name,
-        args: split(command)?,
-        environment: explicit.clone(),
-        ..Process::default()
-    };
-    let mut unknown = Vec::new();
-    // A variable can name a source file too, as in `DJANGO_SETTINGS_MODULE=shop.settings`.
-    let words: Vec<String> = process.texts().cloned().collect();
-    let variables = scan::variables(root, &words).into_iter();
-    // A host can add the dependency that the other variables refer to.
-    let (hosts, others): (Vec<_>, Vec<_>) = variables.partition(|it| it.ends_with("HOST"));
-    for variable in hosts.into_iter().chain(others) {
-        if explicit.contains_key(&variable) {
-            continue;
-        }
-        match variables::guess(draft, &variable) {
-            Some(value) => _ = process.environment.insert(variable, value),
-            None => unknown.push(format!("${variable}")),
-        }
-    }
-    if !unknown.is_empty() {
-        process.todos.push(Todo::Check(format!(
-            "reads {}; set any that are required under `environment`, or with `--env NAME=VALUE`",
-            unknown.join(", ")
-        )));
-    }
-    Ok(process)
-}
-
-fn explicit_environment(options: &Options) -> Result<Environment, InitError> {
-    let pair = |pair: &String| match pair.split_once('=') {
-        Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
-        None => Err(InitError::new(
-            format!("`--env {pair}` has no value"),
-            "use `--env NAME=VALUE`",
-        )),
-    };
-    options.env.iter().map(pair).collect()
+    Ok(environment)
 }
 
 pub(super) fn split(command: &str) -> Result<Vec<String>, InitError> {

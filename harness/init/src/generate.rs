@@ -10,7 +10,7 @@ use rehearsal_manifest::Manifest;
 use super::draft::Draft;
 use super::error::{CreateError, InitError};
 use super::options::Options;
-use super::{compose, flags, library, services, submit, variables};
+use super::{compose, flags, library, services, submit};
 
 /// The parts of a new manifest that need the user's attention.
 #[derive(Debug)]
@@ -19,6 +19,8 @@ pub struct NewManifest {
     pub notes: Vec<String>,
     /// Entries that the user must fill in before the system can run.
     pub gaps: Vec<String>,
+    /// Whether the processes can start, because at most `messages.submit` is missing.
+    pub can_start: bool,
 }
 
 /// Generates a manifest and writes it to `path`. `env` supplies the variables of Compose files.
@@ -40,18 +42,31 @@ pub fn create(
     let root = path.parent().filter(|it| !it.as_os_str().is_empty());
     let draft = generate(options, root.unwrap_or(Path::new(".")), env)?;
     let text = draft.to_yaml();
+    if let Err(error) = Manifest::parse(path, &text) {
+        let problems: Vec<String> = error
+            .to_plain_text()
+            .lines()
+            .skip(1)
+            .map(str::to_owned)
+            .collect();
+        return Err(CreateError::Invalid(InitError::new(
+            format!(
+                "these options do not give a valid manifest:\n{}",
+                problems.join("\n")
+            ),
+            "correct the option or the Compose service that the value comes from",
+        )));
+    }
     fs::write(path, &text).map_err(|error| CreateError::Write {
         path: path.to_owned(),
         error,
     })?;
-    let (notes, mut gaps) = (draft.notes(), draft.gaps());
-    match Manifest::parse(path, &text) {
-        Ok(_) => {}
-        // A known gap already explains why the manifest is invalid.
-        Err(_) if !gaps.is_empty() => {}
-        Err(error) => gaps.extend(error.to_plain_text().lines().skip(1).map(str::to_owned)),
-    }
-    Ok(NewManifest { notes, gaps })
+    let gaps = draft.gaps();
+    Ok(NewManifest {
+        notes: draft.notes(),
+        can_start: gaps.len() == usize::from(draft.submit_gap.is_some()),
+        gaps,
+    })
 }
 
 /// Generates a manifest for the directory `root`. `env` supplies the variables of Compose files.
@@ -76,15 +91,15 @@ pub fn generate(
     if files.is_empty() {
         draft.name = compose::directory_name(root);
     } else {
+        draft.in_containers = options.driver != rehearsal_core::driver::PROCESSES;
         services::convert(&compose::Compose::read(&files, env)?, root, &mut draft);
     }
     if let Some(name) = &options.name {
         draft.name.clone_from(name);
     }
     flags::add_dependencies(&mut draft, options)?;
-    flags::add_processes(&mut draft, options, root)?;
+    flags::add_processes(&mut draft, options, &flags::environment(options)?)?;
     library::assign(&mut draft, options.uses.as_deref())?;
-    variables::add_missing(&mut draft);
     flags::add_prepare(&mut draft, options, root)?;
     match &options.submit_command {
         Some(line) => draft.submit = submit::command(&draft, flags::split(line)?),

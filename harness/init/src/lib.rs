@@ -1,26 +1,24 @@
 //! Writes the manifest of a system, for `rehearse init` and `rehearse record`.
 //!
 //! [`create`] drafts a manifest from a Compose file or from command-line options, without running
-//! anything. The [`record`] module then runs the system without faults, and adds the entries that
-//! its traffic reveals. This crate prints nothing.
+//! anything. The [`record`] module then runs the system without faults, and adds the dependencies,
+//! queues and routes that its traffic reveals. This crate prints nothing.
 
-mod addresses;
 mod compose;
 mod draft;
 mod error;
 mod flags;
 mod generate;
 mod image;
+mod inputs;
 mod library;
 mod listen;
 mod options;
 pub mod record;
-mod scan;
 mod services;
 mod submit;
 mod substitute;
 mod unproxied;
-mod variables;
 
 pub use draft::Draft;
 pub use error::{CreateError, InitError};

@@ -4,7 +4,6 @@ use rehearsal_manifest::presets::{Preset, built_in};
 
 use super::InitError;
 use super::draft::{Dependency, Draft, Process, Todo};
-use super::unproxied::OTHER_BROKERS;
 
 /// Subcommands of a library's program that do not consume jobs.
 const NOT_WORKERS: &[&str] = &["beat", "flower", "inspect", "events", "schema", "install"];
@@ -98,11 +97,8 @@ pub(super) fn assign(draft: &mut Draft, uses: Option<&str>) -> Result<(), InitEr
         .collect();
     let mut assigned = Vec::new();
     for (index, preset, mut queues) in workers {
-        let Some(broker) = find_broker(draft, preset, &draft.processes[index].clone()) else {
-            draft.processes[index].todos.push(Todo::Check(format!(
-                "found no broker for {} that has a proxy; see {OTHER_BROKERS}",
-                preset.library
-            )));
+        // Without a broker, `rehearse record` finds both it and the library in the traffic.
+        let Some(broker) = find_broker(draft, preset, &draft.processes[index]) else {
             continue;
         };
         let one = &mut draft.dependencies[broker];
@@ -134,31 +130,9 @@ pub(super) fn assign(draft: &mut Draft, uses: Option<&str>) -> Result<(), InitEr
                 .map(|it| format!("{}/{}", one.name, one.queue_name(it)))
                 .collect()
         };
-        if let Some(needs) = &mut process.needs {
-            needs.push(one.name.clone());
-        }
     }
-    assign_plain_queues(draft);
-    mark_unrecognized_workers(draft);
+    remove_default_queues(draft);
     Ok(())
-}
-
-/// Marks the workers whose library is hidden in a script, if other workers were recognized.
-fn mark_unrecognized_workers(draft: &mut Draft) {
-    let has_library = draft.dependencies.iter().any(|it| it.uses.is_some());
-    for process in draft.processes.iter_mut().filter(|_| has_library) {
-        let program = process.args.iter().take_while(|it| !it.starts_with('-'));
-        let is_worker = program
-            .chain([&process.name])
-            .any(|it| suggests_consumer(it));
-        if is_worker && process.consumes.is_empty() && process.listens.is_none() {
-            process.todos.push(Todo::Check(
-                "found no worker library in the command; if the process receives jobs, add \
-                 `consumes`, and list its `queues` on the broker"
-                    .to_owned(),
-            ));
-        }
-    }
 }
 
 fn suggests_consumer(name: &str) -> bool {
@@ -178,9 +152,8 @@ fn find_preset(name: &str) -> Result<&'static Preset, InitError> {
     })
 }
 
-/// Returns the dependency that most likely holds the jobs of `worker`. Adds one if the system has
-/// no candidate and no broker without a proxy.
-fn find_broker(draft: &mut Draft, preset: &Preset, worker: &Process) -> Option<usize> {
+/// Returns the dependency that most likely holds the jobs of `worker`.
+fn find_broker(draft: &Draft, preset: &Preset, worker: &Process) -> Option<usize> {
     let protocols = preset.protocols();
     let rank = |one: &Dependency| {
         let names = worker
@@ -206,13 +179,9 @@ fn find_broker(draft: &mut Draft, preset: &Preset, worker: &Process) -> Option<u
     let candidates = draft.dependencies.iter().enumerate().filter(|(_, it)| {
         protocols.contains(&it.protocol) && it.uses.as_ref().is_none_or(|name| *name == preset.name)
     });
-    let found = candidates
+    candidates
         .min_by_key(|(_, it)| rank(it))
-        .map(|(index, _)| index);
-    let protocol = *protocols.first()?;
-    let may_add =
-        !draft.processes.iter().any(|it| it.is_unproxied) && draft.find(protocol).is_none();
-    found.or_else(|| may_add.then(|| draft.find_or_add(protocol)))
+        .map(|(index, _)| index)
 }
 
 /// Returns the only process, or the processes whose names suggest a consumer.
@@ -229,25 +198,13 @@ fn likely_consumers(draft: &Draft) -> Vec<usize> {
     own.into_iter().map(|(index, _)| index).collect()
 }
 
-/// Picks the consumer of Redis and AMQP queues that no library declares, because `rehearse record`
-/// cannot detect it reliably.
-fn assign_plain_queues(draft: &mut Draft) {
-    let consumers = likely_consumers(draft);
+/// Removes the queues that a preset declares by itself.
+fn remove_default_queues(draft: &mut Draft) {
     for one in &mut draft.dependencies {
         let preset = one.uses.as_deref().and_then(|name| find_preset(name).ok());
         let library = preset.and_then(|it| it.library_for(one.protocol));
         if library.is_some_and(|it| one.queues.iter().eq(&it.queues)) {
             one.queues.clear();
-        }
-        if one.uses.is_some() || one.queues.is_empty() || one.protocol == "sqs" {
-            continue;
-        }
-        match consumers.as_slice() {
-            [only] => draft.processes[*only].consumes.push(one.name.clone()),
-            _ => draft.todos.push(Todo::Check(format!(
-                "add `consumes: {}` to the process that receives from its queues",
-                one.name
-            ))),
         }
     }
 }

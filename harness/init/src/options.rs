@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use rehearsal_core::driver::{CONTAINERS, DRIVERS};
+
 /// The description of a system on the command line.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct Options {
@@ -16,6 +18,8 @@ pub struct Options {
     pub process: Vec<String>,
     /// Add a queue server (sqs, redis or amqp) and its queues, such as sqs:orders,shipping
     ///
+    /// This is needed only with `--no-record`, for placeholders, or to submit to a queue.
+    ///
     /// Redis queues have three forms. `redis:jobs` is a list. `redis:jobs+processing` is a list
     /// whose in-flight jobs move to the list `processing`. `redis:jobs@workers` is a stream with
     /// the consumer group `workers`.
@@ -24,20 +28,24 @@ pub struct Options {
     /// Name the worker library, such as celery or sidekiq [default: detected from the commands]
     #[arg(long, value_name = "NAME")]
     pub uses: Option<String>,
-    /// Add a database (only postgres has a proxy)
+    /// Add a database (only postgres has a proxy) [default: observed]
     #[arg(long, value_name = "KIND")]
     pub database: Option<String>,
-    /// Add a stub for an external HTTP service (can be repeated)
+    /// Add a stub for an external HTTP service (can be repeated) [default: observed]
     #[arg(long, value_name = "NAME")]
     pub external: Vec<String>,
     /// Command that sets up a new database, for example by running migrations (can be repeated)
     #[arg(long, value_name = "COMMAND")]
     pub prepare: Vec<String>,
-    /// Set an environment variable for every process (can be repeated)
-    ///
-    /// The address of a server, such as a mail server, is replaced with that of a dependency.
+    /// Set an environment variable for every process and command (can be repeated)
     #[arg(long, value_name = "NAME=VALUE")]
     pub env: Vec<String>,
+    /// Set the variables in this file, such as .env (can be repeated)
+    #[arg(long, value_name = "FILE")]
+    pub env_file: Vec<PathBuf>,
+    /// Run the services of a Compose file in their images, or on this machine
+    #[arg(long, value_name = "NAME", value_parser = DRIVERS.to_vec(), default_value = CONTAINERS)]
+    pub driver: String,
     /// HTTP request or queue message that submits a job
     ///
     /// Use 'POST /orders {"item": "${message.name}"}' for a request, or 'orders {"id":

@@ -5,11 +5,10 @@ use std::fs;
 use std::path::Path;
 
 use indexmap::IndexMap;
-use rehearsal_manifest::protocol;
+use rehearsal_manifest::{Endpoint, protocol};
 
-use super::addresses::{Addresses, Target, server_protocol};
 use super::compose::{Build, Compose, Service};
-use super::draft::{Draft, Listens, Process, Todo, manifest_name};
+use super::draft::{Draft, Listens, Process, Todo, literal, manifest_name};
 use super::image::{ImageConfig, from_dockerfile, inspect};
 use super::unproxied::{has_word, unproxied_message, unproxied_server};
 use super::{library, listen};
@@ -48,7 +47,6 @@ const TOOL: Role = Role::Skipped("it is a monitoring or administration tool");
 /// Adds the services of `compose` to `draft`. Paths are made relative to `root`.
 pub(super) fn convert(compose: &Compose, root: &Path, draft: &mut Draft) {
     draft.name.clone_from(&compose.name);
-    draft.in_containers = true;
     draft.notes.extend(compose.notes.iter().cloned());
     let order = dependency_order(&compose.services);
     let roles: IndexMap<&str, Role> = order
@@ -61,14 +59,13 @@ pub(super) fn convert(compose: &Compose, root: &Path, draft: &mut Draft) {
         draft,
         images: IndexMap::new(),
     };
-    let mut hosts = IndexMap::new();
-    let mut programs = Vec::new();
     let (replaced, others): (Vec<_>, Vec<_>) = roles
         .iter()
         .partition(|it| matches!(it.1, Role::Replaced(_)));
+    let mut preparations = Vec::new();
     for (name, role) in others.into_iter().chain(replaced) {
         let service = &compose.services[*name];
-        let target = match *role {
+        let index = match *role {
             Role::Skipped(reason) => {
                 converter
                     .draft
@@ -76,52 +73,43 @@ pub(super) fn convert(compose: &Compose, root: &Path, draft: &mut Draft) {
                     .insert(format!("skipped `{name}`: {reason}"));
                 continue;
             }
-            Role::Dependency(protocol) => Target::Dependency(converter.dependency(name, protocol)),
+            Role::Dependency(protocol) => converter.dependency(name, protocol),
             Role::Replaced(protocol) => {
                 let index = converter.draft.find_or_add(protocol);
                 let other = &converter.draft.dependencies[index].name;
                 let note = format!("skipped `{name}`: its clients connect to `{other}` instead");
                 converter.draft.notes.insert(note);
-                Target::Dependency(index)
+                index
             }
-            Role::Preparation | Role::Process | Role::Unproxied(..) => {
-                let (process, port) = converter.program(name, *role);
-                programs.push((*name, process));
-                Target::Process(manifest_name(name), port)
+            Role::Preparation => {
+                preparations.push((service, converter.program(name, *role)));
+                continue;
+            }
+            Role::Process | Role::Unproxied(..) => {
+                let process = converter.program(name, *role);
+                converter.draft.processes.push(process);
+                continue;
             }
         };
-        for host in service.aliases.iter().map(String::as_str).chain([*name]) {
-            hosts.insert(host.to_owned(), target.clone());
-        }
-    }
-    let mut addresses = Addresses { draft, hosts };
-    let originals = programs.clone();
-    for (_, process) in &mut programs {
-        addresses.convert(process);
-    }
-    let hosts = addresses.hosts;
-    for ((name, mut process), (_, original)) in programs.into_iter().zip(originals) {
-        let needs = compose.services[name].depends_on.keys();
-        let needs = needs.filter_map(|other| match hosts.get(other)? {
-            Target::Dependency(index) => Some(draft.dependencies[*index].name.clone()),
-            Target::Process(..) => None,
-        });
-        let has_all_variables = compose.services[name].missing_env_files.is_empty();
-        let needs: Vec<String> = needs.collect();
-        process.needs = (has_all_variables || !needs.is_empty()).then_some(needs);
-        mark_unset_variables(&compose.services[name], &mut process);
-        if roles[name] == Role::Preparation {
-            add_preparation(draft, process, Some(&original));
-            continue;
-        }
-        if let Some(Target::Process(_, Some(port))) = hosts.get(name) {
-            if process.is_unproxied {
-                process.listens = Some(Listens::Fixed(*port));
-            } else {
-                listen::on_port(&mut process, *port);
+        let dependencies = &mut converter.draft.dependencies;
+        for host in [*name]
+            .into_iter()
+            .chain(service.aliases.iter().map(String::as_str))
+        {
+            // A name such as `localhost` or `5432` would stand for something else.
+            let is_name = Endpoint::parse(host).is_some_and(|it| !it.is_local());
+            if is_name
+                && !dependencies
+                    .iter()
+                    .flat_map(|it| &it.addresses)
+                    .any(|it| it.eq_ignore_ascii_case(host))
+            {
+                dependencies[index].addresses.push(host.to_owned());
             }
         }
-        draft.processes.push(process);
+    }
+    for (service, command) in preparations {
+        add_preparation(draft, service, command);
     }
     remove_unused_stubs(draft);
 }
@@ -152,97 +140,34 @@ fn remove_unused_stubs(draft: &mut Draft) {
     });
 }
 
-/// Adds a `prepare` command. Only databases are running at that time, so other addresses get
-/// their value in `original`, if any.
-pub(super) fn add_preparation(draft: &mut Draft, mut command: Process, original: Option<&Process>) {
-    super::variables::add_missing_to(&mut command, &draft.dependencies);
-    let others = || {
-        draft
-            .dependencies
-            .iter()
-            .filter(|it| it.protocol != "postgres")
-    };
-    let is_unavailable = |text: &str| {
-        let of_process = ["${process.", "${port}", "${listen}", "${scratch}"];
-        of_process.iter().any(|it| text.contains(it)) || others().any(|it| it.occurs_in(text))
-    };
-    let names = command
-        .environment
+/// Adds a service that runs once as a `prepare` command. Only what it writes to a database is kept.
+fn add_preparation(draft: &mut Draft, service: &Service, command: Process) {
+    let mut databases = draft
+        .dependencies
         .iter()
-        .filter(|(_, it)| is_unavailable(it));
-    let names: Vec<&str> = names.map(|(name, _)| name.as_str()).collect();
-    if original.is_some() && !names.is_empty() {
-        command.todos.push(Todo::Check(format!(
-            "only databases run during `prepare`, so it cannot connect to {}",
-            names.join(", ")
-        )));
-    }
-    command.environment.retain(|name, value| {
-        if !is_unavailable(value) {
-            return true;
-        }
-        let literal = original.and_then(|it| it.environment.get(name));
-        literal.map(|it| *value = it.replace('$', "$$")).is_some()
-    });
-    let uses_database = command.texts().any(|text| {
-        let mut all = draft.dependencies.iter();
-        all.any(|it| it.protocol == "postgres" && it.occurs_in(text))
-    });
-    if original.is_some() && !uses_database {
-        let note = format!(
+        .filter(|it| it.protocol == "postgres");
+    if databases.any(|one| {
+        command.texts().any(|it| one.occurs_in(it))
+            || service
+                .depends_on
+                .keys()
+                .any(|it| one.addresses.contains(it))
+    }) {
+        draft.prepare.push(command);
+    } else {
+        draft.notes.insert(format!(
             "skipped `{}`: it runs once and does not use PostgreSQL",
             command.name
-        );
-        draft.notes.insert(note);
-        return;
-    }
-    // A command can store the address of a stub, but containers cannot reach that address.
-    let is_stored = |text: &str| {
-        !draft.in_containers
-            && others().any(|it| ["http", "smtp"].contains(&it.protocol) && it.occurs_in(text))
-    };
-    if command
-        .args
-        .iter()
-        .any(|it| is_unavailable(it) && !is_stored(it))
-    {
-        command.todos.push(Todo::Gap(
-            "only databases run during `prepare`; remove the other addresses from the command"
-                .to_owned(),
         ));
     }
-    if let Some(image) = command.image.take() {
-        let mut run = ["docker", "run", "--rm", "--network=host"]
-            .map(str::to_owned)
-            .to_vec();
-        run.extend(
-            command
-                .environment
-                .keys()
-                .map(|name| format!("--env={name}")),
-        );
-        let mut args = command.args.into_iter();
-        // With an unknown entry point, Docker supplies it.
-        if !command.todos.iter().any(is_pull_request) {
-            run.extend(args.next().map(|program| format!("--entrypoint={program}")));
-        }
-        command.todos.retain(|todo| !is_pull_request(todo));
-        command.args = run.into_iter().chain([image]).chain(args).collect();
-    }
-    draft.prepare.push(Process {
-        name: command.name,
-        args: command.args,
-        environment: command.environment,
-        todos: command.todos,
-        ..Process::default()
-    });
 }
 
+const NO_COMMAND: &str = "fill in the `command` that the image runs";
 const PULL: &str = "the image is not on this machine, so its entry point and default command are \
     unknown; run `docker compose pull` and then `rehearse init --force` again, or complete `command`";
 
-pub(super) fn is_pull_request(todo: &Todo) -> bool {
-    matches!(todo, Todo::Gap(text) if text == PULL)
+pub(super) fn is_command_gap(todo: &Todo) -> bool {
+    matches!(todo, Todo::Gap(text) if text == PULL || text == NO_COMMAND)
 }
 
 struct Converter<'c> {
@@ -261,11 +186,13 @@ impl Converter<'_> {
             "http" | "smtp" | "sqs" => service.image.as_deref().unwrap_or(name).to_owned(),
             _ => self.image(name, service),
         };
-        let index = self.draft.add(name, protocol);
+        let (index, in_containers) = (self.draft.add(name, protocol), self.draft.in_containers);
         let dependency = &mut self.draft.dependencies[index];
         (dependency.image, dependency.comment) = match protocol {
             "http" | "smtp" => (None, Some(format!("Stub for {image}."))),
-            "sqs" => (None, Some(format!("The embedded server replaces {image}."))),
+            _ if protocol == "sqs" || !in_containers => {
+                (None, Some(format!("The embedded server replaces {image}.")))
+            }
             _ if image.contains("bitnami") => {
                 let comment = format!("Replaces {image}, which takes its settings differently.");
                 (Some(official_image(&image)), Some(comment))
@@ -307,17 +234,26 @@ impl Converter<'_> {
         index
     }
 
-    /// Returns the process for a service, with its original addresses, and the port it listens on.
-    fn program(&mut self, name: &str, role: Role) -> (Process, Option<u16>) {
+    fn program(&mut self, name: &str, role: Role) -> Process {
         let service = &self.compose.services[name];
         let image = self.image(name, service);
         let config = self.image_config(service, &image);
         let mut todos = Vec::new();
         let has_entrypoint = service.entrypoint.is_some();
-        if config.is_none() && !has_entrypoint && service.build.is_none() {
+        let in_containers = self.draft.in_containers;
+        if config.is_none() && !has_entrypoint && service.build.is_none() && in_containers {
             todos.push(Todo::Gap(PULL.to_owned()));
         }
-        let config = config.unwrap_or_default();
+        let mut config = config.unwrap_or_default();
+        // Such an entry point is a script in the image, which ends by running the command.
+        if !in_containers
+            && config
+                .entrypoint
+                .first()
+                .is_some_and(|it| it.contains('/') && !self.root.join(it).is_file())
+        {
+            config.entrypoint.clear();
+        }
         let default_command = (!has_entrypoint).then_some(config.command);
         let mut args = service.entrypoint.clone().unwrap_or(config.entrypoint);
         args.extend(
@@ -328,9 +264,7 @@ impl Converter<'_> {
                 .unwrap_or_default(),
         );
         if args.is_empty() && todos.is_empty() {
-            todos.push(Todo::Gap(
-                "fill in the `command` that the image runs".to_owned(),
-            ));
+            todos.push(Todo::Gap(NO_COMMAND.to_owned()));
         }
         let health = service.health.as_deref().and_then(listen::health_check);
         let mut port = service.ports.first().copied();
@@ -351,9 +285,14 @@ impl Converter<'_> {
         }
         let mut process = Process {
             name: manifest_name(name),
-            args,
-            environment: service.environment.clone(),
-            image: Some(image),
+            args: args.iter().map(|it| literal(it)).collect(),
+            environment: service
+                .environment
+                .iter()
+                .map(|(name, value)| (name.clone(), literal(value)))
+                .collect(),
+            image: in_containers.then_some(image),
+            listens: port.map(Listens::Fixed),
             instances: service.instances.filter(|count| *count != 1),
             health: health
                 .map(|(_, path)| path)
@@ -362,8 +301,25 @@ impl Converter<'_> {
             todos,
             ..Process::default()
         };
-        self.apply_mounts(service, &mut process);
-        (process, port)
+        if in_containers {
+            self.apply_mounts(service, &mut process);
+        } else {
+            self.adapt_to_host(&mut process);
+        }
+        mark_unset_variables(service, &mut process);
+        process
+    }
+
+    /// Leaves a gap if the program exists only in the image.
+    fn adapt_to_host(&self, process: &mut Process) {
+        let is_missing = |it: &&String| it.contains('/') && !self.root.join(it).is_file();
+        if process.args.first().filter(is_missing).is_some() {
+            let line = std::mem::take(&mut process.args).join(" ");
+            process.todos.push(Todo::Gap(NO_COMMAND.to_owned()));
+            process.todos.push(Todo::Check(format!(
+                "the image runs `{line}`, which is not on this machine"
+            )));
+        }
     }
 
     /// Runs a mounted executable from the host, and reports the settings that have no equivalent.
@@ -418,7 +374,7 @@ impl Converter<'_> {
             let project = manifest_name(&self.compose.name);
             format!("{project}-{name}:rehearsal").to_lowercase()
         });
-        if let Some(build) = &service.build {
+        if let Some(build) = service.build.as_ref().filter(|_| self.draft.in_containers) {
             let command = self.build_command(build, &image);
             if !self.draft.build.contains(&command) {
                 self.draft.build.push(command);
@@ -440,7 +396,7 @@ impl Converter<'_> {
         let arguments = build.arguments.iter();
         words.extend(arguments.map(|(name, value)| format!("--build-arg={name}={value}")));
         words.push(self.relative(&build.context));
-        words.iter().map(|word| word.replace('$', "$$")).collect()
+        words.iter().map(|word| literal(word)).collect()
     }
 
     /// Returns a path that is valid in the manifest's directory.
@@ -528,6 +484,22 @@ fn role(compose: &Compose, name: &str) -> Role {
         }
         (role, _) => role,
     }
+}
+
+/// Returns the protocol of a URL in `text` that points to `host`, unless it is HTTP.
+fn server_protocol(text: &str, host: &str) -> Option<&'static str> {
+    let (scheme, rest) = text.split_once("://")?;
+    let authority = rest.split(['/', '?']).next()?.rsplit('@').next()?;
+    let mut words = scheme
+        .split(['+', ':'])
+        .filter(|_| authority.split(':').next() == Some(host));
+    words.find_map(|word| match word {
+        "postgres" | "postgresql" | "postgis" | "pgsql" | "psql" => Some("postgres"),
+        "redis" | "rediss" | "valkey" => Some("redis"),
+        "amqp" | "amqps" | "pyamqp" => Some("amqp"),
+        "smtp" | "smtps" | "submission" => Some("smtp"),
+        _ => None,
+    })
 }
 
 fn has_own_command(service: &Service) -> bool {

@@ -88,22 +88,13 @@ fn suggest(draft: &mut Draft) {
         ),
     };
     draft.submit_gap = Some(format!(
-        "uncomment `messages.submit` and fill in {edit}, or pass `--submit` or `--submit-command`"
+        "replace `messages.submit` with {edit}, or pass `--submit` or `--submit-command`"
     ));
 }
 
 /// Returns a submit command that has the variables of the worker.
 pub(super) fn command(draft: &Draft, args: Vec<String>) -> Submit {
-    let mut environment = draft
-        .worker()
-        .map(|it| it.environment.clone())
-        .unwrap_or_default();
-    environment.retain(|_, value| !listen::has_placeholder(value));
-    Submit::Command(Box::new(Process {
-        args,
-        environment,
-        ..Process::default()
-    }))
+    Submit::Command(Box::new(draft.command_like_worker("submit", args)))
 }
 
 fn named_process(draft: &Draft, name: &str) -> Result<usize, InitError> {

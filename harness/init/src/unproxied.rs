@@ -31,6 +31,14 @@ pub(super) fn unproxied_server(word: &str) -> Option<(&'static str, u16)> {
     found.map(|(name, port, _)| (*name, *port))
 }
 
+/// Returns the name of the server without a proxy that usually listens on `port`.
+pub(super) fn server_at(port: u16) -> Option<&'static str> {
+    UNPROXIED
+        .iter()
+        .find(|(_, usual, _)| *usual == port)
+        .map(|(name, ..)| *name)
+}
+
 pub(super) fn unproxied_message(server: &str) -> String {
     format!(
         "{server} has no proxy, so it runs as a process, and the harness neither sees its calls \

@@ -39,7 +39,7 @@ pub struct EditError {
     pub reason: &'static str,
 }
 
-/// An editor for the text of a manifest. It can add content, but never changes or removes any.
+/// An editor for the text of a manifest. It can add content, but never removes any.
 ///
 /// A `path` argument is a sequence of keys, starting at the top level.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -205,6 +205,28 @@ impl Editor {
         self.commit(text, &tree, path, |editor| {
             editor.count(path) == Some(count + 1)
         })
+    }
+
+    /// Replaces the boolean at `path`, which only stands in for a `value` that was not known.
+    ///
+    /// # Errors
+    /// Fails if `path` is not a plain boolean.
+    pub fn replace_flag(&mut self, path: &[&str], value: &str) -> Result<(), EditError> {
+        let span = self.tree().and_then(|tree| {
+            let node = find(&tree, path)?;
+            // An alias would lead to a value that other keys share.
+            let between = self
+                .text
+                .get(node.key.map(|it| it.offset + it.length)?..node.span.offset)?;
+            (matches!(node.value, Value::Flag(..)) && between.trim() == ":").then_some(node.span)
+        });
+        let span = span.ok_or_else(|| EditError {
+            path: path.join("."),
+            reason: "it is not a plain boolean",
+        })?;
+        self.text
+            .replace_range(span.offset..span.offset + span.length, value);
+        Ok(())
     }
 
     fn count(&self, path: &[&str]) -> Option<usize> {

@@ -50,6 +50,7 @@ pub use sections::messages::{
     CorrelationRule, MessageKind, Messages, Submit, SubmitCommand, SubmitRequest, SubmitToQueue,
 };
 pub use sections::mutants::{CodeMutant, Mutants};
+pub use sections::network::Network;
 pub use sections::operator::{OPERATOR, Observation, OperatorCommand};
 pub use sections::pattern::{Pattern, RowChange};
 pub use sections::processes::{MAX_INSTANCES, Process, Ready, Restart};
@@ -62,6 +63,7 @@ pub use sections::totals::{
 };
 pub use suggestion::nearest;
 pub use values::command_line::{CommandLineError, split_command_line as split_command};
+pub use values::endpoint::Endpoint;
 pub use values::json_path::{JsonPathError, PathStep, format_json_path};
 pub use values::noun::Noun;
 pub use values::pipeline::{DECODERS, Pipeline, PipelineError, PipelineStep};

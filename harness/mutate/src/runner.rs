@@ -231,6 +231,7 @@ fn shell(line: &str) -> Command {
         words: words.to_vec(),
         environment: BTreeMap::new(),
         inputs: None,
+        image: None,
         line: None,
     }
 }

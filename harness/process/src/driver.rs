@@ -27,10 +27,10 @@ pub trait Driver: Send + Sync + 'static {
     /// Reserves a [`Placement`] for one process instance. Dropping the placement releases it.
     fn placement(&self) -> BoxFuture<'_, Result<Arc<dyn Placement>, StartError>>;
 
-    /// Returns an image in which a program cannot start if it preloads `library`.
-    fn incompatible_image<'a>(&'a self, library: &'a Path) -> BoxFuture<'a, Option<String>> {
+    /// Returns the images in which a program cannot start if it preloads `library`.
+    fn incompatible_images<'a>(&'a self, library: &'a Path) -> BoxFuture<'a, Vec<String>> {
         let _ = library;
-        Box::pin(async { None })
+        Box::pin(async { Vec::new() })
     }
 
     /// Removes the driver's resources. Call this after all its processes have exited.

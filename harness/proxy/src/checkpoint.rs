@@ -88,6 +88,10 @@ impl Checkpoint {
         Ok(Self { proxy, token })
     }
 
+    pub fn address(&self) -> std::net::SocketAddr {
+        self.proxy.address()
+    }
+
     /// Returns the value for [`URL_VARIABLE`].
     pub fn url(&self) -> String {
         format!("http://{}/{}", self.proxy.address(), self.token)
@@ -203,7 +207,7 @@ async fn handle_announcement(
     announcement: HttpRequest,
 ) -> ControlFlow<ConnectionEnd> {
     let interceptor = &context.proxy.interceptor;
-    let call = context.new_call(Request::new(announcement));
+    let call = context.new_call(Request::new(announcement), 0);
     let response = match client
         .unless_closed(interceptor.before(Arc::clone(&call)))
         .await

@@ -3,6 +3,7 @@
 use std::ffi::OsStr;
 use std::path::Path;
 
+use rehearsal_core::driver::CONTAINERS;
 use rehearsal_manifest::{Command, Manifest};
 
 /// The extensions of the scripts that an interpreter gets as its first argument.
@@ -10,9 +11,12 @@ const SCRIPTS: [&str; 6] = ["py", "js", "mjs", "rb", "php", "sh"];
 
 /// Describes each missing program or script. `path` is the value of `PATH`.
 pub(crate) fn missing(manifest: &Manifest, path: &OsStr) -> Vec<String> {
+    // The programs of an image are not on this machine.
+    let is_local = |image: &Option<String>| image.is_none() || manifest.driver != CONTAINERS;
     let processes = manifest
         .processes
         .iter()
+        .filter(|(_, it)| is_local(&it.container.settings.image))
         .map(|(role, it)| (format!("processes.{role}"), &it.command));
     let operator = manifest
         .operator
@@ -27,7 +31,7 @@ pub(crate) fn missing(manifest: &Manifest, path: &OsStr) -> Vec<String> {
     // A build can create any file, so only its first program has to exist already.
     let commands: Vec<_> = match manifest.build.first() {
         Some(first) => vec![("build".to_owned(), first)],
-        None => built.collect(),
+        None => built.filter(|(_, it)| is_local(&it.image)).collect(),
     };
     let describe = |(key, command): (String, &Command)| {
         let file = missing_file(command, &manifest.root, path)?;
@@ -75,6 +79,7 @@ mod tests {
                     .collect(),
                 environment: [].into(),
                 inputs: None,
+                image: None,
                 line: None,
             };
             missing_file(&command, Path::new("."), OsStr::new("/bin"))

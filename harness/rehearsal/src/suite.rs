@@ -165,7 +165,13 @@ impl Suite {
             no_cache: false,
             driver: None,
         };
-        let environment = self.open(&run, DriverKind::PROCESSES, true, Arc::new(|_: &str| {}));
+        // No process starts, so containers are needed only for a `prepare` command in an image.
+        let driver = if self.manifest.prepare.iter().any(|it| it.image.is_some()) {
+            DriverKind::from_manifest(self.manifest.driver)
+        } else {
+            DriverKind::PROCESSES
+        };
+        let environment = self.open(&run, driver, true, Arc::new(|_: &str| {}));
         environment.await?.close().await;
         Ok(())
     }
@@ -244,10 +250,6 @@ impl Project for Suite {
             close: 2 * limits.idle + gherkin::Limits::default().close,
             ..gherkin::Limits::default()
         }
-    }
-
-    fn is_serial(&self) -> bool {
-        self.manifest.is_serial()
     }
 
     fn skip_reason(&self, run: &RunInfo, tags: &[String]) -> Option<String> {

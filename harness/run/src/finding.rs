@@ -22,6 +22,15 @@ impl Fact {
     }
 }
 
+/// A line of the application's source code.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Location {
+    /// The path, relative to the directory in which `rehearse` ran if the file is in it.
+    pub file: String,
+    /// The line, counted from 1.
+    pub line: u32,
+}
+
 /// One bug that an exploration found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FindingReport {
@@ -41,6 +50,9 @@ pub struct FindingReport {
     pub state: Vec<String>,
     /// The cause, the damage and the advice.
     pub details: Vec<Fact>,
+    /// The lines in the repository between which the fault falls, if they are known.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub locations: Vec<Location>,
     /// The indexes of the tests that show the finding. The first is the example.
     pub tests: Vec<usize>,
     /// The command that runs the example again.

@@ -39,8 +39,6 @@ pub enum Message<E> {
 pub struct Scheduler<T, E = ()> {
     slots: NonZeroUsize,
     spare: usize,
-    /// Whether a released job still keeps the next one from starting.
-    is_serial: bool,
     idle_sampler: IdleSampler,
     running: BTreeMap<usize, Job<T>>,
     sender: Sender<Message<E>>,
@@ -61,20 +59,12 @@ impl<T: Send + 'static, E: Send + 'static> Scheduler<T, E> {
         Self {
             slots,
             spare,
-            is_serial: false,
             idle_sampler: IdleSampler::new(),
             running: BTreeMap::new(),
             sender,
             messages,
             cancelled: watch::Sender::new(false),
         }
-    }
-
-    /// If `is_serial` is set, a job starts only after the previous one has exited.
-    #[must_use]
-    pub fn serial(mut self, is_serial: bool) -> Self {
-        self.is_serial = is_serial;
-        self
     }
 
     pub fn sender(&self) -> Sender<Message<E>> {
@@ -87,9 +77,6 @@ impl<T: Send + 'static, E: Send + 'static> Scheduler<T, E> {
 
     /// Returns whether another job may start now.
     pub fn has_free_slot(&mut self) -> bool {
-        if self.is_serial {
-            return self.running.is_empty();
-        }
         let max = self.slots.get().saturating_add(self.spare);
         let is_idle = self.idle_sampler.has_spare_cpu();
         let slots = if is_idle { max } else { self.slots.get() };

@@ -603,6 +603,7 @@ impl Queues for LeasedQueues {
             };
             let was_consumed = received > 0;
             UndeclaredQueue {
+                name: queue,
                 was_consumed,
                 message,
             }

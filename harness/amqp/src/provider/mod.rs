@@ -176,7 +176,11 @@ impl Lease for Broker {
         _: &dyn ProtocolRuntime,
         context: ProxyContext,
     ) -> BoxFuture<'a, io::Result<Proxy>> {
-        Box::pin(open_with_view(context, Arc::clone(&self.view)))
+        Box::pin(open_with_view(
+            context,
+            Arc::clone(&self.view),
+            Some(self.credentials.clone()),
+        ))
     }
 }
 
@@ -228,6 +232,7 @@ impl Queues for Broker {
                 "the system uses queue `{queue}`, which is not in the manifest, so its messages \
                  were not checked; add the queue to `dependencies.{dependency}.queues`"
             ),
+            name: queue,
         };
         self.unlisted().into_iter().map(to_undeclared).collect()
     }

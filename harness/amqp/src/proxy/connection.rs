@@ -31,6 +31,7 @@ use rehearsal_proxy::protocol::INJECTED_ERROR_TEXT;
 use rehearsal_proxy::tls::Stream;
 
 use super::call::{AmqpReply, AmqpRequest, Operation};
+use super::client::AmqpCredentials;
 use super::errors::{INTERNAL_ERROR, InjectedError, NACK};
 use super::frame::{self, AmqpCommand, CommandParser, HEARTBEAT, MalformedAmqp, PROTOCOL_HEADER};
 use super::method::{self, DELIVER, Method, Source, id};
@@ -149,6 +150,8 @@ pub(super) struct AmqpConnection {
     pub(super) client: Peer,
     pub(super) broker: Peer,
     pub(super) channels: BTreeMap<u16, Channel>,
+    /// The login that replaces the client's own.
+    login: Option<AmqpCredentials>,
     /// The heartbeat timeout, if the client enabled heartbeats.
     heartbeat: Option<Duration>,
     /// The time that had been skipped when the client last sent a frame.
@@ -180,7 +183,11 @@ pub(super) async fn serve(
     client: Stream,
     context: ConnectionContext,
     view: Arc<BrokerView>,
+    mut login: Option<AmqpCredentials>,
 ) -> String {
+    if !context.accepts_any_login(&client).await {
+        login = None;
+    }
     let mut client = BufferedSocket::new(client);
     let broker = tokio::select! {
         connected = context.proxy.connect() => connected,
@@ -198,6 +205,7 @@ pub(super) async fn serve(
     };
     let mut connection = Box::new(AmqpConnection {
         context,
+        login,
         skipped: view.time.skipped(),
         handshake: view.time.hold(),
         view,
@@ -346,11 +354,15 @@ impl AmqpConnection {
                 () = self.context.closing.cancelled() => return Err(CloseReason::Closing),
             }
         }
-        if self.client.socket.buffer.split_to(PROTOCOL_HEADER.len()) != PROTOCOL_HEADER {
+        let header = self.client.socket.buffer.split_to(PROTOCOL_HEADER.len());
+        if header != PROTOCOL_HEADER && !frame::OLDER_HEADERS.contains(&&header[..]) {
+            self.context
+                .proxy
+                .report_refusal(&MalformedAmqp::ProtocolHeader);
             self.output.extend_from_slice(PROTOCOL_HEADER);
             return Err(CloseReason::Malformed(MalformedAmqp::ProtocolHeader));
         }
-        self.forward(PROTOCOL_HEADER).await
+        self.forward(&header).await
     }
 
     /// Makes up for the time that was skipped since the client's previous frame. The broker has sent
@@ -419,7 +431,12 @@ impl AmqpConnection {
     }
 
     pub(super) fn hold_before(&self, request: AmqpRequest) -> HeldCall {
-        let call = self.context.new_call(Request::new(request));
+        let call = if request.method == DELIVER {
+            self.context.new_pushed_call(Request::new(request))
+        } else {
+            let unread = self.from_client_bytes + self.client.socket.buffer.len();
+            self.context.new_call(Request::new(request), unread)
+        };
         let decision = self.interceptor().before(Arc::clone(&call));
         HeldCall {
             call,
@@ -538,6 +555,12 @@ impl AmqpConnection {
             || [id::START_OK, id::CHANNEL_OPEN].contains(&command.id);
         if is_answered {
             self.handshake = self.view.time.hold();
+        }
+        if let Some(login) = self.login.as_ref().filter(|_| command.id == id::START_OK)
+            && let Some(replacement) =
+                frame::with_login(&command.bytes, &login.user, &login.password)
+        {
+            return self.forward(&replacement).await;
         }
         match (&command.method, &self.view.vhost) {
             (Method::Open { vhost }, Some(assigned_vhost)) if vhost != assigned_vhost => {

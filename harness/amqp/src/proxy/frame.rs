@@ -15,6 +15,12 @@ use super::method::{Id, Method, id};
 /// The first bytes that a client sends. A broker replies with these bytes if the client asked for
 /// an unsupported version.
 pub(super) const PROTOCOL_HEADER: &[u8] = b"AMQP\x00\x00\x09\x01";
+/// Older spellings of the header, which `RabbitMQ` accepts and some clients still send.
+pub(super) const OLDER_HEADERS: [&[u8]; 3] = [
+    b"AMQP\x01\x01\x00\x09",
+    b"AMQP\x01\x01\x08\x00",
+    b"AMQP\x01\x01\x09\x01",
+];
 pub(super) const HEARTBEAT: &[u8] = &[8, 0, 0, 0, 0, 0, 0, FRAME_END];
 
 const METHOD: u8 = 1;
@@ -32,7 +38,7 @@ const MAX_BODY_FRAME_LEN: usize = 4096 - FRAME_HEADER_LEN - 1;
 /// An AMQP 0-9-1 framing error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum MalformedAmqp {
-    #[error("expected the AMQP 0-9-1 header, found TLS or another protocol")]
+    #[error("expected the AMQP 0-9-1 header, found TLS, AMQP 1.0 or another protocol")]
     ProtocolHeader,
     #[error("unknown frame type {0}")]
     FrameType(u8),
@@ -201,6 +207,21 @@ fn frame(kind: u8, channel: u16, payload: &[u8]) -> Vec<u8> {
 pub(super) fn method(channel: u16, id: Id, fields: impl FnOnce(Writer) -> Writer) -> Bytes {
     let payload = fields(Writer::default().u16(id.0).u16(id.1));
     frame(METHOD, channel, &payload.0).into()
+}
+
+/// Returns a `connection.start-ok` frame with another login. The client's properties are kept,
+/// because they select features of the broker.
+pub(super) fn with_login(start_ok: &Bytes, user: &str, password: &str) -> Option<Bytes> {
+    let mut fields = payload(start_ok);
+    let length = fields.take(4).and(fields.u32())?;
+    let properties = fields.take(length.try_into().ok()?)?;
+    let plain = format!("\0{user}\0{password}");
+    Some(method(0, id::START_OK, |it| {
+        it.long(&properties)
+            .name("PLAIN")
+            .long(plain.as_bytes())
+            .name("en_US")
+    }))
 }
 
 /// Builds the header and body frames that follow a method.

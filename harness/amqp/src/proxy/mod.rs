@@ -62,16 +62,17 @@ pub(crate) use self::view::BrokerView;
 /// # Errors
 /// Fails if no port can be bound.
 pub async fn open(context: ProxyContext) -> io::Result<Proxy> {
-    open_with_view(context, Arc::default()).await
+    open_with_view(context, Arc::default(), None).await
 }
 
-/// Opens a proxy that tracks queue messages in `view`.
+/// Opens a proxy that tracks queue messages in `view`. `login` is the broker's real login.
 pub(crate) async fn open_with_view(
     context: ProxyContext,
     view: Arc<BrokerView>,
+    login: Option<AmqpCredentials>,
 ) -> io::Result<Proxy> {
     Proxy::open(context, move |client, connection| {
-        connection::serve(client, connection, Arc::clone(&view))
+        connection::serve(client, connection, Arc::clone(&view), login.clone())
     })
     .await
 }

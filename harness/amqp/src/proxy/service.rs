@@ -36,7 +36,7 @@ pub(crate) struct Broker {
     address: SocketAddr,
     pub(crate) view: Arc<BrokerView>,
     pub(crate) queues: IndexMap<String, AmqpQueue>,
-    credentials: AmqpCredentials,
+    pub(crate) credentials: AmqpCredentials,
     vhost: String,
     /// The management API, if the virtual host was created for this rehearsal.
     management: Option<Management>,

@@ -28,6 +28,7 @@ macro_rules! kinds {
 kinds! {
     HarnessError "harness-error"
     AmbiguousObservation "ambiguous-observation"
+    RefusedConnection "refused-connection"
     UnmatchedRequest "unmatched-request"
     UnexplainedExit "unexplained-exit"
     TerminalStageWithoutMessage "terminal-stage-without-message"

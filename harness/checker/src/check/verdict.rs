@@ -125,7 +125,10 @@ impl CheckResult {
     /// Returns whether a violation makes the verdict `Failed`. After a reply that the real service
     /// would not have sent, nothing that the system does is held against it.
     pub fn blames_system(&self, violation: &Violation) -> bool {
-        !self.is_ambiguous(violation) && self.unmatched_request().is_none()
+        let mut errors = self.errors.iter();
+        !self.is_ambiguous(violation)
+            && self.unmatched_request().is_none()
+            && errors.all(|it| it.kind != FindingKind::RefusedConnection)
     }
 }
 
@@ -176,8 +179,12 @@ pub fn check_with_ledger(evidence: Evidence<'_>, ledger: &Ledger) -> CheckResult
         .collect();
     let mut errors: Vec<Finding> = recorded_errors(evidence, false).chain(detected).collect();
     errors.extend(exits.errors);
-    // A missing route explains the other errors, so it comes first.
-    errors.sort_by_key(|it| it.kind != FindingKind::UnmatchedRequest);
+    // A refusal or a missing route explains the other errors, so it comes first.
+    let causes = [
+        FindingKind::RefusedConnection,
+        FindingKind::UnmatchedRequest,
+    ];
+    errors.sort_by_key(|it| causes.map(|kind| it.kind != kind));
     let mut result = CheckResult {
         verdict: Verdict::Passed,
         violations,
@@ -308,7 +315,7 @@ fn submitted_message(entry: &Entry) -> Option<&MessageName> {
 }
 
 /// Returns a finding for each `Ambiguous` event in the history. Also includes the `HarnessError`
-/// events, unless `only_ambiguous` is set.
+/// and `Refused` events, unless `only_ambiguous` is set.
 fn recorded_errors(evidence: Evidence<'_>, only_ambiguous: bool) -> impl Iterator<Item = Finding> {
     evidence
         .entries
@@ -316,6 +323,11 @@ fn recorded_errors(evidence: Evidence<'_>, only_ambiguous: bool) -> impl Iterato
         .filter_map(move |entry| match &entry.event {
             Event::Ambiguous { reason } => Some(Finding::new(
                 FindingKind::AmbiguousObservation,
+                reason,
+                vec![entry.seq],
+            )),
+            Event::Refused { reason } if !only_ambiguous => Some(Finding::new(
+                FindingKind::RefusedConnection,
                 reason,
                 vec![entry.seq],
             )),

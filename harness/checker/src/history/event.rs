@@ -483,6 +483,8 @@ pub enum Event {
     /// fault is waiting for a specific message, and the harness cannot tell which message a call
     /// belongs to.
     Ambiguous { reason: String },
+    /// The harness refused a connection or a request that a real server might have accepted.
+    Refused { reason: String },
     /// The harness failed to do something.
     HarnessError { reason: String },
 }

@@ -594,7 +594,9 @@ fn describe_fault(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
             Critical,
             format!("ambiguous observation: {reason}"),
         ),
-        Event::HarnessError { reason } => LineBuilder::new(LineKind::Problem, Critical, reason),
+        Event::HarnessError { reason } | Event::Refused { reason } => {
+            LineBuilder::new(LineKind::Problem, Critical, reason)
+        }
         Event::Warned { warning } => LineBuilder::new(LineKind::Problem, Notable, warning),
         _ => return None,
     })

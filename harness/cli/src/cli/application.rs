@@ -1,13 +1,10 @@
 //! The operations of the commands that depend on the machine, such as cleaning up.
 
-use std::io::Write as _;
 use std::path::Path;
-use std::sync::Once;
 use std::{env, io};
 
 use miette::Report;
 use rehearsal::internal::suite::{Machine, Suite};
-use rehearsal_core::warning;
 use rehearsal_engine::rehearsal::{EnvironmentError, clean_cache};
 use rehearsal_gherkin::{StepError, new_run_id};
 use rehearsal_manifest::{Manifest, Provide};
@@ -56,13 +53,6 @@ impl Application {
     }
 
     pub(super) fn suite_from_manifest(&self, manifest: Manifest) -> Suite {
-        // `record` creates a suite for each round.
-        static WARNED: Once = Once::new();
-        if let Some(warning) = manifest.serial_warning() {
-            WARNED.call_once(|| {
-                let _ = writeln!(io::stderr(), "{}", warning::format(&warning));
-            });
-        }
         Suite::new(manifest, self.machine.clone())
     }
 

@@ -432,11 +432,7 @@ fn describe_request(request: &Request, manifest: &Manifest) -> String {
         manifest.name,
         messages.unwrap_or_default(),
         fault_names.join(", "),
-        if manifest.is_serial() {
-            1
-        } else {
-            request.jobs.get()
-        },
+        request.jobs,
         request.seed,
     )
 }

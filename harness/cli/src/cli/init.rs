@@ -34,32 +34,42 @@ pub(super) fn init(
 ) -> Result<Exit, CommandError> {
     let path = &arguments.manifest;
     let env = std::env::vars().collect();
-    let NewManifest { notes, gaps } = create(&arguments.options, path, arguments.force, &env)
-        .map_err(|error| match error {
-            CreateError::Invalid(InitError { message, help }) => {
-                CommandError::invalid(miette::miette!(help = help, "{message}"))
-            }
-            CreateError::Write { .. } => CommandError::harness_error(miette::miette!("{error}")),
-        })?;
+    let NewManifest {
+        notes,
+        gaps,
+        can_start,
+    } = create(&arguments.options, path, arguments.force, &env).map_err(|error| match error {
+        CreateError::Invalid(InitError { message, help }) => {
+            CommandError::invalid(miette::miette!(help = help, "{message}"))
+        }
+        CreateError::Write { .. } => CommandError::harness_error(miette::miette!("{error}")),
+    })?;
     let mut output = format!("wrote {}\n", path.display());
     for note in notes {
         let _ = writeln!(output, "- {note}");
     }
+    console.print(&output);
+    let mut result = Ok(Exit::Passed);
+    let is_recorded = can_start && !arguments.no_record;
+    if is_recorded {
+        result = record(
+            application,
+            &RecordArguments::for_new_manifest(path, !gaps.is_empty()),
+            console,
+        );
+    }
+    let mut output = String::new();
     if !gaps.is_empty() {
         output += "\nthe system cannot run until you fill in these gaps:\n";
         for (gap, number) in gaps.iter().zip(1..) {
             let _ = writeln!(output, "{number}. {gap}");
         }
         output += "then ";
+    } else if is_recorded && !matches!(result, Ok(Exit::Passed)) {
+        output += "fix the problem, and then ";
     }
-    console.print(&output);
-    if arguments.no_record || !gaps.is_empty() {
-        console.print("run `rehearse record --write` to complete the manifest\n");
-        return Ok(Exit::Passed);
+    if !is_recorded || !output.is_empty() {
+        console.print(&(output + "run `rehearse record --write` to complete the manifest\n"));
     }
-    record(
-        application,
-        &RecordArguments::for_new_manifest(path),
-        console,
-    )
+    result
 }

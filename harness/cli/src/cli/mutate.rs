@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use rehearsal::internal::suite::Suite;
 use rehearsal_gherkin::report::terminal::results::plural;
 use rehearsal_gherkin::report::update_latest;
 use rehearsal_gherkin::{PathFilter, Plan, Project as _, RunInfo, RunOptions, Scenario, Selection};
@@ -214,7 +213,7 @@ pub(super) fn mutate(
         "mutation testing {}: {}, {} in parallel, seed {}\n",
         suite.manifest().name,
         plural(scenarios.len(), "scenario"),
-        parallel_jobs(&suite, request.jobs),
+        request.jobs,
         info.seed,
     ));
     let interrupt = console.interrupt.clone();
@@ -241,14 +240,6 @@ pub(super) fn mutate(
     ShardFile::finish(&info.directory).map_err(CommandError::harness_error)?;
     let coverage = Coverage::of_run(request, mutation_run.all_keys, arguments.is_full_suite());
     apply_gate(files, &results, &coverage, console)
-}
-
-fn parallel_jobs(suite: &Suite, requested: NonZeroUsize) -> NonZeroUsize {
-    if suite.manifest().is_serial() {
-        NonZeroUsize::MIN
-    } else {
-        requested
-    }
 }
 
 /// Combines the results of all shards and prints the report.

@@ -17,7 +17,7 @@ use super::{CommandError, Console};
 pub(super) struct ReportArgument {
     /// Write an additional report (can be repeated)
     ///
-    /// KIND is html, junit, json or markdown. For scenarios, it can also be messages (Cucumber
+    /// KIND is html, junit, json, markdown or sarif. For scenarios, it can also be messages (Cucumber
     /// Messages) or rerun (a list of those that did not pass). Use `-` as FILE to write to stdout.
     #[arg(long, value_name = "KIND=FILE")]
     report: Vec<String>,
@@ -112,7 +112,7 @@ pub(super) fn check_for_exploration(requests: &[ReportRequest]) -> Result<(), Co
     let mut kinds = requests.iter().map(|request| request.kind);
     if kinds.any(|kind| matches!(kind, ReportKind::Messages | ReportKind::Rerun)) {
         return Err(CommandError::invalid(miette::miette!(
-            help = "use html, junit, json or markdown",
+            help = "use html, junit, json, markdown or sarif",
             "invalid value for `--report`: an exploration has no `messages` or `rerun` report"
         )));
     }

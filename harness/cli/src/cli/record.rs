@@ -7,9 +7,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use rehearsal_gherkin::RunInfo;
-use rehearsal_init::record::{
-    ObservedRun, RecordError, Recording, SaveError, record_round, round_info, table,
-};
+use rehearsal_init::record::{ObservedRun, RecordError, Recording, SaveError, record_round, table};
 use rehearsal_manifest::Manifest;
 use rehearsal_run::Exit;
 
@@ -22,7 +20,7 @@ use super::{
 pub(super) struct RecordArguments {
     #[command(flatten)]
     system: SystemArguments,
-    /// Add the suggested entries to the manifest, without changing existing ones
+    /// Add the suggested entries to the manifest
     #[arg(long)]
     write: bool,
     /// Seed for the random number generator
@@ -31,12 +29,15 @@ pub(super) struct RecordArguments {
     seed: u64,
     #[command(flatten)]
     verbose: VerboseArgument,
+    /// Whether `messages.submit` is only a stand-in, so that nothing can be submitted.
+    #[arg(skip)]
+    lacks_submit: bool,
 }
 
 impl RecordArguments {
     /// Returns arguments equivalent to `record --write --manifest MANIFEST`. `init` uses them after
     /// it has created the manifest.
-    pub(super) fn for_new_manifest(manifest: &Path) -> Self {
+    pub(super) fn for_new_manifest(manifest: &Path, lacks_submit: bool) -> Self {
         Self {
             system: SystemArguments {
                 manifest: ManifestArgument {
@@ -46,6 +47,7 @@ impl RecordArguments {
             },
             write: true,
             seed: 1,
+            lacks_submit,
             verbose: VerboseArgument::default(),
         }
     }
@@ -66,36 +68,35 @@ pub(super) fn record(
     })?;
     let info = arguments.system.new_run("", arguments.seed);
     let mut recording = Recording::new(&path, &text);
-    let completed = recording.complete(|round, manifest| {
+    let completed = recording.complete(&info, |round, manifest, run| {
         console.print(&format!("recording {}, round {round}\n", manifest.name));
         run_round(
             application,
             manifest,
-            &Arc::new(round_info(&info, round)),
+            (&Arc::new(run), !arguments.lacks_submit),
             console,
         )
     });
-    let (manifest, runs) = completed.map_err(|error| match error {
-        RecordError::Manifest(error) => CommandError::invalid(error),
-        RecordError::Round(error) => error,
-    })?;
     let sql = arguments.verbose.sql();
-    console.print(&table(
-        &manifest,
-        &runs,
-        &Recording::submitted(&manifest),
-        sql,
-    ));
-    let failed = runs.iter().find(|run| !run.problems.is_empty());
-    let mut output = String::new();
-    if recording.added().is_empty() && recording.rejected().is_empty() {
-        output += "found nothing to add to the manifest\n";
+    let (mut output, mut problems) = (String::new(), None);
+    if let Ok((manifest, runs)) = &completed {
+        output += &table(manifest, runs, &Recording::submitted(manifest), sql);
+        problems = runs
+            .iter()
+            .map(|run| &run.problems)
+            .find(|it| !it.is_empty());
+        if recording.added().is_empty() && recording.rejected().is_empty() {
+            output += "found nothing to add to the manifest\n";
+        }
     }
     for line in recording.added() {
         let _ = writeln!(output, "+ {line}");
     }
-    if let Some(run) = failed {
-        let reasons = sql.format_text(&run.problems.join("; "));
+    for line in recording.unsupported() {
+        let _ = writeln!(output, "? {line}");
+    }
+    if let Some(problems) = problems {
+        let reasons = sql.format_text(&problems.join("; "));
         let _ = writeln!(
             output,
             "? even without faults, the run does not pass: {reasons}"
@@ -108,11 +109,12 @@ pub(super) fn record(
         output += &save(arguments, &path, &recording)?;
     }
     console.print(&output);
-    Ok(if failed.is_none() {
-        Exit::Passed
-    } else {
-        Exit::Inconclusive
-    })
+    let exit = problems.map_or(Exit::Passed, |_| Exit::Inconclusive);
+    match completed {
+        Ok(_) => Ok(exit),
+        Err(RecordError::Manifest(error)) => Err(CommandError::invalid(error)),
+        Err(RecordError::Round(error)) => Err(error),
+    }
 }
 
 /// Saves the manifest if `--write` was given, and returns a line to print.
@@ -135,14 +137,14 @@ fn save(
 fn run_round(
     application: &Application,
     manifest: &Manifest,
-    run: &Arc<RunInfo>,
+    (run, submits): (&Arc<RunInfo>, bool),
     console: &mut Console,
 ) -> Result<Vec<ObservedRun>, CommandError> {
     let suite = application.suite_from_manifest(manifest.clone());
     let runs = with_environment(&Arc::new(suite), run, console, |environment, console| {
-        record_round(environment, run, &console.interrupt)
+        record_round(environment, (run, submits), &console.interrupt)
             .map_err(|error| CommandError::harness_error(miette::miette!("{error}")))
     })?;
-    let interrupted = || CommandError::interrupted("interrupted; the manifest was not changed");
+    let interrupted = || CommandError::interrupted("interrupted");
     runs.flatten().ok_or_else(interrupted)
 }

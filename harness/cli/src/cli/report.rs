@@ -19,7 +19,7 @@ pub(super) struct ReportArguments {
     run: PathBuf,
     /// Write only this report (can be repeated)
     ///
-    /// KIND is html, junit, json or markdown. For scenarios, it can also be messages (Cucumber
+    /// KIND is html, junit, json, markdown or sarif. For scenarios, it can also be messages (Cucumber
     /// Messages) or rerun (a list of those that did not pass). Use `-` as FILE to write to stdout.
     #[arg(long, value_name = "KIND=FILE")]
     report: Vec<String>,

@@ -6,7 +6,6 @@ use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::Command;
 
-use rehearsal_process::free_port;
 use tempfile::TempDir;
 
 use crate::mentions::assert_mentions;
@@ -63,13 +62,21 @@ impl System {
     }
 }
 
-fn with_database_address(port: u16) -> Option<System> {
-    let declared = format!("postgres, provide: embedded, address: {port}");
-    let url = format!("postgres://shop:hard-coded@localhost:{port}/shop");
+/// Returns a system whose database has `address`, and whose processes are given `host`.
+fn with_database_at(address: &str, host: &str) -> Option<System> {
+    let declared = format!("postgres, provide: embedded, address: \"{address}\"");
+    let url = format!("postgres://shop:hard-coded@{host}/shop");
     System::new(&[
         ("postgres, provide: embedded", &declared),
         ("${database.url}", &url),
     ])
+}
+
+/// Returns a port on which a server of the developer listens, and that server.
+fn taken_port() -> (u16, TcpListener) {
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    server.set_nonblocking(true).unwrap();
+    (server.local_addr().unwrap().port(), server)
 }
 
 fn with_api(port: u16, variant: &str) -> Option<System> {
@@ -85,18 +92,6 @@ fn with_api(port: u16, variant: &str) -> Option<System> {
     ])
 }
 
-/// Returns a system that calls `url`, and uses `proxy` as its HTTP proxy.
-fn with_proxy(url: &str, proxy: &str) -> Option<System> {
-    let variables = format!("http_proxy: \"{proxy}\", https_proxy: \"{proxy}\", VARIANT");
-    let other = "  other: { protocol: http, provide: stub, hosts: [other.example], \
-                 routes: [{ on: GET / }] }\n  hook:\n    hosts: [hooks.example]\n";
-    System::new(&[
-        ("${hook.url}", url),
-        ("VARIANT", &variables),
-        ("  hook:\n", other),
-    ])
-}
-
 #[test]
 fn kills_are_exact_at_stored_address() {
     if let Some(system) = System::new(&[]) {
@@ -105,10 +100,10 @@ fn kills_are_exact_at_stored_address() {
 }
 
 #[test]
-fn prepare_is_told_why_it_cannot_call_a_stub() {
-    if let Some(system) = System::new(&[("migrate", "notify")]) {
-        let printed = system.assert_exits(RUN, 3);
-        assert_mentions(&printed, &["`hook`", "running rehearsal"]);
+fn prepare_can_call_a_stub() {
+    let notify = "prepare:\n  - [python3, app.py, notify, \"${hook.url}/events\"]\n";
+    if let Some(system) = System::new(&[("prepare:\n", notify)]) {
+        system.assert_passes();
     }
 }
 
@@ -116,60 +111,77 @@ fn prepare_is_told_why_it_cannot_call_a_stub() {
 fn containers_reject_stable_address() {
     if let Some(system) = System::new(&[]) {
         let printed = system.assert_exits(&[RUN, &["--driver", "containers"]].concat(), 2);
-        assert_mentions(&printed, &["`hook`", "--driver processes"]);
+        assert_mentions(&printed, &["`hook`", "`address`"]);
     }
 }
 
 #[test]
 fn hard_coded_login_reaches_database_of_each_rehearsal() {
-    if let Some(system) = with_database_address(free_port().unwrap()) {
+    let (port, own_server) = taken_port();
+    let local = format!("localhost:{port}");
+    // Without a host, libpq uses its default socket.
+    for (address, host) in [(&*local, &*local), ("db", "db"), ("5432", "")] {
+        let Some(system) = with_database_at(address, host) else {
+            return;
+        };
         system.assert_passes();
     }
+    assert!(own_server.accept().is_err());
 }
 
 #[test]
-fn port_in_use_names_its_key() {
-    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = taken.local_addr().unwrap().port();
-    for (system, key) in [
-        (with_database_address(port), "dependencies.database.address"),
-        (with_api(port, "fixed"), "processes.api.listens"),
-    ] {
+fn undeclared_address_is_refused_first() {
+    let (port, own_server) = taken_port();
+    let local = format!("localhost:{port}");
+    let in_prepare = with_database_at("db", &local);
+    let in_worker = System::new(&[("${hook.url}", &format!("http://{local}"))]);
+    for system in [in_prepare, in_worker] {
         let Some(system) = system else { return };
-        assert_mentions(&system.assert_exits(RUN, 3), &[key, &port.to_string()]);
+        assert_mentions(
+            &system.assert_exits(RUN, 3),
+            &["refused a connection", &local, "allow"],
+        );
     }
+    assert!(own_server.accept().is_err());
 }
 
 #[test]
-fn scenarios_take_turns_at_fixed_port() {
-    if let Some(system) = with_api(free_port().unwrap(), "fixed") {
-        let printed = system.assert_passes();
-        assert_eq!(printed.matches("one at a time").count(), 1, "{printed}");
+fn rehearsals_share_a_fixed_port_with_each_other_and_the_machine() {
+    let (port, own_server) = taken_port();
+    if let Some(system) = with_api(port, "fixed") {
+        system.assert_passes();
     }
+    assert!(own_server.accept().is_err());
 }
 
 #[test]
 fn explore_finds_bug_at_fixed_port() {
-    let Some(system) = with_api(free_port().unwrap(), "broken") else {
+    let Some(system) = with_api(8000, "broken") else {
         return;
     };
     let printed = system.assert_exits(&["explore", "--fault", "kill", "--process", "worker"], 1);
     let failures = failures(&system.project());
     let marks: Vec<&str> = failures.iter().map(|(mark, _)| &**mark).collect();
     assert_eq!(marks, ["duplicated"], "{printed}");
+    assert_mentions(&printed, &["app.py:19 in notify", "urlopen(request"]);
 }
 
 #[test]
 fn https_proxy_reaches_stub() {
-    if let Some(system) = with_proxy("https://hooks.example", "${hook.url}") {
+    let variables = "https_proxy: \"${hook.url}\", VARIANT";
+    if let Some(system) = System::new(&[
+        ("${hook.url}", "https://hooks.example"),
+        ("VARIANT", variables),
+    ]) {
         system.assert_passes();
     }
 }
 
 #[test]
-fn stubs_share_http_proxy_by_host() {
+fn hard_coded_url_reaches_stub() {
     for url in ["http://hooks.example", "https://hooks.example:8443"] {
-        if let Some(system) = with_proxy(url, "${http_proxy.url}") {
+        let address = "  hook:\n    address: hooks.example\n";
+        if let Some(system) = System::new(&[("${hook.url}", url), ("  hook:\n", address)]) {
             system.assert_passes();
         }
     }

@@ -99,4 +99,8 @@ cases! {
     hour_long_lease,
     late_second_charge,
     time_in_containers,
+    init_same_container_port,
+    init_wrong_variable_kinds,
+    prepare_needs_redis,
+    stream_in_lua,
 }

@@ -129,12 +129,10 @@ fn init_infers_routes() {
         "init",
         "--process",
         "worker=python3 worker.py",
-        "--queue",
-        "sqs:orders",
-        "--database",
-        "postgres",
-        "--external",
-        "partner",
+        "--queue=sqs:orders",
+        "--env=ORDERS=http://localhost:9324/000000000000/orders",
+        "--env=DATABASE_URL=postgres://shop:secret@db/shop",
+        "--env=PARTNER=https://api.partner.example",
         "--prepare",
         "python3 worker.py migrate",
         "--env",
@@ -143,10 +141,13 @@ fn init_infers_routes() {
     let printed = system.expect_exit(0, &arguments);
     let text = system.text();
     assert!(text.contains("on: POST /labels"), "{text}{printed}");
-    assert!(text.contains("PARTNER: \"${partner.url}\""), "{text}");
-    assert!(text.contains("ORDERS: \"${queue.orders.url}\""), "{text}");
+    for address in ["\"db:5432\"", "\"localhost:9324\"", "api.partner.example"] {
+        assert!(text.contains(&format!("address: {address}")), "{text}");
+    }
+    system.expect_exit(0, &["check"]);
     let found = system.expect_exit(1, &["explore", "--fault", "kill"]);
     assert!(found.contains("after \"POST /labels\""), "{found}");
+    assert_mentions(&found, &["where:", "worker.py:"]);
     let rejected = system.expect_exit(2, &arguments);
     assert_mentions(&rejected, &["rehearsal.yaml", "--force"]);
     assert_eq!(system.text(), text);

@@ -1,4 +1,4 @@
-//! Tests the manifests that `rehearse init` writes. Nothing is built or run.
+//! Tests the manifests that `rehearse init` writes. Nothing is built.
 
 use std::fs;
 use std::process::Command;
@@ -57,72 +57,34 @@ fn assert_contains(text: &str, parts: &[&str]) {
 }
 
 #[test]
-fn addresses_keep_every_part() {
-    let login = "${db.user}:${db.password}@${db.host}:${db.port}/${db.name}";
-    let cases = [
-        (
-            "postgres://a:b@db/shop?sslmode=disable",
-            "${db.url}?sslmode=disable",
-        ),
-        (
-            "postgresql+psycopg://a@db:5432/shop",
-            &format!("postgresql+psycopg://{login}"),
-        ),
-        (
-            "postgresql://a:b@prod.example/shop",
-            &format!("postgresql://{login}"),
-        ),
-        (
-            "jdbc:postgresql://db/shop?ssl=false",
-            "jdbc:postgresql://${db.host}:${db.port}/${db.name}?ssl=false&user=${db.user}&password=${db.password}",
-        ),
-        (
-            "Host=db;Database=shop;Pooling=true",
-            "port=${db.port};Host=${db.host};Database=${db.name};Pooling=true",
-        ),
-        ("redis://:secret@cache:6379/0", "${cache.url}"),
-        (
-            "redis://cache/3?timeout=1",
-            "redis://${cache.host}:${cache.port}/3?timeout=1",
-        ),
-        ("cache:6379", "${cache.host}:${cache.port}"),
-        (
-            "amqp://guest:guest@mq/%2f/messages?heartbeat=5",
-            "${mq.url}/messages?heartbeat=5",
-        ),
-        ("http://aws:4566/000000000000/orders", "${aws.orders.url}"),
-        (
-            "https://pay.example/v2/?key=1",
-            "${pay-example.url}/v2/?key=1",
-        ),
-        (
-            "http://web:8000/hooks",
-            "http://${process.web.address}/hooks",
-        ),
-        ("5$$", "5$$"),
-    ];
-    let variables = cases.iter().enumerate();
-    let variables = variables.map(|(index, (value, _))| format!("V{index}: '{value}'"));
-    let compose = format!(
-        "services:
-  db: {{ image: postgis/postgis }}
-  cache: {{ image: valkey/valkey }}
-  mq: {{ image: rabbitmq }}
-  aws: {{ image: localstack/localstack }}
+fn compose_services_keep_their_addresses_and_variables() {
+    let compose = "services:
+  db: { image: postgis/postgis, networks: { default: { aliases: [pg] } } }
+  mq: { image: rabbitmq }
+  pool: { image: cloudamqp/amqproxy }
+  admin: { image: shop, entrypoint: admin, expose: [8000] }
   web:
     image: shop
-    entrypoint: sh -c 'pg_isready -h db -U a && nc -z cache 6379 && shop --port=8000'
+    entrypoint: shop --port=8000
     expose: [8000]
-    environment: {{ {} }}",
-        variables.collect::<Vec<_>>().join(", ")
-    );
-    let manifest = complete(&[("compose.yaml", &compose)], &[SUBMIT]);
-    for (index, (_, expected)) in cases.iter().enumerate() {
-        assert_contains(&manifest, &[&format!("V{index}: \"{expected}\"\n")]);
+    environment: { DB: 'postgres://a:b@db/shop', BROKER: 'amqp://pool', PRICE: '5$$' }";
+    let kept = [
+        "address: [db, pg]",
+        "address: [mq, pool]",
+        "[shop, \"--port=8000\"]\n    environment:\n      BROKER: \"amqp://pool\"\n      \
+         DB: \"postgres://a:b@db/shop\"\n      PRICE: \"5$$\"\n    ",
+    ];
+    for (driver, provide) in [("containers", "container"), ("processes", "embedded")] {
+        let manifest = complete(&[("compose.yaml", compose)], &[SUBMIT, "--driver", driver]);
+        assert_contains(&manifest, &kept);
+        assert_contains(&manifest, &[&format!("postgres, provide: {provide}")]);
+        assert_eq!(manifest.matches("listens: 8000").count(), 2, "{manifest}");
+        assert_eq!(
+            manifest.contains("image:"),
+            driver == "containers",
+            "{manifest}"
+        );
     }
-    let script = "pg_isready -h ${db.host} -p ${db.port} -U a && nc -z ${cache.host} ${cache.port} \
-                  && shop --port=${port}";
-    assert_contains(&manifest, &[script, "listens: true"]);
 }
 
 #[test]
@@ -148,7 +110,7 @@ services:
         ("compose.yaml", compose),
         (
             "base.yaml",
-            "services: { app: { build: ., environment: { DB_PASSWORD: '${SHOP_SECRET:?}', FLAG: on } } }",
+            "services: { app: { build: ., environment: { DB_PASSWORD: '${SHOP_SECRET:-none}', FLAG: on } } }",
         ),
         (
             "Dockerfile",
@@ -171,12 +133,12 @@ services:
             "uses: celery, queues: { mail: {}, sms: {}, celery: {} }",
             "consumes: [redis/mail, redis/sms]",
             "consumes: redis/celery",
-            "command: [tini, gunicorn, shop, \"--bind\", \"${listen}\"]",
+            "command: [tini, gunicorn, shop, \"--bind\", \"0.0.0.0:8000\"]",
             "ready: { http: /up }",
             "prepare:",
-            "rehearsal\", shop, create]",
-            "DB_PORT: \"${db.port}\"",
-            "DB_PASSWORD: \"${db.password}\"",
+            "command: [tini, shop, create]",
+            "inputs: []",
+            "DB_PASSWORD: none",
             "QUEUE_DRIVER: redis",
             "FLAG: \"on\"",
             "submit: { process: web,",
@@ -212,9 +174,8 @@ fn gaps_are_marked_and_nothing_is_recorded() {
     assert_contains(
         &outcome.manifest,
         &[
-            "mail: { protocol: smtp, provide: stub }",
-            "SMTP_PORT: \"${mail.port}\"",
-            "EVENTS: \"${process.events.address}\"",
+            "mail: { protocol: smtp, provide: stub, address: mail }",
+            "listens: 9092",
             "listens: 8000",
             "background: { settle: 3s }",
             "# submit: { process: web,",
@@ -226,109 +187,60 @@ fn gaps_are_marked_and_nothing_is_recorded() {
 }
 
 #[test]
-fn programs_get_addresses_with_or_without_source_code() {
-    let servers = [
-        "--queue=amqp:orders",
+fn commands_get_only_the_given_variables_and_a_cache() {
+    let files = [
+        (
+            "worker.py",
+            "os.environ['DATABASE_URL']; os.environ['FROM_EMAIL']",
+        ),
+        ("shop/migrations/1.py", ""),
+        (".env", "SALT='a$b'"),
+    ];
+    let arguments = [
+        "--process=worker=python3 worker.py",
         "--database=postgres",
-        "--external=partner",
+        "--prepare=sh migrate",
+        "--env=EMAIL_HOST=localhost",
+        "--env-file=.env",
+        "--submit-command=sh enqueue ${message.key}",
     ];
-    let manifest = complete(
-        &[],
-        &[&["--process=worker=java -jar app.jar"], &servers[..]].concat(),
-    );
     let parts = [
-        "${broker.url}",
-        "${partner.url}",
-        "${database.name}",
-        "jdbc:postgresql:",
-    ];
-    assert_contains(&manifest, &parts);
-    assert_contains(
-        &manifest,
-        &["consumes: broker", "submit: { queue: broker/orders,"],
-    );
-
-    let source = "getenv('DB_DATABASE'); env('JDBC_URL'); env('RABBITMQ_VHOST'); env('PORT');";
-    let processes = [
-        "--process=api=php -S 127.0.0.1:8000 app.php",
-        "--process=worker=php app.php",
-    ];
-    let manifest = complete(
-        &[("app.php", source)],
-        &[&processes, &servers[..], &[SUBMIT]].concat(),
-    );
-    let parts = [
-        "DB_DATABASE: \"${database.name}\"",
-        "JDBC_URL: \"jdbc:",
-        "${broker.vhost}",
-    ];
-    assert_contains(&manifest, &parts);
-    assert_contains(&manifest, &["\"127.0.0.1:${port}\""]);
-    assert_eq!(
-        manifest.matches("\n    listens: true").count(),
-        1,
-        "{manifest}"
-    );
-}
-
-#[test]
-fn installed_application_needs_no_edit() {
-    let manifest = complete(
-        &[("settings.py", r#"os.environ["SHOP_DB_URL"]"#)],
-        &[
-            "--process=worker=sh work",
-            "--database=postgres",
-            "--prepare=sh migrate",
-            "--env=SETTINGS_MODULE=settings",
-            "--env=EMAIL_HOST=localhost",
-            "--env=STORE__HOST=localhost",
-            "--env=STORE__PORT=5432",
-            "--submit-command=sh enqueue ${message.key}",
-        ],
-    );
-    let parts = [
-        r#"SHOP_DB_URL: "${database.url}""#,
-        r#"STORE__PORT: "${database.port}""#,
-        r#"EMAIL_PORT: "${mail.port}""#,
-        r#"EMAIL_HOST: "127.0.0.1""#,
+        "&env1\n      SALT: \"a$$b\"\n      EMAIL_HOST: localhost\n    inputs: [shop/migrations]",
         "\"${message.key}\"]\n    environment: *env1",
     ];
-    assert_contains(&manifest, &parts);
+    assert_contains(&complete(&files, &arguments), &parts);
 }
 
 #[test]
-fn unknown_poolers_variables_and_volumes_are_accounted_for() {
+fn unset_variables_and_volumes_are_marked() {
     let compose = "services:
-  mq: { image: rabbitmq }
-  pool: { image: cloudamqp/amqproxy }
   web:
     image: shop
-    entrypoint: shop --port=8000
-    expose: [8000]
+    entrypoint: shop
     volumes: ['keys:/keys']
-    environment: [BROKER=amqp://a:b@pool/%2f/jobs, SERVICE=web, SHOP_KEY, SHOP_TOKEN=$SHOP_UNSET]";
+    environment: [SHOP_KEY, SHOP_TOKEN=$SHOP_UNSET]";
     let manifest = complete(&[("compose.yaml", compose)], &[SUBMIT]);
-    assert_contains(
-        &manifest,
-        &[
-            "${mq.url}/jobs",
-            "SHOP_KEY, SHOP_TOKEN",
-            "/keys",
-            "SERVICE: web",
-        ],
-    );
+    assert_contains(&manifest, &["SHOP_KEY, SHOP_TOKEN", "/keys"]);
 }
 
 #[test]
-fn sqs_clients_get_the_endpoint() {
-    let files = [("worker.py", "os.environ['QUEUE_URL']")];
-    let manifest = complete(
-        &files,
-        &["--process=worker=python3 worker.py", "--queue=sqs:orders"],
-    );
+fn what_was_observed_is_kept_if_the_system_cannot_run() {
+    // Bash opens these connections itself. The first bytes are those of a Redis client.
+    let script =
+        "exec 3<>/dev/tcp/cache/7000 && printf '*1\\r\\n$4\\r\\nPING\\r\\n' >&3; read -r <&3
+        exec 4<>/dev/tcp/mysql/3306; read -r <&4; exit 7";
+    if !test_support::needs::redis() {
+        return;
+    }
+    let outcome = init(&[("run", script)], &["--process=api=bash run", SUBMIT]);
+    assert_eq!(outcome.code, Some(3), "{}", outcome.printed);
     assert_contains(
-        &manifest,
-        &["${queue.orders.url}", "AWS_ENDPOINT_URL: \"${queue.url}\""],
+        &outcome.manifest,
+        &["protocol: redis, provide: embedded, address: \"cache:7000\""],
+    );
+    assert_mentions(
+        &outcome.printed,
+        &["mysql:3306", "MySQL", "code 7", "record --write"],
     );
 }
 
@@ -340,7 +252,7 @@ fn programs_and_variables_of_an_image_are_accepted() {
     let manifest = complete(&[("compose.yaml", compose)], &[SUBMIT]);
     assert_contains(
         &manifest,
-        &["[/app/start]", "shop.mode: test", "PORT: \"${port}\""],
+        &["[/app/start]", "shop.mode: test", "listens: true"],
     );
 }
 
@@ -364,12 +276,12 @@ fn libraries_are_detected_in_commands() {
     for (command, option, expected) in [
         (
             "bundle exec sidekiq -q mail,2 -q low",
-            "--name=a",
+            "--queue=redis",
             "uses: sidekiq, queues: { mail: {}, low: {} } }",
         ),
         (
             "rq worker --url x high low",
-            "--name=a",
+            "--queue=redis",
             "uses: rq, queues: { high: {}, low: {} } }",
         ),
         (
@@ -384,13 +296,8 @@ fn libraries_are_detected_in_commands() {
         ),
         (
             "rake jobs:work",
-            "--name=a",
+            "--database=postgres",
             "postgres, provide: embedded, uses: delayed-job }",
-        ),
-        (
-            "node worker.js",
-            "--uses=bullmq",
-            "redis, provide: embedded, uses: bullmq }",
         ),
     ] {
         let worker = format!("--process=worker={command}");
@@ -423,6 +330,11 @@ fn invalid_input_names_the_place_and_the_fix() {
         ),
         (&["--process=w=x", "--uses=selery"], &["selery", "celery"]),
         (&["--process=w=x", "--submit=api POST /"], &["`api`", "w"]),
+        (&["--process=w=./missing"], &["missing", "valid manifest"]),
+        (
+            &["--process=w=x", "--env-file=no.env"],
+            &["no.env", "--env-file"],
+        ),
         (&["--from=missing.yaml"], &["missing.yaml", "--from"]),
         (&["--from=none.yaml"], &["none.yaml", "`services`"]),
         (
@@ -461,54 +373,25 @@ fn only_servers_become_dependencies() {
 }
 
 #[test]
-fn connection_settings_are_converted_or_marked() {
+fn an_override_file_and_quoted_scripts_are_read() {
     let compose = r#"services:
-  db: { image: postgres }
-  redis: { image: redis }
-  worker:
+  broker: { image: rabbitmq }
+  cache: { image: redis, command: redis-server --appendonly yes }
+  first: { build: ., environment: { BROKER_URL: "amqp://broker" } }
+  second:
     build: .
     command: sh -c "sidekiq \
       --verbose"
-    environment:
-      SHOP_DB_HOST: db
-      POSTGRES_USER: shop
-      EMAIL_HOST: mail.example.com
-      EMAIL_USE_TLS: "true"
-      REDIS_HOST: redis
-      REDIS_SSL: "false"
-      REPLICA: host=db.example.com port=5432
-      ARCHIVE: HOST=localhost:PORT=5432
 "#;
-    let manifest = init(&[("compose.yaml", compose)], &["--no-record"]).manifest;
-    let expected = [
-        r#"SHOP_DB_USER: "${db.user}""#,
-        "protocol: smtp, provide: stub, tls: true",
-        "host=${db.host} port=${db.port}",
-        "the host in ARCHIVE",
-        "sidekiq  --verbose",
-        "`dependencies.redis.queues`",
-    ];
-    assert_contains(&manifest, &expected);
-    assert_eq!(manifest.matches("tls: true").count(), 1, "{manifest}");
-}
-
-#[test]
-fn parts_that_are_not_converted_are_marked() {
-    let compose = "services:
-  broker: { image: rabbitmq }
-  cache: { image: redis, command: redis-server --appendonly yes }
-  first:
-    build: .
-    environment:
-      BROKER_URL: amqp://broker
-      EMAIL_URL: smtp+tls://mail.example.com
-      FILES_ENDPOINT: files:9000
-  second: { build: ., command: ./start-worker.sh }
-";
     let changes = "services: { first: { command: celery worker -Q reports } }";
     let files = [("compose.yaml", compose), ("compose.override.yml", changes)];
     let outcome = init(&files, &["--no-record"]);
-    assert_contains(&outcome.manifest, &["queues: { reports", "tls: true"]);
-    let marked = ["${cache.url}", "`cache` runs", "FILES_ENDPOINT", "`second`"];
-    assert_contains(&outcome.printed, &marked);
+    assert_contains(
+        &outcome.manifest,
+        &["queues: { reports", "sidekiq  --verbose"],
+    );
+    assert_contains(
+        &outcome.printed,
+        &["`cache` runs", "`dependencies.cache.queues`"],
+    );
 }

@@ -1,5 +1,5 @@
 //! The *stable addresses* of a run. A stable address is the same for every process of every
-//! rehearsal, so an application can hard-code it or store it in its database.
+//! rehearsal, so an application can store it in its database or in a job.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,31 +14,14 @@ use sha2::{Digest as _, Sha256};
 /// A failure to open a stable address.
 #[derive(Debug, thiserror::Error)]
 pub enum AddressError {
-    #[error(
-        "cannot listen on port {port} for `dependencies.{dependency}.address` in {manifest}: \
-         {source}; {}",
-        if source.kind() == io::ErrorKind::AddrInUse {
-            "stop the program that uses the port, or remove `address` and pass the dependency's \
-             placeholders to your processes"
-        } else {
-            "use a port above 1023"
-        }
-    )]
-    Fixed {
-        dependency: DependencyName,
-        manifest: String,
-        port: u16,
-        source: io::Error,
-    },
     #[error("cannot open a port for `{dependency}`: {source}")]
     Derived {
         dependency: DependencyName,
         source: io::Error,
     },
     #[error(
-        "`{dependency}` in {manifest} needs a stable address, because it has an `address` or \
-         `prepare` uses its placeholders; containers cannot reach such an address, so use \
-         `--driver processes`"
+        "a `prepare` command in {manifest} has a placeholder of `{dependency}`, whose value \
+         containers cannot reach; give `{dependency}` an `address`, and write that in its place"
     )]
     Containers {
         dependency: DependencyName,
@@ -56,14 +39,14 @@ impl StableAddresses {
         driver: DriverKind,
     ) -> Result<Self, AddressError> {
         let mut listeners = BTreeMap::new();
-        for (name, declared) in &manifest.dependencies {
+        for name in manifest.dependencies.keys() {
             // A submit command often shares a worker's environment without storing any address, so
             // it must not rule out containers.
             let submit = manifest.messages.commands();
             let submit = submit.filter(|_| driver != DriverKind::CONTAINERS);
             let mut commands = manifest.prepare.iter().chain(submit);
             let may_be_stored = commands.any(|it| manifest.passes_service_to(it, name));
-            if declared.address.is_none() && !may_be_stored {
+            if !may_be_stored {
                 continue;
             }
             let (dependency, path) = (name.clone(), manifest.path.display().to_string());
@@ -73,18 +56,8 @@ impl StableAddresses {
                     manifest: path,
                 });
             }
-            let listener = if let Some(port) = declared.address {
-                let bound = listen(manifest, name, port).await;
-                bound.map_err(|source| AddressError::Fixed {
-                    dependency,
-                    manifest: path,
-                    port,
-                    source,
-                })?
-            } else {
-                let bound = listen_on_derived_port(manifest, name).await;
-                bound.map_err(|source| AddressError::Derived { dependency, source })?
-            };
+            let bound = listen_on_derived_port(manifest, name).await;
+            let listener = bound.map_err(|source| AddressError::Derived { dependency, source })?;
             listeners.insert(name.clone(), listener);
         }
         Ok(Self(listeners))
@@ -126,10 +99,7 @@ async fn listen(
     port: u16,
 ) -> io::Result<SharedListener> {
     let is_http = manifest.protocol_of(name) == HTTP;
-    let reason = format!(
-        "`{name}` only serves the processes of a running rehearsal; `prepare` can store its \
-         address, but cannot send requests to it"
-    );
+    let reason = format!("`{name}` only serves the processes and commands of a running rehearsal");
     SharedListener::bind(port, move |client| {
         let reason = reason.clone();
         Box::pin(async move {

@@ -78,6 +78,7 @@ impl BypassAudit {
             for UndeclaredQueue {
                 was_consumed,
                 message: description,
+                ..
             } in queues.flat_map(|queues| queues.undeclared_queues(name))
             {
                 self.coordinator.history().append(if was_consumed {

@@ -96,7 +96,9 @@ impl Commands {
             )
             .collect::<Vec<_>>()
             .join(" ");
-        let (outcome, code) = self.run_once(&incarnation, spec, wiring, timeout).await?;
+        let (outcome, code) = self
+            .run_once(&incarnation, (command, spec), wiring, timeout)
+            .await?;
         let output = logs.captured();
         let stderr = fs::read_to_string(&logs.stderr).unwrap_or_default();
         let history = self.coordinator.history();
@@ -118,25 +120,28 @@ impl Commands {
     async fn run_once(
         &self,
         incarnation: &Incarnation,
-        spec: ProcessSpec,
+        (command, mut spec): (&Command, ProcessSpec),
         wiring: Wiring,
         timeout: Duration,
     ) -> Result<(ExitOutcome, Option<i32>), RehearsalError> {
-        let driver = self.processes.driver();
+        let placement = self
+            .processes
+            .driver()
+            .placement()
+            .await
+            .map_err(ProcessError::from)?;
+        let settings = ContainerSettings {
+            image: command.image.clone(),
+            ..ContainerSettings::default()
+        };
+        let member = wiring.member(&incarnation.role, command, &*placement);
+        let attached = self.dependencies.attach(&member, &mut spec, settings);
+        let (settings, warning) = attached.map_err(ProcessError::from)?;
+        self.coordinator.warn_once(warning);
         self.coordinator
             .processes()
             .register(incarnation, &wiring.gate);
-        let settings = self
-            .dependencies
-            .container_settings(&ContainerSettings::default());
-        let started = match driver.placement().await {
-            Ok(placement) => placement
-                .start(spec, &settings)
-                .await
-                .map(|child| (child, placement)),
-            Err(error) => Err(error),
-        };
-        let (child, _placement) = match started {
+        let child = match placement.start(spec, &settings).await {
             Ok(started) => started,
             Err(error) => {
                 self.coordinator.processes().unregister(incarnation);

@@ -12,6 +12,7 @@ use rehearsal_clock::Time;
 use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_manifest::Manifest;
+use rehearsal_process::ProcessSpec;
 use rehearsal_proxy::dependency::stub::Stub;
 use rehearsal_proxy::dependency::{
     Expiry, MessageTimer, QueryFailure, QueueCounts, QueueFailure, Queues, RedriveStep,
@@ -21,6 +22,7 @@ use serde_json::{Map, Value};
 
 use super::addresses::StableAddresses;
 use super::external_requests::ExternalRequests;
+use super::network::{Member, NetworkError, Redirects};
 use super::scratch::Scratch;
 use crate::encryption::Encryption;
 use crate::servers::ProvisionedDependency;
@@ -91,6 +93,7 @@ pub(super) struct Dependencies {
     pub(super) manifest: Arc<Manifest>,
     pub(super) encryption: Arc<Encryption>,
     pub(super) addresses: Arc<StableAddresses>,
+    pub(super) redirects: Redirects,
     pub(super) requests: ExternalRequests,
     /// `None` if the manifest does not use `${scratch}`.
     pub(super) scratch: Option<Scratch>,
@@ -119,13 +122,22 @@ impl Dependencies {
         &self.settings
     }
 
-    /// Returns `settings` with the scratch directory and the clock mounted.
-    pub(super) fn container_settings(&self, settings: &ContainerSettings) -> ContainerSettings {
-        ContainerSettings {
-            scratch: self.scratch.as_ref().map(|it| it.path().to_owned()),
-            clock: self.time.clock().map(|it| it.files()),
-            ..settings.clone()
-        }
+    /// Makes a process follow its routes. Returns `settings` with everything mounted that it shares
+    /// with the harness, and a warning if its connections cannot be redirected.
+    pub(super) fn attach(
+        &self,
+        member: &Member<'_>,
+        spec: &mut ProcessSpec,
+        mut settings: ContainerSettings,
+    ) -> Result<(ContainerSettings, Option<String>), NetworkError> {
+        settings
+            .shared
+            .extend(self.scratch.as_ref().map(|it| it.path().to_owned()));
+        settings
+            .shared
+            .extend(self.time.clock().map(|it| it.table_file().to_owned()));
+        let warning = self.redirects.attach(member, spec, &mut settings)?;
+        Ok((settings, warning))
     }
 
     /// Removes everything that was created for the rehearsal. Returns the cleanup errors.

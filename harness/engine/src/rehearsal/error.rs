@@ -42,6 +42,9 @@ pub enum RehearsalError {
     /// A process did not become ready, and a preset contradicts its calls.
     #[error("{error}\n{mismatch}")]
     Preset { error: Box<Self>, mismatch: String },
+    /// A process did not become ready after the harness had refused one of its connections.
+    #[error("{refusals}\n{error}")]
+    Refused { refusals: String, error: Box<Self> },
     #[error("cannot read the scratch directory: {0}")]
     Scratch(std::io::Error),
     #[error("cannot start a thread to run the scenario: {0}")]

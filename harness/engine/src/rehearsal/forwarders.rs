@@ -95,7 +95,7 @@ async fn forward(mut client: TcpStream, upstream: Option<SocketAddr>) {
     let _ = copy_bidirectional(&mut client, &mut process).await;
 }
 
-/// Returns the roles that are dependencies or appear in a `${process.…}` placeholder.
+/// Returns the roles that are dependencies, have a fixed port or appear in a `${process.…}` placeholder.
 fn addressed_roles(manifest: &Manifest) -> BTreeSet<RoleName> {
     let processes = manifest.processes.values().map(|process| &process.command);
     let operator = manifest.operator.values().map(|operator| &operator.command);
@@ -114,6 +114,10 @@ fn addressed_roles(manifest: &Manifest) -> BTreeSet<RoleName> {
                 Provide::Process { process } => Some(process.clone()),
                 _ => None,
             });
+    let fixed = manifest
+        .processes
+        .iter()
+        .filter(|(_, it)| it.fixed_port.is_some());
     let commands = processes.chain(operator).chain(backlogs);
     commands
         .chain(manifest.messages.commands())
@@ -123,5 +127,6 @@ fn addressed_roles(manifest: &Manifest) -> BTreeSet<RoleName> {
             Some(RoleName::new(role))
         })
         .chain(dependency_roles)
+        .chain(fixed.map(|(role, _)| role.clone()))
         .collect()
 }

@@ -26,6 +26,7 @@ mod idle;
 mod idle_report;
 mod index;
 mod messages;
+mod network;
 mod not_idle;
 mod observer;
 mod operator;
@@ -50,17 +51,19 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use futures::future::{BoxFuture, OptionFuture};
+use futures::future::BoxFuture;
 use indexmap::IndexSet;
 use nix::sys::signal::Signal;
 use rehearsal_checker::check::{CheckResult, check_with_ledger};
 use rehearsal_checker::history::{Conclusion, Event, History, SCHEMA};
 use rehearsal_checker::timeline::Record;
 use rehearsal_core::excerpt::TIMELINE_FILE;
-use rehearsal_core::ids::{DependencyName, FaultId, Incarnation, MessageName, RoleName, StageName};
+use rehearsal_core::ids::{
+    CallId, DependencyName, FaultId, Incarnation, MessageName, RoleName, StageName,
+};
 use rehearsal_core::state::Store;
 use rehearsal_manifest::Manifest;
-use tokio::sync::{Mutex, MutexGuard};
+use rehearsal_proxy::intercept::Interceptor as _;
 
 use self::bypass::BypassAudit;
 use self::coordinator::{Coordinator, CoordinatorSlot, Injector};
@@ -89,6 +92,7 @@ pub use correlation::search;
 pub use dependencies::DependencyError;
 pub use environment::{Environment, EnvironmentError, EnvironmentOptions, clean_cache};
 
+pub use network::{NetworkError, Sighting, read_sightings};
 pub use not_idle::{Blame, ExplainedReason, IdleError, NotIdle, ProgressStatus, Reason};
 pub use observer::{Observer, RejectionCause};
 pub use operator::{Operator, OperatorError};
@@ -97,15 +101,13 @@ pub use plan::{ExpectedExit, Plan, PlanError};
 pub use preflight::unchecked_warning;
 pub use process_error::ProcessError;
 pub use queue_admin::QueueAdmin;
+pub use rehearsal_preload::stacks::{Frame, Stack};
 pub use snapshot::Snapshot;
 pub use timekeeper::{LongWait, Passed, Timekeeper, WaitOptions};
 
 /// Sequences start after this value, so that a key from the database cannot be mistaken for another
 /// number.
 const SEQUENCE_OFFSET: i64 = 700_000;
-/// Held by each rehearsal that has a process with a fixed port. It is not part of [`Environment`],
-/// because each plain Rust test has its own environment.
-static FIXED_PORTS: Mutex<()> = Mutex::const_new(());
 
 /// The metadata of a rehearsal, which is written to the history header.
 #[derive(Clone, Debug)]
@@ -146,7 +148,6 @@ pub struct Rehearsal {
     _forwarders: RunningForwarders,
     /// Keeps the servers of the run alive.
     _environment: Arc<Environment>,
-    fixed_ports: Option<MutexGuard<'static, ()>>,
 }
 
 impl Drop for Rehearsal {
@@ -160,8 +161,7 @@ impl Drop for Rehearsal {
 }
 
 impl Rehearsal {
-    /// Creates a fresh deployment and waits until every process is ready. If a process has a fixed
-    /// port, first waits until the previous such rehearsal has ended.
+    /// Creates a fresh deployment and waits until every process is ready.
     ///
     /// # Errors
     /// Fails if a dependency or process cannot be started. Nothing is left running in that case.
@@ -184,8 +184,6 @@ impl Rehearsal {
         directory: PathBuf,
     ) -> Result<Self, RehearsalError> {
         let manifest = Arc::clone(environment.manifest());
-        let fixed_ports =
-            OptionFuture::from(manifest.is_serial().then(|| FIXED_PORTS.lock())).await;
         let history = Arc::new(History::create(&directory)?);
         history.append(Event::Began {
             system: manifest.name.clone(),
@@ -253,7 +251,6 @@ impl Rehearsal {
             directory,
         };
         let mut rehearsal = Self::assemble(resources, plan, injector, forwarders);
-        rehearsal.fixed_ports = fixed_ports;
         if let Err(error) = rehearsal.begin(plan).await {
             rehearsal.end().await;
             return Err(rehearsal.explain_start_error(error));
@@ -311,7 +308,6 @@ impl Rehearsal {
             _injector: injector,
             _forwarders: forwarders,
             _environment: resources.environment,
-            fixed_ports: None,
         }
     }
 
@@ -354,6 +350,9 @@ impl Rehearsal {
         self.coordinator
             .deliveries()
             .set_order(plan.delivery_order());
+        if plan.has_stacks() {
+            self.coordinator.call_recording().start_positions();
+        }
         if plan.is_recorded() {
             self.coordinator.call_recording().start();
         }
@@ -503,6 +502,17 @@ impl Rehearsal {
     }
 
     fn explain_start_error(&self, error: RehearsalError) -> RehearsalError {
+        let refusals = self.history().read(|entries| {
+            let refusals = entries.iter().filter_map(|entry| match &entry.event {
+                Event::Refused { reason } => Some(reason.as_str()),
+                _ => None,
+            });
+            refusals.collect::<Vec<_>>().join("\n")
+        });
+        if !refusals.is_empty() {
+            let error = Box::new(error);
+            return RehearsalError::Refused { refusals, error };
+        }
         match self.preset_mismatches().pop() {
             Some(mismatch) => RehearsalError::Preset {
                 error: Box::new(error),
@@ -551,7 +561,9 @@ impl Rehearsal {
         self.coordinator.faults().end_outages(None).await;
 
         self.processes.shut_down().await;
-        self.fixed_ports = None;
+        for reason in self.dependencies.redirects.refusals() {
+            self.coordinator.on_connection_error(&reason);
+        }
         self.coordinator.messages().report_uncorrelated_traffic();
         self.coordinator.messages().report_unresolved_faults();
         self.audit.record_bypasses().await;
@@ -575,6 +587,36 @@ impl Rehearsal {
     /// `skip`. Requires [`Plan::enable_survey`].
     pub fn answered_calls(&self, skip: usize) -> Vec<AnsweredCall> {
         self.coordinator.call_survey().answered(skip)
+    }
+
+    /// Returns the stacks that may have made each of the `calls` of `process`. Requires
+    /// [`Plan::enable_stacks`].
+    pub fn stacks(&self, process: &Incarnation, calls: &[CallId]) -> Vec<(CallId, Vec<Stack>)> {
+        let recording = self.coordinator.call_recording();
+        let positions = calls
+            .iter()
+            .filter_map(|it| Some((*it, recording.position(*it)?)));
+        (self.dependencies.redirects).stacks(&process.to_string(), &positions.collect::<Vec<_>>())
+    }
+
+    /// Waits until the processes use almost no CPU time, but at most for `limit`. Until the manifest
+    /// says which queue a worker consumes, nothing else shows that it has started or finished.
+    pub async fn wait_until_quiet(&self, limit: std::time::Duration) {
+        self.processes.wait_until_quiet(limit).await;
+    }
+
+    /// Returns the queues on SQS and `RabbitMQ` that were used, although the manifest lacks them.
+    pub fn undeclared_queues(&self) -> Vec<(DependencyName, String)> {
+        let mut found = Vec::new();
+        for (name, provided) in &self.dependencies.provided {
+            let queues = provided.lease.queues().into_iter();
+            found.extend(
+                queues
+                    .flat_map(|it| it.undeclared_queues(name))
+                    .map(|it| (name.clone(), it.name)),
+            );
+        }
+        found
     }
 
     /// Returns the calls that are waiting for a reply. Requires [`Plan::enable_survey`].

@@ -52,6 +52,7 @@ pub struct Plan {
     /// Whether to store complete calls and replies.
     recorded: bool,
     has_clock: bool,
+    has_stacks: bool,
 }
 
 impl Plan {
@@ -63,6 +64,15 @@ impl Plan {
     /// Gives the rehearsal a clock that can skip time, if all its parts can follow one.
     pub fn enable_clock(&mut self) {
         self.has_clock = true;
+    }
+
+    /// Makes the processes record the stack of each call, which slows them down.
+    pub fn enable_stacks(&mut self) {
+        self.has_stacks = true;
+    }
+
+    pub(super) fn has_stacks(&self) -> bool {
+        self.has_stacks
     }
 
     pub(super) fn has_clock(&self) -> bool {

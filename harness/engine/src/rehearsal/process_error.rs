@@ -21,11 +21,8 @@ pub enum ProcessError {
         dependency: DependencyName,
         source: std::io::Error,
     },
-    #[error(
-        "cannot start `{role}`: port {port} is in use (`processes.{role}.listens`); stop the \
-         program that uses it, or set `listens: true` and pass `${{port}}` to the process"
-    )]
-    PortInUse { role: RoleName, port: u16 },
+    #[error(transparent)]
+    Network(#[from] super::network::NetworkError),
     /// The process's command in the manifest uses a placeholder that has no value.
     #[error("invalid command for `{role}`: {source}")]
     Placeholder {

@@ -320,6 +320,11 @@ impl Processes {
             .collect()
     }
 
+    /// Waits until the processes use almost no CPU time, but at most for `limit`.
+    pub(super) async fn wait_until_quiet(&self, limit: Duration) {
+        let _ = tokio::time::timeout(limit, readiness::wait_until_quiet(|| self.ids())).await;
+    }
+
     /// Returns the names of the instances that are starting, exiting or waiting to restart.
     pub(super) fn starting(&self) -> Vec<String> {
         locked(&self.0.slots)
@@ -591,7 +596,25 @@ impl Processes {
         let step = self.0.coordinator.manifest().limits.step.mul_f64(0.9);
         let max_wait = readiness::max_timeout(timeout).min(step).max(timeout);
         let condition = self.ready_condition(process, running);
-        match readiness::wait_until_ready(child, timeout, max_wait, condition).await {
+        let obstacle = self.0.dependencies.redirects.wait_for_obstacle(&slot.role);
+        let ready =
+            readiness::wait_until_ready_unless(child, (timeout, max_wait), condition, obstacle)
+                .await;
+        let member = (running.wiring).member(&slot.role, &process.command, &*running.placement);
+        match self
+            .0
+            .dependencies
+            .redirects
+            .check_running(&member, child.pid())
+        {
+            Ok(warning) => self.0.coordinator.warn_once(warning),
+            Err(error) => {
+                locked(cause).get_or_insert(ExitCause::Shutdown);
+                let _ = child.signal(Signal::SIGKILL);
+                return Err(error.into());
+            }
+        }
+        match ready {
             Ok(()) => {
                 self.0.coordinator.processes().record_ready(incarnation);
                 slot.state.send_replace(SlotState::Up);
@@ -610,7 +633,8 @@ impl Processes {
                 // to be recorded. That would deadlock, because this same task records the exit
                 // later.
                 locked(cause).get_or_insert(ExitCause::Shutdown);
-                let wrong_listen_address = wrong_listen_address(running);
+                let fixed = self.0.dependencies.redirects.fixed_ports(child.name());
+                let wrong_listen_address = wrong_listen_address(running, &fixed);
                 let _ = child.signal(Signal::SIGKILL);
                 error.observed = wrong_listen_address.or(error.observed);
                 Err(error.into())
@@ -712,15 +736,16 @@ impl Processes {
         .await?;
         wiring.apply_overrides(&self.0.overrides, &incarnation);
         let logs = Logs::combined(self.0.logs.join(format!("{incarnation}.log")));
-        let spec = ProcessSpec {
+        let mut spec = ProcessSpec {
             memory: process.memory,
             ..wiring.render_command(coordinator.manifest(), &incarnation, &process.command, logs)?
         };
+        let member = wiring.member(&slot.role, &process.command, &*placement);
+        let settings = process.container.settings.clone();
+        let (container_settings, warning) =
+            self.0.dependencies.attach(&member, &mut spec, settings)?;
+        coordinator.warn_once(warning);
         coordinator.processes().register(&incarnation, &wiring.gate);
-        let container_settings = self
-            .0
-            .dependencies
-            .container_settings(&process.container.settings);
         let child = match placement.start(spec, &container_settings).await {
             Ok(child) => child,
             Err(error) => {
@@ -780,10 +805,11 @@ impl Processes {
                     _ => format!("a call that matches {}", pattern.describe()),
                 };
                 Condition::new(expected, |_| async move {
-                    coordinator
-                        .processes()
-                        .wait_for_ready_call(&incarnation)
-                        .await;
+                    let processes = coordinator.processes();
+                    tokio::select! {
+                        () = processes.wait_for_ready_call(&incarnation) => {}
+                        () = processes.wait_as_subscriber(&incarnation) => {}
+                    }
                 })
             }
             (Ready::Started, _) | (Ready::Http(_) | Ready::Listening, None) => Condition::started(),
@@ -950,17 +976,20 @@ const MAX_FAILED_STARTS: u32 = 5;
 /// The number of output lines that are reported after an unexpected exit.
 const OUTPUT_TAIL_LINES: usize = 10;
 
-/// Describes the addresses that a process listens on, if none uses its assigned port.
-fn wrong_listen_address(running: &Running) -> Option<String> {
+/// Describes the ports that a process listens on, if none is the assigned one. `fixed` has those
+/// that it has asked for, which differ from the ones that it got.
+fn wrong_listen_address(running: &Running, fixed: &[u16]) -> Option<String> {
     let assigned = running.current.direct_address?;
     let found = sockets::listening(running.current.child.pid());
     if found.is_empty() || found.iter().any(|it| it.port() == assigned.port()) {
         return None;
     }
-    let found: Vec<String> = found.iter().map(ToString::to_string).collect();
+    let port = fixed
+        .first()
+        .copied()
+        .or(found.first().map(SocketAddr::port))?;
     Some(format!(
-        "a listener on {} instead of its assigned port; pass it `${{port}}` or `${{listen}}`",
-        found.join(" and ")
+        "a listener on port {port} instead; set `listens: {port}`, or pass it `${{port}}`"
     ))
 }
 

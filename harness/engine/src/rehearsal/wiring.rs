@@ -11,18 +11,19 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use rehearsal_clock::Time;
-use rehearsal_core::ids::{Caller, DependencyName, Incarnation};
+use rehearsal_core::ids::{Caller, DependencyName, Incarnation, RoleName};
 use rehearsal_manifest::{Command, Manifest, Process};
 use rehearsal_process::{Logs, Pid, Placement, ProcessSpec, Variables};
 use rehearsal_proxy::checkpoint;
 use rehearsal_proxy::checkpoint::Checkpoint;
-use rehearsal_proxy::http::HostRouter;
 use rehearsal_proxy::intercept::{Gate, Interceptor, Proxy, ProxyContext, SharedRoute};
 use rehearsal_proxy::tls::Tls;
-use tokio::net::TcpStream;
+
+use crate::servers::aws_variables;
 
 use super::coordinator::Coordinator;
 use super::dependencies::Dependencies;
+use super::network::Member;
 use super::overrides::Overrides;
 use super::process_error::ProcessError;
 
@@ -32,8 +33,11 @@ pub(super) struct Wiring {
     proxies: Vec<Proxy>,
     /// The routes from the stable addresses to `proxies`.
     routes: Vec<SharedRoute>,
-    /// The listener at `${http_proxy.url}`.
-    _host_router: Option<HostRouter>,
+    addresses: BTreeMap<DependencyName, SocketAddr>,
+    /// The ports of the stable addresses, the checkpoint server and the process itself.
+    ports: Vec<u16>,
+    /// The fixed port that the process asks for, and the one that it gets.
+    moved_port: Option<(u16, u16)>,
     checkpoint: Checkpoint,
     /// The proxy between the client and the process.
     pub(super) client_proxy: Option<Proxy>,
@@ -67,15 +71,17 @@ impl Wiring {
             source,
         };
         let mut port = placement.port().map_err(failed)?;
-        if let Some(fixed) = process.fixed_port {
-            port.listen.set_port(fixed);
-            port.connect.set_port(fixed);
-            // Another program would pass the readiness check, and then get the submissions.
-            if placement.is_host() && TcpStream::connect(port.connect).await.is_ok() {
-                let role = incarnation.role.clone();
-                return Err(ProcessError::PortInUse { role, port: fixed });
+        match process.fixed_port {
+            Some(fixed) if placement.is_host() => {
+                wiring.moved_port = Some((fixed, port.listen.port()))
             }
+            Some(fixed) => {
+                port.listen.set_port(fixed);
+                port.connect.set_port(fixed);
+            }
+            None => {}
         }
+        wiring.ports.push(port.listen.port());
         let context = ProxyContext {
             caller: Caller::Client,
             dependency: role_dependency.clone(),
@@ -107,6 +113,7 @@ impl Wiring {
         let interceptor: Arc<dyn Interceptor> = Arc::new(coordinator.clone());
         let manifest = coordinator.manifest();
         let (mut proxies, mut routes) = (Vec::new(), Vec::new());
+        let (mut addresses, mut ports) = (BTreeMap::new(), Vec::new());
         let mut values = dependencies.settings().clone();
         values.insert("root".to_owned(), manifest.root_for_commands());
         let encryption = &dependencies.encryption;
@@ -135,9 +142,11 @@ impl Wiring {
                 source,
             })?;
             let mut address = proxy.address();
+            addresses.insert(name.clone(), address);
             if let Some(listener) = dependencies.addresses.get(name) {
                 routes.push(listener.add_route(&proxy, context));
                 address = listener.address();
+                ports.push(address.port());
             }
             values.extend(dependencies.values(name, address));
             coordinator
@@ -146,12 +155,6 @@ impl Wiring {
                 .await;
             proxies.push(proxy);
         }
-        let host_router = open_host_router(coordinator, incarnation, &proxies, listen_ip).await?;
-        values.extend(
-            host_router
-                .iter()
-                .map(|it| ("http_proxy.url".to_owned(), it.url())),
-        );
         let checkpoint =
             Checkpoint::open_at(listen_ip, caller, interceptor, Arc::clone(&gate)).await;
         let checkpoint = checkpoint.map_err(|source| ProcessError::Proxy {
@@ -159,12 +162,15 @@ impl Wiring {
             dependency: DependencyName::new(checkpoint::DEPENDENCY),
             source,
         })?;
+        ports.push(checkpoint.address().port());
         values.insert("checkpoint.url".to_owned(), checkpoint.url());
         Ok(Self {
             gate,
             proxies,
             routes,
-            _host_router: host_router,
+            addresses,
+            ports,
+            moved_port: None,
             checkpoint,
             client_proxy: None,
             values,
@@ -192,6 +198,24 @@ impl Wiring {
         }
     }
 
+    /// Describes the process of `role` that starts with this wiring.
+    pub(super) fn member<'a>(
+        &'a self,
+        role: &'a RoleName,
+        command: &'a Command,
+        placement: &dyn Placement,
+    ) -> Member<'a> {
+        Member {
+            role: role.as_str(),
+            command,
+            is_isolated: !placement.is_host(),
+            proxies: &self.addresses,
+            ports: &self.ports,
+            moved_port: self.moved_port,
+            values: &self.values,
+        }
+    }
+
     /// Adds a value for a placeholder.
     pub(super) fn set(&mut self, name: &str, value: String) {
         self.values.insert(name.to_owned(), value);
@@ -216,7 +240,11 @@ impl Wiring {
             .map(|word| word.render(&value))
             .collect::<Result<_, _>>()
             .map_err(failed)?;
-        let mut environment = default_environment(&self.values);
+        let mut environment = aws_variables();
+        environment.insert(
+            checkpoint::URL_VARIABLE.into(),
+            self.checkpoint.url().into(),
+        );
         environment.extend(self.tls_variables.clone());
         for (name, template) in &command.environment {
             environment.insert(name.into(), template.render(&value).map_err(failed)?.into());
@@ -247,50 +275,4 @@ impl Wiring {
             client_proxy.close().await;
         }
     }
-}
-
-/// Opens the listener at `${http_proxy.url}`, if the manifest uses it. `proxies` has one proxy for
-/// each dependency, in the manifest's order.
-async fn open_host_router(
-    coordinator: &Coordinator,
-    incarnation: &Incarnation,
-    proxies: &[Proxy],
-    listen_ip: IpAddr,
-) -> Result<Option<HostRouter>, ProcessError> {
-    let manifest = coordinator.manifest();
-    if !manifest.uses_host_router {
-        return Ok(None);
-    }
-    let mut hosts = BTreeMap::new();
-    for (dependency, proxy) in manifest.dependencies.values().zip(proxies) {
-        hosts.extend(
-            dependency
-                .hosts
-                .iter()
-                .map(|host| (host.clone(), proxy.control())),
-        );
-    }
-    let opened = HostRouter::open(listen_ip, hosts, Arc::new(coordinator.clone())).await;
-    opened.map(Some).map_err(|source| ProcessError::Proxy {
-        incarnation: incarnation.clone(),
-        dependency: DependencyName::new("http_proxy"),
-        source,
-    })
-}
-
-/// Returns the environment variables that every process gets: the checkpoint URL and dummy AWS
-/// credentials.
-fn default_environment(values: &BTreeMap<String, String>) -> BTreeMap<OsString, OsString> {
-    let checkpoint = values.get("checkpoint.url").cloned().unwrap_or_default();
-    [
-        (checkpoint::URL_VARIABLE, checkpoint.as_str()),
-        ("AWS_ACCESS_KEY_ID", "rehearsal"),
-        ("AWS_SECRET_ACCESS_KEY", "rehearsal"),
-        ("AWS_REGION", "us-east-1"),
-        ("AWS_DEFAULT_REGION", "us-east-1"),
-        ("AWS_EC2_METADATA_DISABLED", "true"),
-    ]
-    .into_iter()
-    .map(|(name, value)| (name.into(), value.into()))
-    .collect()
 }

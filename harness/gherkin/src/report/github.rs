@@ -32,10 +32,11 @@ impl<W: Write + Send> Annotations<W> {
             .iter()
             .filter(|it| it.verdict != Exit::Passed)
         {
+            let (file, line) = result.place(finding);
             writeln!(
                 self.writer,
-                "::error file={},line=1,title={}::{}",
-                escape_property(result.example(finding).map_or("", |it| &it.path)),
+                "::error file={},line={line},title={}::{}",
+                escape_property(file),
                 escape_property(&finding.heading()),
                 escape_data(finding.body().trim_end())
             )?;

@@ -24,6 +24,7 @@ mod request;
 mod rerun;
 mod rerun_command;
 mod retention;
+mod sarif;
 mod set;
 mod summary;
 pub mod terminal;

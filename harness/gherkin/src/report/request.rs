@@ -14,17 +14,20 @@ pub enum ReportKind {
     Messages,
     /// A list of the scenarios that did not pass.
     Rerun,
+    /// The format of code scanning services.
+    Sarif,
 }
 
 impl ReportKind {
     /// All formats with their command-line names.
-    pub const ALL: [(&'static str, Self); 6] = [
+    pub const ALL: [(&'static str, Self); 7] = [
         ("html", Self::Html),
         ("junit", Self::Junit),
         ("json", Self::Json),
         ("markdown", Self::Markdown),
         ("messages", Self::Messages),
         ("rerun", Self::Rerun),
+        ("sarif", Self::Sarif),
     ];
 }
 

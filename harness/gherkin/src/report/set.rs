@@ -100,6 +100,7 @@ pub fn add(
         ReportKind::Junit => reports.add(Junit::new(destination, rerun.clone())),
         ReportKind::Json => reports.add(Summary::new(destination, rerun.clone())),
         ReportKind::Rerun => reports.add(Rerun::new(destination)),
+        ReportKind::Sarif => reports.add(super::sarif::Sarif(destination)),
         ReportKind::Html => reports.add(Html::new(destination, rerun.clone())),
         ReportKind::Markdown => reports.add(Markdown::new(destination, rerun.clone())),
         ReportKind::Messages => reports.add(Messages::new(destination)),

@@ -123,6 +123,16 @@ impl RunResult {
         Some(&self.scenarios.get(*finding.tests.first()?)?.0)
     }
 
+    /// Returns the file and line that an annotation of `finding` points to. Without a line of the
+    /// application, that is the top of the manifest.
+    pub(crate) fn place<'a>(&'a self, finding: &'a FindingReport) -> (&'a str, u32) {
+        let manifest = (self.example(finding).map_or("", |it| &it.path), 1);
+        finding
+            .locations
+            .first()
+            .map_or(manifest, |it| (&it.file, it.line))
+    }
+
     /// Counts the scenarios that ran and have this verdict.
     pub fn count(&self, verdict: Exit) -> usize {
         self.scenarios

@@ -97,13 +97,11 @@ pub fn rehearse<P: Project>(
     // too, and that error is more helpful because it includes the path.
     let _ = create_output_dir(&run.directory);
     let mut dispatcher = Dispatcher::new(options, interrupt, listener);
-    let is_serial = project.is_serial();
-    dispatcher.scheduler = dispatcher.scheduler.serial(is_serial);
     dispatcher.outcomes = vec![None; plan.scenarios.len()];
     dispatcher.emit(&RunEvent::RunStarted {
         run: Arc::clone(run),
         scenarios: plan.infos().cloned().collect(),
-        jobs: if is_serial { 1 } else { options.jobs.get() },
+        jobs: options.jobs.get(),
     });
     for (scenario, outcome) in &plan.reused {
         dispatcher.on_scenario_ended(*scenario, outcome.clone());

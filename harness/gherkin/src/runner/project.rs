@@ -26,11 +26,6 @@ pub trait Project: Send + Sync + 'static {
     /// Returns the time limits.
     fn limits(&self) -> Limits;
 
-    /// Returns whether scenarios must run one at a time, whatever the options say.
-    fn is_serial(&self) -> bool {
-        false
-    }
-
     /// Returns warnings about the whole run, after all scenarios have finished.
     fn run_warnings(&self, run: &RunInfo, shared: &Shared<Self>) -> Vec<String> {
         let _ = (run, shared);

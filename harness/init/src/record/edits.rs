@@ -4,56 +4,26 @@ use rehearsal_core::ids::MessageName;
 use rehearsal_manifest::{Editor, Entry, Manifest, NewValue, Submit};
 
 use super::observed::ObservedRun;
-use super::{jobs, names, presets, routes, stages, timers};
+use super::{jobs, names, presets, queues, routes, stages, timers};
 
-/// A placeholder route, which is needed because a stub must have at least one route.
-const PLACEHOLDER_ROUTE: &str = "{ on: OPTIONS /placeholder }";
 const COMMENTED_TERMINAL: &str = "# terminal:";
 
-/// Returns a copy of the manifest with placeholders for required entries that are missing.
-pub(super) fn with_placeholders(editor: &Editor) -> Editor {
-    let mut completed = editor.clone();
-    for service in http_stubs(editor) {
-        let path = ["dependencies", &service];
-        let list = ["dependencies", service.as_str(), "routes"];
-        if editor.is_empty_list(&list) {
-            let _ = completed.append(&list, PLACEHOLDER_ROUTE);
-        } else if !editor.has(&list) {
-            let _ = completed.insert(
-                &path,
-                "routes",
-                &NewValue::Line(format!("[{PLACEHOLDER_ROUTE}]")),
-                &[],
-            );
-        }
-    }
-    completed
-}
-
-fn http_stubs(editor: &Editor) -> Vec<String> {
-    let mut services = editor.keys(&["dependencies"]);
-    services.retain(|name| {
-        let is =
-            |key, value| editor.text_at(&["dependencies", name, key]).as_deref() == Some(value);
-        is("provide", "stub") && is("protocol", "http")
-    });
-    services
-}
-
-/// Adds the missing presets, stub routes, `consumes` entries and `background` entries to the
-/// manifest. Returns a description of each addition.
+/// Adds the missing presets, queues and `consumes` entries to the manifest.
+/// Returns a description of each addition.
 pub(super) fn add_essentials(
     editor: &mut Editor,
     manifest: &Manifest,
     runs: &[ObservedRun],
 ) -> Vec<String> {
     let mut added = presets::add(editor, manifest, runs);
+    if added.is_empty() {
+        added = queues::add(editor, manifest, runs);
+    }
     // Consumers show only in a round in which their queues are declared.
     let has_new_queues = !added.is_empty();
     add_job_selector(editor, manifest, runs, &mut added);
-    add_routes(editor, manifest, runs, &mut added);
     if !has_new_queues {
-        add_consumers_and_polls(editor, manifest, runs, &mut added);
+        add_consumers(editor, manifest, runs, &mut added);
     }
     added
 }
@@ -83,12 +53,13 @@ fn add_job_selector(
     }
 }
 
-fn add_routes(
+/// Adds the routes that stubs lack. Returns a description of each.
+pub(super) fn add_routes(
     editor: &mut Editor,
     manifest: &Manifest,
     runs: &[ObservedRun],
-    added: &mut Vec<String>,
-) {
+) -> Vec<String> {
+    let mut added = Vec::new();
     for (service, elements) in routes::missing(manifest, runs) {
         let list = ["dependencies", service.as_str(), "routes"];
         for element in elements {
@@ -108,9 +79,10 @@ fn add_routes(
             }
         }
     }
+    added
 }
 
-fn add_consumers_and_polls(
+fn add_consumers(
     editor: &mut Editor,
     manifest: &Manifest,
     runs: &[ObservedRun],
@@ -130,21 +102,33 @@ fn add_consumers_and_polls(
             added.push(format!("processes.{role}.consumes: {value}"));
         }
     }
-    if editor.has(&["background"]) {
-        return;
+}
+
+/// Adds the polls that show when the system is idle, or else a time to wait.
+pub(super) fn add_background(
+    editor: &mut Editor,
+    manifest: &Manifest,
+    runs: &[ObservedRun],
+) -> Vec<String> {
+    let mut entries = timers::polls(manifest, runs);
+    let mut comment = "Background polls. Each must run once more before the system counts as idle.";
+    if entries.is_empty() && manifest.idle_detection_warning().is_some() {
+        entries.push("{ settle: 3s }".to_owned());
+        comment = "No queue or poll shows when the system is idle, so the harness waits this long.";
     }
-    let polls = timers::polls(manifest, runs);
-    if polls.is_empty() {
-        return;
-    }
-    let comment = "Background polls. Each must run once more before the system counts as idle.";
-    let value = NewValue::Line(format!("[{}]", polls.join(", ")));
-    if editor
-        .insert(&[], "background", &value, &[comment.to_owned()])
-        .is_ok()
+    let value = NewValue::Line(format!("[{}]", entries.join(", ")));
+    if entries.is_empty()
+        || editor.has(&["background"])
+        || editor
+            .insert(&[], "background", &value, &[comment.to_owned()])
+            .is_err()
     {
-        added.extend(polls.into_iter().map(|poll| format!("background: {poll}")));
+        return Vec::new();
     }
+    entries
+        .iter()
+        .map(|it| format!("background: {it}"))
+        .collect()
 }
 
 /// Adds stages and a terminal state. Returns descriptions of the additions, and whether a terminal

@@ -2,26 +2,29 @@
 //! the system uses, and which calls it makes for each message.
 //!
 //! ```text
-//! manifest with placeholders ─▶ two rehearsals with two messages each ─▶ observed calls
+//! the manifest as it is now ──▶ two rehearsals with two messages each ─▶ observed calls
 //!            ▲                                                               │
 //!            └────────── add missing entries, until there are none ◀─────────┘
 //! ```
 //!
-//! Each pass through this loop is a *round*. Presets, routes and consumers are added first, because
+//! Each pass through this loop is a *round*. Dependencies, queues, routes and consumers come first, because
 //! the system cannot pass without them. Stages and the terminal state are added next. An addition
 //! is kept only if a later round passes with it.
 
+mod addresses;
 mod call_table;
 mod edits;
 mod jobs;
 mod names;
 mod observed;
 mod presets;
+mod queues;
 mod recording;
 mod routes;
 mod stages;
+mod tables;
 mod timers;
 
 pub use call_table::table;
 pub use observed::ObservedRun;
-pub use recording::{RecordError, Recording, SaveError, record_round, round_info};
+pub use recording::{RecordError, Recording, SaveError, record_round};

@@ -13,6 +13,7 @@ pub struct ObservedRun {
     /// The message that each ID belongs to.
     pub(super) known_ids: KnownIds,
     pub(super) calls: Vec<RecordedCall>,
+    pub(super) undeclared_queues: Vec<(DependencyName, String)>,
     /// The reasons why the rehearsal did not pass.
     pub problems: Vec<String>,
 }

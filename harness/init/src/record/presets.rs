@@ -3,6 +3,7 @@
 use rehearsal_manifest::{Editor, Manifest, NewValue, presets};
 
 use super::observed::ObservedRun;
+use super::queues;
 
 /// Adds `uses` to each dependency that has no queues yet. Returns a description of each addition.
 pub(super) fn add(editor: &mut Editor, manifest: &Manifest, runs: &[ObservedRun]) -> Vec<String> {
@@ -14,24 +15,21 @@ pub(super) fn add(editor: &mut Editor, manifest: &Manifest, runs: &[ObservedRun]
         let Some(library) = presets::recognize(dependency.protocol, &calls) else {
             continue;
         };
-        let mut entries = vec![("uses", library.preset.name.clone())];
-        if !library.is_default() {
-            let queues: Vec<_> = library
-                .queues
-                .iter()
-                .map(|it| format!("{it}: {{}}"))
-                .collect();
-            entries.push(("queues", format!("{{ {} }}", queues.join(", "))));
+        let (path, uses) = (["dependencies", name.as_str()], &library.preset.name);
+        if editor
+            .insert(&path, "uses", &NewValue::Line(uses.clone()), &[])
+            .is_err()
+        {
+            continue;
         }
-        for (key, value) in entries {
-            let path = ["dependencies", name.as_str()];
-            let description = format!("dependencies.{name}.{key}: {value}");
-            if editor
-                .insert(&path, key, &NewValue::Line(value), &[])
-                .is_ok()
-            {
-                added.push(description);
-            }
+        added.push(format!("dependencies.{name}.uses: {uses}"));
+        if !library.is_default() || editor.has(&[path[0], path[1], "queues"]) {
+            added.extend(
+                library
+                    .queues
+                    .iter()
+                    .filter_map(|it| queues::insert(editor, name, it, "{}")),
+            );
         }
     }
     added

@@ -11,16 +11,19 @@ use std::{fs, io};
 use rehearsal_checker::history::Conclusion;
 use rehearsal_core::ids::MessageName;
 use rehearsal_engine::rehearsal::{
-    Environment, Plan, Rehearsal, RehearsalError, RehearsalInfo, Submission,
+    Environment, Plan, Rehearsal, RehearsalError, RehearsalInfo, Submission, read_sightings,
 };
 use rehearsal_gherkin::{RunInfo, new_run_id};
 use rehearsal_manifest::{Editor, Manifest, ManifestError};
 use rehearsal_run::{Interrupt, Scheduler, Slot};
 
-use super::edits;
 use super::observed::ObservedRun;
+use super::{addresses, edits, tables};
 
-const MAX_ROUNDS: u32 = 8;
+/// A process often exits at the first address that it cannot use, so each one can take a round.
+const MAX_ROUNDS: u32 = 16;
+/// How long to wait for a process that keeps the CPU busy.
+const MAX_BUSY: Duration = Duration::from_secs(20);
 /// The idle timeout for the early rounds, when the manifest is still too incomplete to track all
 /// messages.
 const INITIAL_IDLE_TIMEOUT: Duration = Duration::from_secs(6);
@@ -44,6 +47,17 @@ pub struct Recording {
     rejected: Vec<String>,
     /// The manifest to restore if the system does not pass with the proposed terminal state.
     without_terminal: Option<Editor>,
+    table: TableQueue,
+    /// The connections that the latest round could not declare.
+    unsupported: Vec<String>,
+}
+
+/// The attempt to declare a table as a queue. Its conditions are inferred, so they may be wrong.
+enum TableQueue {
+    Untried,
+    /// Holds the manifest and the number of additions before the attempt.
+    Added(Editor, usize),
+    Settled,
 }
 
 /// The next step after a round.
@@ -84,24 +98,42 @@ impl Recording {
             verified: (Editor::new(text), Vec::new()),
             rejected: Vec::new(),
             without_terminal: None,
+            table: TableQueue::Untried,
+            unsupported: Vec::new(),
         }
     }
 
     /// Runs rounds and extends the manifest until there is nothing more to add. Returns the manifest
     /// and the runs of the last round.
     ///
-    /// `run_round` gets the round's number, which starts at 1. It should start the manifest's
+    /// `run_round` gets the round's number, which starts at 1, and its part of `run`. It should start the manifest's
     /// servers and call [`record_round`].
     ///
     /// # Errors
-    /// If the manifest is invalid, or `run_round` fails.
+    /// If the manifest is invalid, or `run_round` fails. The addresses and routes that were observed
+    /// until then stay in the recording.
     pub fn complete<E>(
         &mut self,
-        mut run_round: impl FnMut(u32, &Manifest) -> Result<Vec<ObservedRun>, E>,
+        run: &RunInfo,
+        mut run_round: impl FnMut(u32, &Manifest, RunInfo) -> Result<Vec<ObservedRun>, E>,
     ) -> Result<(Manifest, Vec<ObservedRun>), RecordError<E>> {
         loop {
             let manifest = self.manifest().map_err(RecordError::Manifest)?;
-            let runs = run_round(self.rounds + 1, &manifest).map_err(RecordError::Round)?;
+            self.rounds += 1;
+            let round = round_info(run, self.rounds);
+            let result = run_round(self.rounds, &manifest, round.clone());
+            let (sightings, path) = (read_sightings(&round.directory), self.path.clone());
+            self.unsupported = addresses::describe_unsupported(&sightings);
+            let runs = result.as_deref().unwrap_or_default();
+            let has_learned = self.add_facts(|it| addresses::add(it, &path, &sightings))
+                | self.add_facts(|it| edits::add_routes(it, &manifest, runs));
+            if has_learned && self.rounds < MAX_ROUNDS {
+                continue;
+            }
+            let runs = result.map_err(|error| {
+                self.keep_verified();
+                RecordError::Round(error)
+            })?;
             if self.learn(&manifest, &runs) == Step::Done {
                 return Ok((manifest, runs));
             }
@@ -144,10 +176,10 @@ impl Recording {
         vec!["M1".into(), "M2".into()]
     }
 
-    /// Parses the current manifest, with placeholders for required entries that are still missing.
+    /// Parses the current manifest.
     fn manifest(&self) -> Result<Manifest, ManifestError> {
-        let text = edits::with_placeholders(&self.editor);
-        let mut manifest = Manifest::parse(&self.path, text.text())?;
+        let mut manifest = Manifest::parse(&self.path, self.editor.text())?;
+        manifest.network.is_observing = true;
         if !self.is_complete {
             manifest.limits.idle = manifest.limits.idle.min(INITIAL_IDLE_TIMEOUT);
         }
@@ -164,6 +196,22 @@ impl Recording {
         &self.rejected
     }
 
+    /// Explains the connections that no dependency can take.
+    pub fn unsupported(&self) -> &[String] {
+        &self.unsupported
+    }
+
+    /// Applies an edit that only writes down what was seen, so that it needs no passing round.
+    /// Returns whether it has added anything.
+    fn add_facts(&mut self, edit: impl Fn(&mut Editor) -> Vec<String>) -> bool {
+        let added = edit(&mut self.editor);
+        if !added.is_empty() {
+            self.verified.1.extend(edit(&mut self.verified.0));
+        }
+        self.added.extend_from_slice(&added);
+        !added.is_empty()
+    }
+
     /// Extends the manifest, based on the calls that were observed in one round.
     fn learn(&mut self, manifest: &Manifest, runs: &[ObservedRun]) -> Step {
         let has_passed = runs.iter().all(|run| run.problems.is_empty());
@@ -172,16 +220,20 @@ impl Recording {
         }
         let step = self.extend(manifest, runs);
         if step == Step::Done && !has_passed {
-            let (editor, added) = self.verified.clone();
-            self.rejected = std::mem::replace(&mut self.added, added);
-            self.rejected.retain(|line| !self.added.contains(line));
-            self.editor = editor;
+            self.keep_verified();
         }
         step
     }
 
+    /// Drops the additions with which no round has passed.
+    fn keep_verified(&mut self) {
+        let (editor, added) = self.verified.clone();
+        self.rejected = std::mem::replace(&mut self.added, added);
+        self.rejected.retain(|line| !self.added.contains(line));
+        self.editor = editor;
+    }
+
     fn extend(&mut self, manifest: &Manifest, runs: &[ObservedRun]) -> Step {
-        self.rounds += 1;
         if let Some(without_terminal) = self.without_terminal.take() {
             return self.confirm_terminal(manifest, runs, without_terminal);
         }
@@ -189,7 +241,13 @@ impl Recording {
         if !last_round {
             // Look for missing entries in every round, not just the first. On a slow machine, the
             // first round may time out before the system has made all its calls.
-            let added = edits::add_essentials(&mut self.editor, manifest, runs);
+            let mut added = edits::add_essentials(&mut self.editor, manifest, runs);
+            if added.is_empty() && self.try_table(manifest, runs) {
+                return Step::Again;
+            }
+            if added.is_empty() {
+                added = edits::add_background(&mut self.editor, manifest, runs);
+            }
             if !added.is_empty() {
                 self.added.extend(added);
                 return Step::Again;
@@ -213,10 +271,32 @@ impl Recording {
         Step::Again
     }
 
+    /// Declares a table as a queue, or takes that back if the system has not passed with it. Returns
+    /// whether the manifest has changed.
+    fn try_table(&mut self, manifest: &Manifest, runs: &[ObservedRun]) -> bool {
+        match std::mem::replace(&mut self.table, TableQueue::Settled) {
+            TableQueue::Untried => {
+                let (before, count) = (self.editor.clone(), self.added.len());
+                let messages = Self::submitted(manifest).len();
+                self.added
+                    .extend(tables::add(&mut self.editor, manifest, runs, messages));
+                if self.added.len() > count {
+                    self.table = TableQueue::Added(before, count);
+                }
+                self.added.len() > count
+            }
+            TableQueue::Added(before, count) if runs.iter().any(|it| !it.problems.is_empty()) => {
+                self.editor = before;
+                self.added.truncate(count);
+                true
+            }
+            _ => false,
+        }
+    }
+
     /// Returns whether the idle timeout in `manifest` was reduced to `INITIAL_IDLE_TIMEOUT`.
     fn has_reduced_timeout(&self, manifest: &Manifest) -> bool {
-        let text = edits::with_placeholders(&self.editor);
-        Manifest::parse(&self.path, text.text())
+        Manifest::parse(&self.path, self.editor.text())
             .is_ok_and(|original| original.limits.idle > manifest.limits.idle)
     }
 
@@ -242,7 +322,7 @@ impl Recording {
 }
 
 /// Returns the run for one round of the recording `recording`.
-pub fn round_info(recording: &RunInfo, round: u32) -> RunInfo {
+fn round_info(recording: &RunInfo, round: u32) -> RunInfo {
     RunInfo {
         // Each round starts its own servers, so it needs its own run ID.
         id: new_run_id(),
@@ -251,18 +331,18 @@ pub fn round_info(recording: &RunInfo, round: u32) -> RunInfo {
     }
 }
 
-/// Runs two rehearsals without faults. Returns `None` if they are interrupted.
+/// Runs two rehearsals without faults, and with messages if `submits` is set. Returns `None` if they are interrupted.
 ///
 /// # Errors
 /// If the system cannot be started.
 pub fn record_round(
     environment: &Arc<Environment>,
-    run: &RunInfo,
+    (run, submits): (&RunInfo, bool),
     interrupt: &Interrupt,
 ) -> Result<Option<Vec<ObservedRun>>, RehearsalError> {
     let jobs = [0, 1].map(|number| {
         let (environment, run) = (Arc::clone(environment), run.clone());
-        move |slot: &Slot| slot.block_on(record_run(&environment, &run, number))
+        move |slot: &Slot| slot.block_on(record_run(&environment, &run, number, submits))
     });
     let scheduler = Scheduler::new(NonZeroUsize::MIN.saturating_add(1), 0);
     let results = scheduler.run(jobs.into_iter().enumerate(), || interrupt.is_raised());
@@ -276,10 +356,15 @@ async fn record_run(
     environment: &Arc<Environment>,
     run: &RunInfo,
     number: usize,
+    submits: bool,
 ) -> Result<ObservedRun, RehearsalError> {
     let manifest = environment.manifest();
     let (messages, kinds) = (
-        Recording::submitted(manifest),
+        if submits {
+            Recording::submitted(manifest)
+        } else {
+            Vec::new()
+        },
         Recording::extra_messages(manifest),
     );
     let first_kind = manifest.messages.kinds.keys().next();
@@ -305,6 +390,7 @@ async fn record_run(
         Ok(Some(problem)) => rehearsal.conclude(Conclusion::Failed, vec![problem.clone()]),
         Err(error) => rehearsal.conclude(Conclusion::Error, vec![error.to_string()]),
     }
+    let undeclared_queues = rehearsal.undeclared_queues();
     rehearsal.end().await;
     let check = rehearsal.check();
     let findings = check.errors.iter().chain(&check.inconclusive);
@@ -316,6 +402,7 @@ async fn record_run(
     Ok(ObservedRun {
         known_ids,
         calls,
+        undeclared_queues,
         problems,
     })
 }
@@ -325,6 +412,11 @@ async fn submit_and_wait(
     rehearsal: &mut Rehearsal,
     messages: &[MessageName],
 ) -> Result<Option<String>, RehearsalError> {
+    let mut processes = rehearsal.manifest().processes.values();
+    let is_unknown = processes.any(|it| !it.listens && it.consumes.is_empty())
+        && rehearsal.manifest().background.is_empty();
+    let limit = if is_unknown { MAX_BUSY } else { Duration::ZERO };
+    rehearsal.wait_until_quiet(limit).await;
     for message in messages {
         if let Submission::Rejected { reason, .. } = rehearsal.client().submit(message).await? {
             return Ok(Some(format!(
@@ -332,5 +424,6 @@ async fn submit_and_wait(
             )));
         }
     }
+    rehearsal.wait_until_quiet(limit).await;
     Ok(rehearsal.snapshot().await?.err().map(|it| it.to_string()))
 }

@@ -117,3 +117,13 @@ fn inserts_mapping_in_block_and_flow_style() {
     editor.insert(&["x"], "a", &new_value, &[]).unwrap();
     assert_eq!(editor.text(), "x: { y: 1, a: { b c: 1 } }\n");
 }
+
+#[test]
+fn only_a_flag_of_its_own_is_replaced() {
+    let mut editor = Editor::new("a: { b: true } # x\nc: &c true\nd: *c\ne: 1\n");
+    for key in ["d", "e", "missing"] {
+        assert!(editor.replace_flag(&[key], "8000").is_err(), "{key}");
+    }
+    editor.replace_flag(&["a", "b"], "8000").unwrap();
+    assert!(editor.text.starts_with("a: { b: 8000 } # x\n"));
+}

@@ -336,20 +336,15 @@ pub enum ManifestErrorKind {
     #[error("{key_path} requires process `{process}` to listen on a port")]
     #[diagnostic(help("add `listens: true` to `{process}`, or use another process"))]
     NotListening { key_path: String, process: String },
-    #[error("port {port} is used twice")]
-    #[diagnostic(help("give each process and each dependency its own port"))]
-    DuplicatePort { port: u16 },
-    #[error("several instances of `{process}` cannot listen on port {port}")]
+    #[error("invalid address `{written}`")]
     #[diagnostic(help(
-        "remove `instances`, or set `listens: true` and pass `${{port}}` to the process"
+        "write a host and a port such as `db:5432`, a host other than `localhost`, or the path of \
+         a Unix socket"
     ))]
-    InstancesOnFixedPort { process: String, port: u16 },
-    #[error("invalid host name `{host}`")]
-    #[diagnostic(help("write only the name, such as `api.example.com`, without a scheme or port"))]
-    HostName { host: String },
-    #[error("host `{host}` is listed twice")]
-    #[diagnostic(help("list each host under one dependency"))]
-    DuplicateHost { host: String },
+    Address { written: String },
+    #[error("the address `{address}` is used twice")]
+    #[diagnostic(help("an address can lead to only one server; remove one of the two"))]
+    DuplicateAddress { address: String },
     #[error("invalid queue reference `{written}`")]
     #[diagnostic(help(
         "use the form `DEPENDENCY/QUEUE`, such as `queue/jobs`; `consumes` can also name a \

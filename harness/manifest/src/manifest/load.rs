@@ -22,11 +22,12 @@ use crate::sections::background::{BackgroundKeys, read_background};
 use crate::sections::command::{COMMAND_LIST, Command, CommandKeys, PREPARE, read_commands};
 use crate::sections::consumption::{ConsumptionKeys, read_consumption};
 use crate::sections::dependencies::{DependencyKeys, read_dependencies};
-use crate::sections::explore::{ExploreKeys, read_explore};
+use crate::sections::explore::{ExploreKeys, read_explore, read_texts};
 use crate::sections::findings::{FindingsKeys, read_findings};
 use crate::sections::limits::{LimitsKeys, read_limits};
 use crate::sections::messages::{MessagesKeys, read_messages};
 use crate::sections::mutants::{CodeMutant, MutantsKeys, read_mutants, read_named_mutants};
+use crate::sections::network::{NetworkKeys, read_network};
 use crate::sections::operator::{ObservationKeys, read_observations, read_operator};
 use crate::sections::processes::{ProcessKeys, read_processes};
 use crate::sections::secrets::{SecretsKeys, read_secrets};
@@ -69,8 +70,8 @@ keys! {
         example: "[cargo build --quiet]",
     }
     /// Commands that set up a new database, such as migrations. They run once, before the first
-    /// rehearsal. Each rehearsal then gets its own copy of the database. The commands can store the
-    /// address of a service there (docs/guides/applications.md). See `command`.
+    /// rehearsal. Each rehearsal then gets its own copy of the database. The commands can use the
+    /// other dependencies too, but what they write there is discarded. See `command`.
     PREPARE("prepare") {
         shape: COMMAND_LIST,
         default: Described("none"),
@@ -81,6 +82,20 @@ keys! {
     DEPENDENCIES("dependencies") { shape: Map(&Table(DependencyKeys::ALL)), default: Required }
     /// The processes of your system, by name. They start in the order listed. See `process`.
     PROCESSES("processes") { shape: Map(&Table(ProcessKeys::ALL)), default: Required }
+    /// Addresses that belong to no dependency. A connection to any other address is refused, and
+    /// the verdict is `error`. See `network`.
+    NETWORK("network") {
+        shape: Table(NetworkKeys::ALL),
+        default: Described("none"),
+        example: "{ refuse: [sentry.io] }",
+    }
+    /// The directories and installed packages that hold your application's code. Findings show
+    /// lines in that code (docs/guides/explore.md). An empty list turns this off.
+    SOURCE("source") {
+        shape: List(&Text),
+        default: Described("the manifest's directory, and a package with the system's `name`"),
+        example: "[../src, shop]",
+    }
     /// Values that a scenario can override, by name. See `setting`.
     SETTINGS("settings") {
         shape: Map(&Table(SettingKeys::ALL)),
@@ -181,6 +196,10 @@ pub(super) fn read_manifest<'n>(
     });
     let dependencies = table.required(cx, RootKeys::DEPENDENCIES, read_dependencies);
     let processes = table.required(cx, RootKeys::PROCESSES, read_processes);
+    let network = table.optional(cx, RootKeys::NETWORK, read_network);
+    let source = table.if_set(cx, RootKeys::SOURCE, |cx, _, _| {
+        read_texts(cx, &table, RootKeys::SOURCE, |_, _, _| Some(()))
+    });
     let settings = table.optional(cx, RootKeys::SETTINGS, read_settings);
     let messages = table.required(cx, RootKeys::MESSAGES, read_messages);
     let stages = table.optional(cx, RootKeys::STAGES, read_stages);
@@ -241,7 +260,8 @@ pub(super) fn read_manifest<'n>(
         driver: driver?,
         unused_settings,
         uses_scratch: cx.used_placeholders.contains("scratch"),
-        uses_host_router: cx.used_placeholders.contains("http_proxy.url"),
+        network: network?,
+        source: source?,
         warnings,
         lint_errors: Vec::new(),
         queries: std::mem::take(&mut cx.queries),

@@ -33,6 +33,7 @@ use crate::sections::findings::Findings;
 use crate::sections::limits::Limits;
 use crate::sections::messages::Messages;
 use crate::sections::mutants::{CodeMutant, Mutants};
+use crate::sections::network::Network;
 use crate::sections::operator::{Observation, OperatorCommand};
 use crate::sections::pattern::Pattern;
 use crate::sections::processes::Process;
@@ -88,14 +89,15 @@ pub struct Manifest {
     pub explore: Explore,
     pub mutants: Mutants,
     pub limits: Limits,
+    pub network: Network,
+    /// The directories and installed packages that hold the application's code, if it names them.
+    pub source: Option<Vec<String>>,
     /// The default driver, which `--driver` overrides.
     pub driver: &'static str,
     /// Settings that no placeholder refers to. Overriding one in a scenario would have no effect.
     pub unused_settings: Vec<String>,
     /// Whether any command refers to `${scratch}`.
     pub uses_scratch: bool,
-    /// Whether any command refers to `${http_proxy.url}`.
-    pub uses_host_router: bool,
     /// Warnings about the manifest, each prefixed with its location.
     pub warnings: Vec<String>,
     /// Problems that make `rehearse check` fail but do not prevent a run. Each starts with its
@@ -184,24 +186,28 @@ impl Manifest {
     /// Returns whether `name` is a service whose address `command` gets. The command can store that
     /// address, for example in a job, so that another process connects to it.
     pub fn passes_service_to(&self, command: &Command, name: &DependencyName) -> bool {
-        let mut placeholders = command.placeholders();
-        self.protocol_of(name).is_service()
-            && placeholders.any(|it| it.split('.').next() == Some(name.as_str()))
+        self.protocol_of(name).is_service() && self.given_to(command).any(|it| it == name)
     }
 
-    /// Returns whether only one rehearsal can run at a time, because a process has a fixed port.
-    pub fn is_serial(&self) -> bool {
-        self.processes.values().any(|it| it.fixed_port.is_some())
+    /// Returns whether a dependency has an `address`, which only a redirected process can use.
+    pub fn has_addresses(&self) -> bool {
+        self.dependencies
+            .values()
+            .any(|it| !it.addresses.is_empty())
     }
 
-    /// Returns a warning that explains why [`Self::is_serial`] is true.
-    pub fn serial_warning(&self) -> Option<String> {
-        let mut processes = self.processes.iter();
-        let (name, port) = processes.find_map(|(name, it)| Some((name, it.fixed_port?)))?;
-        Some(format!(
-            "rehearsals run one at a time, because `{name}` listens on the fixed port {port}; to \
-             run them in parallel, set `listens: true` and pass `${{port}}` to the process"
-        ))
+    /// Returns the dependencies whose placeholders `command` has.
+    pub fn given_to(&self, command: &Command) -> impl Iterator<Item = &DependencyName> {
+        self.dependencies.keys().filter(move |name| {
+            let mut placeholders = command.placeholders();
+            placeholders.any(|it| it.split('.').next() == Some(name.as_str()))
+        })
+    }
+
+    /// Returns the commands that run beside the processes, or before them.
+    pub fn commands(&self) -> impl Iterator<Item = &Command> {
+        let operator = self.operator.values().map(|it| &it.command);
+        (self.prepare.iter().chain(operator)).chain(self.messages.commands())
     }
 
     /// Returns whether a process or an operator command is told to use an HTTP proxy.
@@ -209,11 +215,10 @@ impl Manifest {
         let processes = self.processes.values().map(|it| &it.command);
         let commands = processes.chain(self.operator.values().map(|it| &it.command));
         let mut names = commands.flat_map(|command| command.environment.keys());
-        self.uses_host_router
-            || names.any(|name| {
-                let known = ["http_proxy", "https_proxy", "all_proxy"];
-                known.iter().any(|it| name.eq_ignore_ascii_case(it))
-            })
+        names.any(|name| {
+            let known = ["http_proxy", "https_proxy", "all_proxy"];
+            known.iter().any(|it| name.eq_ignore_ascii_case(it))
+        })
     }
 
     /// Returns whether reaching `stage` puts a job in a terminal state.

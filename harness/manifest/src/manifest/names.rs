@@ -97,6 +97,7 @@ fn dependency_names(node: &Node) -> DependencyNames<'_> {
     let value = |key| child(node, DependencyKeys::ALL, key).map(|node| &node.value);
     let tls = match (value(DependencyKeys::TLS), value(DependencyKeys::URL)) {
         (Some(tls), _) => !matches!(tls, Value::Flag(false, _)),
+        _ if value(DependencyKeys::ADDRESS).is_some() => true,
         (None, Some(Value::Text(url))) => is_encrypted(url),
         (None, _) => false,
     };

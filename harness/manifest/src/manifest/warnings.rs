@@ -52,15 +52,12 @@ pub(crate) fn warnings<'n>(
             .iter()
             .any(|used| used.starts_with(&prefix));
         let declared = dependencies.get(&DependencyName::new(name));
-        let is_routed = cx.used_placeholders.contains("http_proxy.url");
-        let is_hard_coded =
-            |it: &Dependency| it.address.is_some() || is_routed && !it.hosts.is_empty();
-        if !used && !declared.is_some_and(is_hard_coded) {
+        if !used && declared.is_none_or(|it| it.addresses.is_empty()) {
             warn(
                 span,
                 format!(
-                    "dependency `{name}` is never used; pass `${{{name}.url}}` to a process in \
-                     its `environment`, or remove it"
+                    "dependency `{name}` is never used; give it an `address`, pass \
+                     `${{{name}.url}}` to a process, or remove it"
                 ),
             );
         }

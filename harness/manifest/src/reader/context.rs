@@ -13,6 +13,7 @@ use crate::error::problem::{ManifestErrorKind, ManifestProblem};
 use crate::presets::Library;
 use crate::protocol::Protocol;
 use crate::suggestion::nearest;
+use crate::values::endpoint::Endpoint;
 use crate::values::noun::Noun;
 use crate::values::template::{Template, TemplateError};
 use crate::yaml::source::{Source, Span};
@@ -32,10 +33,8 @@ pub(crate) struct Context<'n> {
     pub(crate) used_placeholders: BTreeSet<String>,
     /// The names of the PostgreSQL queues that have no `insert` key.
     pub(crate) queues_without_insert: BTreeSet<String>,
-    /// The entries of `hosts` read so far.
-    pub(crate) hosts: BTreeMap<String, Span>,
-    /// The fixed ports read so far.
-    pub(crate) fixed_ports: BTreeMap<u16, Span>,
+    /// The addresses read so far.
+    pub(crate) addresses: BTreeMap<Endpoint, Span>,
     /// Whether the manifest has build commands. If so, a missing program is not an error, because
     /// the build may create it.
     pub(crate) has_build: bool,
@@ -103,8 +102,7 @@ impl<'n> Context<'n> {
             queries: Vec::new(),
             used_placeholders: BTreeSet::new(),
             queues_without_insert: BTreeSet::new(),
-            hosts: BTreeMap::new(),
-            fixed_ports: BTreeMap::new(),
+            addresses: BTreeMap::new(),
             has_build,
             libraries: BTreeMap::new(),
         }

@@ -16,7 +16,6 @@ pub(crate) const RESERVED: &[&str] = &[
     "checkpoint",
     "process",
     "scratch",
-    "http_proxy",
 ];
 
 /// The placeholders that are available in one part of the manifest.
@@ -36,14 +35,9 @@ impl Placeholders {
         Self::default().with(&["root"])
     }
 
-    /// Returns the placeholders for `prepare` commands. These commands run before any rehearsal and
-    /// can only connect to databases. They can store the address of a service.
+    /// Returns the placeholders for `prepare` commands, which run before any process.
     pub(crate) fn for_prepare(names: &DeclaredNames<'_>) -> Self {
-        Self::default()
-            .with(&["root"])
-            .dependencies(names, |protocol| {
-                protocol.is_none_or(|it| it.is_database() || it.is_service())
-            })
+        Self::default().with(&["root"]).dependencies(names)
     }
 
     pub(crate) fn for_process(names: &DeclaredNames<'_>, process: &str) -> Self {
@@ -53,10 +47,10 @@ impl Placeholders {
             .is_some_and(|process| process.listens);
         let entries: &[&str] = &["port", "listen"];
         let mut placeholders = Self::default()
-            .with(&["root", "scratch", "checkpoint.url", "http_proxy.url"])
+            .with(&["root", "scratch", "checkpoint.url"])
             .with(if listens { entries } else { &[] })
             .settings(names)
-            .dependencies(names, |_| true)
+            .dependencies(names)
             .processes(names);
         if !listens {
             let unavailable = entries
@@ -90,13 +84,13 @@ impl Placeholders {
     }
 
     pub(crate) fn for_setup(names: &DeclaredNames<'_>) -> Self {
-        Self::for_backlog(names).dependencies(names, |_| true)
+        Self::for_backlog(names).dependencies(names)
     }
 
     pub(crate) fn for_submit_command(names: &DeclaredNames<'_>) -> Self {
         Self::for_submit(names)
             .with(&["root", "scratch"])
-            .dependencies(names, |_| true)
+            .dependencies(names)
             .processes(names)
     }
 
@@ -113,14 +107,13 @@ impl Placeholders {
                 "root",
                 "scratch",
                 "argument",
-                "http_proxy.url",
                 "message.job",
                 "message.name",
                 "message.key",
                 "message.uuid",
             ])
             .settings(names)
-            .dependencies(names, |_| true)
+            .dependencies(names)
             .processes(names)
     }
 
@@ -145,15 +138,8 @@ impl Placeholders {
         self
     }
 
-    fn dependencies(
-        mut self,
-        names: &DeclaredNames<'_>,
-        included: impl Fn(Option<&'static dyn Protocol>) -> bool,
-    ) -> Self {
+    fn dependencies(mut self, names: &DeclaredNames<'_>) -> Self {
         for (name, dependency) in &names.dependencies {
-            if !included(dependency.protocol) {
-                continue;
-            }
             if dependency.protocol.is_none() {
                 self.open_prefixes.push(format!("{name}."));
             }

@@ -272,17 +272,3 @@ pub(crate) fn choice(
     }
     found
 }
-
-/// Reads a port that the application has hard-coded. No other key may have the same port.
-pub(crate) fn fixed_port(cx: &mut Context<'_>, node: &Node, key_path: String) -> Option<u16> {
-    let port = u16::try_from(number(cx, node, key_path, (1, 65_535))?).ok()?;
-    if let Some(earlier) = cx.fixed_ports.insert(port, node.span) {
-        cx.report_conflict(
-            node.span,
-            earlier,
-            ManifestErrorKind::DuplicatePort { port },
-        );
-        return None;
-    }
-    Some(port)
-}

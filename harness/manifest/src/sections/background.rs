@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rehearsal_core::ids::{DependencyName, RoleName};
 
-use super::command::{Command, CommandKeys, read_command};
+use super::command::{Command, CommandKeys, read_command_in};
 use super::pattern::{CallKeys, Pattern, RowChange, read_calls};
 use super::totals::{QueryKeys, SqlQuery, read_query};
 use crate::error::problem::ManifestErrorKind;
@@ -257,7 +257,7 @@ fn read_backlog<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option
         BacklogKeys::QUERY => read_query(cx, &table, (0, 2)).map(Backlog::Query),
         BacklogKeys::COMMAND => {
             let placeholders = Placeholders::for_backlog(&cx.names);
-            read_command(cx, &table, &placeholders).map(Backlog::Command)
+            read_command_in(cx, &table, &placeholders, None).map(Backlog::Command)
         }
         _ => {
             let role = table

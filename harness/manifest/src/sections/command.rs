@@ -25,6 +25,8 @@ pub struct Command {
     pub environment: BTreeMap<String, Template>,
     /// The files, directories and globs that a `prepare` command reads, if it declares them.
     pub inputs: Option<Vec<String>>,
+    /// The image in which the container driver runs the command, unless it is a process.
+    pub image: Option<String>,
     /// The line on which the manifest defines the command.
     pub line: Option<usize>,
 }
@@ -75,6 +77,12 @@ keys! {
         default: Described("none"),
         example: "{ POLL_INTERVAL: 20ms }",
     }
+    /// With the container driver: the image that contains the program. Not for `build`.
+    IMAGE("image") {
+        shape: Text,
+        default: Described("`prepare` runs on this machine, and others in a minimal image"),
+        example: "registry.example/shop:7",
+    }
     /// Under `prepare`: the files, directories and globs that determine the command's result,
     /// relative to the manifest. If every command has `inputs`, the databases are cached.
     INPUTS("inputs") {
@@ -100,6 +108,11 @@ pub(crate) fn read_commands<'n>(
             let table = Table::read(cx, item, CommandKeys::ALL, title)?;
             if !is_prepare {
                 reject_inputs(cx, &table);
+                table.reject(
+                    cx,
+                    &[CommandKeys::IMAGE],
+                    "a command that is not under `build`",
+                );
             }
             let inputs = table.if_set(cx, CommandKeys::INPUTS, read_inputs);
             let command = read_command(cx, &table, placeholders)?;
@@ -113,6 +126,7 @@ pub(crate) fn read_commands<'n>(
                 words,
                 environment: BTreeMap::new(),
                 inputs: None,
+                image: None,
                 line: Some(cx.source.locate(item.span).line),
             })
         }
@@ -132,13 +146,18 @@ fn read_inputs<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Opti
     })
 }
 
-/// Reads the `command` and `environment` keys of a mapping.
+/// Reads the `command`, `environment` and `image` keys of a mapping.
 pub(crate) fn read_command<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
     placeholders: &Placeholders,
 ) -> Option<Command> {
-    read_command_in(cx, table, placeholders, None)
+    let image = table.get(CommandKeys::IMAGE);
+    let command = read_command_in(cx, table, placeholders, image);
+    let image = table
+        .text(cx, CommandKeys::IMAGE)?
+        .map(|(it, _)| it.to_owned());
+    Some(Command { image, ..command? })
 }
 
 /// Reads a command that may run in an image. Its program then need not exist on this machine.
@@ -166,6 +185,7 @@ pub(crate) fn read_command_in<'n>(
         words,
         environment: environment?,
         inputs: None,
+        image: None,
         line: Some(cx.source.locate(node.span).line),
     })
 }

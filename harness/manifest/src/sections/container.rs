@@ -74,10 +74,9 @@ pub(crate) fn read_container<'n>(
     };
     Some(Container {
         settings: ContainerSettings {
-            scratch: None,
-            clock: None,
             image: image?.map(|(image, _)| image.to_owned()),
             cpus: cpus?,
+            ..ContainerSettings::default()
         },
         address: address?,
     })

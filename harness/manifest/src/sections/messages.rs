@@ -289,6 +289,8 @@ keys! {
         default: Described("none"),
         example: r#"{ SHOP: "${process.api.address}" }"#,
     }
+    /// With `command` and the container driver: the image that contains the program.
+    IMAGE(CommandKeys::IMAGE) { shape: Text, default: Described("a minimal image"), example: "shop:7" }
     /// With `process`: the HTTP method and path. The path can contain placeholders.
     REQUEST("request") {
         shape: Text,
@@ -338,7 +340,11 @@ fn read_submit<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option<
     let ways = [SubmitKeys::PROCESS, SubmitKeys::QUEUE, SubmitKeys::COMMAND];
     let (key, node) = table.exactly_one(cx, &ways)?;
     if key != SubmitKeys::COMMAND {
-        table.reject(cx, &[SubmitKeys::ENVIRONMENT], "a `submit` with `command`");
+        table.reject(
+            cx,
+            &[SubmitKeys::ENVIRONMENT, SubmitKeys::IMAGE],
+            "a `submit` with `command`",
+        );
     }
     if key == SubmitKeys::PROCESS {
         return read_request(cx, &table).map(Submit::Request);

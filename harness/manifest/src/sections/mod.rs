@@ -12,6 +12,7 @@ pub(crate) mod findings;
 pub(crate) mod limits;
 pub(crate) mod messages;
 pub(crate) mod mutants;
+pub(crate) mod network;
 pub(crate) mod operator;
 pub(crate) mod pattern;
 pub(crate) mod processes;

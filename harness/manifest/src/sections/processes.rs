@@ -14,8 +14,9 @@ use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
 use crate::reader::value::{
-    child_path, choice, fixed_port, named_entries, read_each, text, wrong_type,
+    child_path, choice, named_entries, number, read_each, text, wrong_type,
 };
+use crate::values::endpoint::Endpoint;
 use crate::values::noun::Noun;
 use crate::values::route::RouteError;
 use crate::yaml::node::{Node, Value};
@@ -32,7 +33,7 @@ pub struct Process {
     pub is_singleton: bool,
     /// Whether the process listens on `${port}`. Clients connect to it through a proxy.
     pub listens: bool,
-    /// The port that the process always listens on, if the harness cannot choose it.
+    /// The port that the process asks for, if it does not use `${port}`.
     pub fixed_port: Option<u16>,
     pub ready: Ready,
     pub restart: Restart,
@@ -123,9 +124,10 @@ keys! {
     /// The number of instances to start, from 0 to 100. A scenario can override it. `explore` starts a
     /// second instance of a consumer for some faults, unless you write `instances: 1`.
     INSTANCES("instances") { shape: Integer, default: Literal("1"), example: "2" }
-    /// Set this to `true` if the process serves HTTP on `${port}`. If its port is hard-coded, give
-    /// the port instead. The process then has one instance, and rehearsals run one at a time.
-    LISTENS("listens") { shape: AnyOf(&[Flag, Integer]), default: Literal("false"), example: "true" }
+    /// The port on which the process serves HTTP. It gets a private port in its place, and other
+    /// processes reach it at `NAME:PORT` or `localhost:PORT`. Write `true` to pass `${port}` to the
+    /// process instead.
+    LISTENS("listens") { shape: AnyOf(&[Flag, Integer]), default: Literal("false"), example: "8000" }
     /// The condition under which the process is ready: `started` (immediately), `listening` (its
     /// port accepts connections) or a mapping. See `ready`.
     READY("ready") {
@@ -177,7 +179,7 @@ fn read_process<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<
         .and_then(|it| it.child("image"));
     let command = read_command_in(cx, &table, &placeholders, image);
     let instances = table.number(cx, ProcessKeys::INSTANCES, (0, MAX_INSTANCES.into()));
-    let (listens, port) = read_listens(cx, &table, name, instances).unzip();
+    let (listens, port) = read_listens(cx, &table).unzip();
     let restart = match table.get(ProcessKeys::RESTART) {
         None => Some(Restart::After(Duration::ZERO)),
         Some(node) => read_restart(cx, node, table.key_path(ProcessKeys::RESTART)),
@@ -215,21 +217,22 @@ fn read_process<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<
 }
 
 /// Reads `true`, `false` or a port. Returns whether the process listens, and its fixed port.
-fn read_listens<'n>(
-    cx: &mut Context<'n>,
-    table: &Table<'n>,
-    process: &str,
-    instances: Option<u64>,
-) -> Option<(bool, Option<u16>)> {
+fn read_listens<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<(bool, Option<u16>)> {
     let node = table.get(ProcessKeys::LISTENS);
     let Some(node) = node.filter(|node| matches!(node.value, Value::Number(_))) else {
         return Some((table.flag(cx, ProcessKeys::LISTENS)?, None));
     };
-    let port = fixed_port(cx, node, table.key_path(ProcessKeys::LISTENS))?;
-    if instances > Some(1) {
-        let process = process.to_owned();
-        let kind = ManifestErrorKind::InstancesOnFixedPort { process, port };
-        return cx.fail(node.span, kind);
+    let port = number(cx, node, table.key_path(ProcessKeys::LISTENS), (1, 65_535))?;
+    let port = u16::try_from(port).ok()?;
+    // Processes can share a port, because each gets a private one. A dependency cannot.
+    if let Some(&other) = cx.addresses.get(&Endpoint::local(port)) {
+        let address = Endpoint::local(port).to_string();
+        cx.report_conflict(
+            node.span,
+            other,
+            ManifestErrorKind::DuplicateAddress { address },
+        );
+        return None;
     }
     Some((true, Some(port)))
 }

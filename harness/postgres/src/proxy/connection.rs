@@ -233,15 +233,8 @@ impl PgConnection {
     /// Handles one round trip, from request to reply.
     async fn exchange(&mut self, segment: &Segment) -> Result<(), CloseReason> {
         let round_trip = RoundTrip::begin(segment, &mut self.session)?;
-        let call = round_trip.request(&self.session).map(|request| {
-            Arc::new(Call {
-                id: self.context.proxy.interceptor.next_call_id(),
-                caller: self.context.proxy.caller.clone(),
-                dependency: self.context.proxy.dependency.clone(),
-                connection: self.context.id,
-                request: Request::new(request),
-            })
-        });
+        let request = round_trip.request(&self.session).map(Request::new);
+        let call = request.map(|it| self.context.new_call(it, self.client.buffer.len()));
         if let Some(call) = &call {
             match self.intercept_request(call).await? {
                 RequestAction::Forward

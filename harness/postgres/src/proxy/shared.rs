@@ -12,7 +12,7 @@ pub struct DatabaseState {
     /// The database's name. If `None`, every database on the server is treated as the declared
     /// database.
     pub database: Option<String>,
-    /// The login that replaces the client's own on a connection to the dependency's `address`.
+    /// The login that replaces the client's own if the dependency has an `address`.
     pub(crate) login: Option<Login>,
     /// The transactions that are prepared for two-phase commit.
     pub prepared: PreparedTransactions,

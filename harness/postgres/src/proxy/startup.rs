@@ -96,6 +96,12 @@ pub(super) async fn serve(
         }
         Err(CloseReason::Client(reason)) => return format!("the client {reason}"),
         Err(CloseReason::Malformed(malformed)) => {
+            if matches!(
+                malformed,
+                MalformedPg::Version { .. } | MalformedPg::Replication
+            ) {
+                context.proxy.report_refusal(&malformed);
+            }
             reject(&mut client, &malformed).await;
             drain(&mut client, &context).await;
             return format!("the proxy rejected the client: {malformed}");
@@ -120,9 +126,8 @@ pub(super) async fn serve(
             return format!("cannot connect to the dependency: {error}");
         }
     };
-    // An application with a hard-coded port usually has a hard-coded login too. Only the processes
-    // of the run are handed over, so no other client gets in without the password.
-    let login = shared.login.as_ref().filter(|_| context.is_handed_over);
+    let is_open = context.accepts_any_login(&client.stream).await;
+    let login = shared.login.as_ref().filter(|_| is_open);
     let startup = match (login, &shared.database) {
         (Some(login), Some(database)) => with_login(&startup, &login.user, database),
         _ => startup,

@@ -98,14 +98,15 @@ impl Driver for Containers {
         })
     }
 
-    fn incompatible_image<'a>(&'a self, library: &'a Path) -> BoxFuture<'a, Option<String>> {
+    fn incompatible_images<'a>(&'a self, library: &'a Path) -> BoxFuture<'a, Vec<String>> {
         Box::pin(async {
+            let mut incompatible = Vec::new();
             for image in self.images.iter() {
                 if !preload::can_load(&self.engine, image, library).await {
-                    return Some(image.clone());
+                    incompatible.push(image.clone());
                 }
             }
-            None
+            incompatible
         })
     }
 
@@ -136,8 +137,8 @@ impl Placement for Pod {
                 .name
                 .replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
             let name = engine.labels.name(&format!("{number}-{safe_name}"));
-            if let Some(image) = settings.image.as_ref().filter(|_| settings.clock.is_some()) {
-                preload::keep_libraries(engine, image, &mut spec.environment).await;
+            if let (Some(image), Some(library)) = (&settings.image, &settings.library) {
+                preload::keep_defaults(engine, image, library, &mut spec.environment).await;
             }
             incarnation::start(engine, watchers, &self.pause, &name, spec, settings).await
         })

@@ -199,14 +199,12 @@ fn request(
     if let Some(mount) = mount {
         request = request.with_mount(mount);
     }
-    if let Some(scratch) = &settings.scratch {
-        request = request.with_mount(mount_at_same_path(scratch));
+    for path in &settings.shared {
+        request = request.with_mount(mount_at_same_path(path));
     }
-    if let Some([library, table]) = &settings.clock {
-        let library = mount_at_same_path(library).with_access_mode(AccessMode::ReadOnly);
-        request = request
-            .with_mount(library)
-            .with_mount(mount_at_same_path(table));
+    if let Some(library) = &settings.library {
+        let mount = mount_at_same_path(library).with_access_mode(AccessMode::ReadOnly);
+        request = request.with_mount(mount);
     }
     if let Some(certificates) = engine.registry().certificates() {
         let mount = mount_at_same_path(&certificates);

@@ -12,7 +12,12 @@ use super::incarnation::{exit_outcome, mount_at_same_path};
 use crate::exit::ExitOutcome;
 use crate::variables::Variables;
 
-const VARIABLE: &str = "LD_PRELOAD";
+/// The variables to which the harness adds its own items, each with its separator.
+const LISTS: [(&str, &str); 3] = [
+    ("LD_PRELOAD", ":"),
+    ("PYTHONPATH", ":"),
+    ("NODE_OPTIONS", " "),
+];
 /// The platform's ABI fixes the path of glibc's dynamic loader.
 const LOADER: &str = if cfg!(target_arch = "aarch64") {
     "/lib/ld-linux-aarch64.so.1"
@@ -43,21 +48,29 @@ pub(super) async fn can_load(engine: &Engine, image: &str, library: &Path) -> bo
     outcome == ExitOutcome::Code(0)
 }
 
-/// Adds the libraries that `image` preloads by itself, such as an allocator, to those in
-/// `environment`. The container's variable would otherwise replace the image's.
-pub(super) async fn keep_libraries(engine: &Engine, image: &str, environment: &mut Variables) {
+/// Keeps the items that `image` has in a list to which the harness has added `library` or a file
+/// beside it, such as a preloaded allocator. The container's variable would replace the image's.
+pub(super) async fn keep_defaults(
+    engine: &Engine,
+    image: &str,
+    library: &Path,
+    environment: &mut Variables,
+) {
     // If this fails, the start of the container fails too and reports the cause.
     let inspected = engine.docker().inspect_image(image).await.ok();
     let defaults = inspected.and_then(|it| it.config?.env);
-    prepend_libraries(&defaults.unwrap_or_default(), environment);
+    let directory = library.parent().unwrap_or(library).to_string_lossy();
+    prepend_defaults(&defaults.unwrap_or_default(), &directory, environment);
 }
 
-fn prepend_libraries(defaults: &[String], environment: &mut Variables) {
-    let mut defaults = defaults.iter().filter_map(|it| it.split_once('='));
-    if let Some((_, own)) = defaults.find(|(name, _)| *name == VARIABLE)
-        && let Some(libraries) = environment.get_mut(&OsString::from(VARIABLE))
-    {
-        *libraries = format!("{own}:{}", libraries.display()).into();
+fn prepend_defaults(defaults: &[String], directory: &str, environment: &mut Variables) {
+    for (name, own) in defaults.iter().filter_map(|it| it.split_once('=')) {
+        if let Some((_, separator)) = LISTS.iter().find(|(list, _)| *list == name)
+            && let Some(items) = environment.get_mut(&OsString::from(name))
+            && items.to_string_lossy().contains(directory)
+        {
+            *items = format!("{own}{separator}{}", items.display()).into();
+        }
     }
 }
 
@@ -66,12 +79,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_image_keeps_its_own_libraries() {
-        let preloading = |libraries: &str| Variables::from([(VARIABLE.into(), libraries.into())]);
-        let mut environment = preloading("/clock.so");
-        prepend_libraries(&["PATH=/bin".to_owned()], &mut environment);
-        assert_eq!(environment, preloading("/clock.so"));
-        prepend_libraries(&["LD_PRELOAD=libjemalloc.so".to_owned()], &mut environment);
-        assert_eq!(environment, preloading("libjemalloc.so:/clock.so"));
+    fn an_image_keeps_its_items_unless_the_manifest_replaces_them() {
+        let variables = |libraries: &str| {
+            let pairs = [("LD_PRELOAD", libraries), ("PYTHONPATH", "/mine")];
+            Variables::from(pairs.map(|(name, value)| (name.into(), value.into())))
+        };
+        let mut environment = variables("/run/preload.so");
+        let defaults = ["PATH=/bin", "LD_PRELOAD=libjemalloc.so", "PYTHONPATH=/app"];
+        prepend_defaults(&defaults.map(str::to_owned), "/run", &mut environment);
+        assert_eq!(environment, variables("libjemalloc.so:/run/preload.so"));
     }
 }

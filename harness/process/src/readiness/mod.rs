@@ -14,7 +14,7 @@ pub use condition::{Condition, LastObservation};
 pub use http::{STATUS_PREFIX, http};
 pub use listening::listening;
 pub use output::output;
-pub use timeout::max_timeout;
+pub use timeout::{max_timeout, wait_until_quiet};
 
 use super::child::Child;
 use super::exit::ExitOutcome;
@@ -33,6 +33,25 @@ pub async fn wait_until_ready(
     max_timeout: Duration,
     condition: Condition,
 ) -> Result<(), NotReady> {
+    wait_until_ready_unless(
+        child,
+        (timeout, max_timeout),
+        condition,
+        std::future::pending(),
+    )
+    .await
+}
+
+/// Like [`wait_until_ready`], but gives up as soon as `obstacle` resolves.
+///
+/// # Errors
+/// Also fails in that case.
+pub async fn wait_until_ready_unless(
+    child: &Child,
+    (timeout, max_timeout): (Duration, Duration),
+    condition: Condition,
+    obstacle: impl Future<Output = ()>,
+) -> Result<(), NotReady> {
     let Condition {
         expected,
         observed,
@@ -44,6 +63,7 @@ pub async fn wait_until_ready(
         // listens on the same port.
         outcome = child.exited() => Cause::Exited(outcome),
         () = met => return Ok(()),
+        () = obstacle => Cause::Blocked,
         waited = timeout::expired(child, timeout, max_timeout) => Cause::TimedOut { timeout, waited },
     };
     Err(NotReady {
@@ -60,6 +80,8 @@ pub async fn wait_until_ready(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     Exited(ExitOutcome),
+    /// The caller has seen a reason why waiting is pointless.
+    Blocked,
     TimedOut {
         timeout: Duration,
         /// The time actually waited. It is exactly `timeout` unless the process was busy.
@@ -96,6 +118,7 @@ impl std::fmt::Display for NotReady {
         let name = &self.name;
         match self.cause {
             Cause::Exited(outcome) => write!(f, "`{name}` {outcome} before it was ready")?,
+            Cause::Blocked => write!(f, "`{name}` was not ready")?,
             Cause::TimedOut { timeout, .. } => {
                 write!(f, "`{name}` was not ready within {timeout:?}")?;
             }

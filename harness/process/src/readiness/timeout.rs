@@ -54,6 +54,27 @@ pub(super) async fn expired(child: &Child, timeout: Duration, max_timeout: Durat
     }
 }
 
+/// Waits until `processes` and their descendants have not been busy for a second.
+pub async fn wait_until_quiet(processes: impl Fn() -> Vec<nix::unistd::Pid>) {
+    const INTERVAL: Duration = Duration::from_secs(1);
+    let total = || -> Duration {
+        processes()
+            .into_iter()
+            .flat_map(procfs::tree)
+            .map(cpu_time)
+            .sum()
+    };
+    let mut previous = total();
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let now = total();
+        if now.abs_diff(std::mem::replace(&mut previous, now)) < INTERVAL.mul_f64(MIN_BUSY_FRACTION)
+        {
+            return;
+        }
+    }
+}
+
 /// The cumulative activity of a process and its descendants.
 #[derive(Clone, Copy, Debug, Default)]
 struct Activity {

@@ -304,6 +304,8 @@ pub struct StoredWork {
 
 /// A queue that the manifest does not declare.
 pub struct UndeclaredQueue {
+    /// The name that the system uses.
+    pub name: String,
     /// Whether the system received messages from the queue. The checker ignores those messages.
     pub was_consumed: bool,
     /// The text to show to the user, including how to fix the problem.

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use rehearsal_clock::{Library, Obstacle, Time};
+use rehearsal_clock::{Library, Time};
 use rehearsal_core::ids::DependencyName;
 use rehearsal_manifest::{Manifest, Provide, QueryError};
 use rehearsal_process::Registry;
@@ -115,8 +115,8 @@ pub struct RunResources {
     pub logs: PathBuf,
     pub engine: Option<Engine>,
     pub relays: Relays,
-    /// The preloaded library, or the reason why no rehearsal of this run can have a clock.
-    pub library: Result<Library, Obstacle>,
+    /// The preloaded library, or the reason why it is not available.
+    pub library: Result<Library, String>,
 }
 
 impl RunResources {

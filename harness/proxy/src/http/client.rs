@@ -93,6 +93,11 @@ impl Client {
         }
     }
 
+    /// Returns the number of bytes that were received after the latest request.
+    pub(crate) fn unread(&self) -> usize {
+        self.reader.buffered()
+    }
+
     /// Reads the next request, buffering up to `max_buffered` bytes of its body.
     pub(crate) async fn next_request(&mut self, max_buffered: usize) -> Incoming {
         let reading = pin!(Self::read_request(

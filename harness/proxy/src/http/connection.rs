@@ -131,6 +131,9 @@ impl<D: Dialect> Connection<D> {
                 }
                 Incoming::Disconnected => return ConnectionEnd::client_closed(),
                 Incoming::Malformed(malformed) => {
+                    if matches!(malformed, MalformedHttp::Http2 | MalformedHttp::Tls) {
+                        self.context.proxy.report_refusal(&malformed);
+                    }
                     client.reject(&malformed).await;
                     return ConnectionEnd::with_close(format!(
                         "the proxy rejected the request: {malformed}"
@@ -156,11 +159,7 @@ impl<D: Dialect> Connection<D> {
                 }),
                 _ => parsed,
             };
-            // A client may reuse its connection to a `HostRouter` for another host.
-            if self.context.is_handed_over && request.target.starts_with("http://") {
-                request.headers.push("connection", "close");
-            }
-            let call = self.context.new_call(parsed);
+            let call = self.context.new_call(parsed, client.unread());
             let exchanged = self.exchange(call, &request, &mut rest, client, upstream);
             if let Break(end) = exchanged.await {
                 return end;

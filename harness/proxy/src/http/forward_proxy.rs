@@ -3,17 +3,11 @@
 //! Such a client names the host in its first line. For HTTPS, it asks for a tunnel with `CONNECT`.
 //! The proxy ends the tunnel itself, and then reads the requests as usual.
 
-use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 
 use bytes::BytesMut;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
 
-use super::client::reject;
-use crate::intercept::{Interceptor, ListenerControl, ProxyContext};
+use crate::intercept::ProxyContext;
 use crate::tls::{Stream, is_tls_error};
 
 const MAX_CONNECT_LEN: usize = 16 * 1024;
@@ -68,75 +62,6 @@ pub(super) async fn accept_tunnel(client: &mut Stream, proxy: &ProxyContext) -> 
         ));
     }
     accepted
-}
-
-/// One address for several HTTP proxies of a process. Each connection goes to the proxy for the
-/// host that it names. Dropping the router stops it.
-pub struct HostRouter {
-    address: SocketAddr,
-    _accepting: JoinSet<()>,
-}
-
-impl HostRouter {
-    /// Listens on a free port. `proxies` maps lowercase host names to their proxies. Any other host
-    /// is reported to `interceptor`.
-    ///
-    /// # Errors
-    /// Fails if no port is available.
-    pub async fn open(
-        listen_ip: IpAddr,
-        proxies: BTreeMap<String, ListenerControl>,
-        interceptor: Arc<dyn Interceptor>,
-    ) -> io::Result<Self> {
-        let listener = TcpListener::bind((listen_ip, 0)).await?;
-        let (address, proxies) = (listener.local_addr()?, Arc::new(proxies));
-        let mut accepting = JoinSet::new();
-        accepting.spawn(async move {
-            let mut connections = JoinSet::new();
-            loop {
-                tokio::select! {
-                    accepted = listener.accept() => if let Ok((client, _)) = accepted {
-                        let (proxies, interceptor) = (Arc::clone(&proxies), Arc::clone(&interceptor));
-                        connections.spawn(async move { route(client, &proxies, &*interceptor).await });
-                    },
-                    Some(_) = connections.join_next() => {}
-                }
-            }
-        });
-        Ok(Self {
-            address,
-            _accepting: accepting,
-        })
-    }
-
-    pub fn url(&self) -> String {
-        format!("http://{}", self.address)
-    }
-}
-
-async fn route(
-    client: TcpStream,
-    proxies: &BTreeMap<String, ListenerControl>,
-    interceptor: &dyn Interceptor,
-) {
-    let mut start = [0; PEEK_LEN];
-    let Ok(length @ 1..) = client.peek(&mut start).await else {
-        return;
-    };
-    let reason = match requested_host(&start[..length]) {
-        Some(host) => match proxies.get(&host) {
-            Some(proxy) => return proxy.hand_over(client),
-            None => format!(
-                "a process sent a request for the unknown host `{host}` to `${{http_proxy.url}}`; \
-                 add the host to `hosts` of a dependency, or to the process's `no_proxy`"
-            ),
-        },
-        None => "a process sent a request without a host to `${http_proxy.url}`; use that \
-                 placeholder only as the address of an HTTP proxy"
-            .to_owned(),
-    };
-    interceptor.on_connection_error(&reason);
-    reject(client, reason).await;
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use rehearsal_core::call::Extent;
 use rehearsal_core::call::Side;
 use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName};
+use rehearsal_preload::stacks::Position;
 
 use super::{Call, Gate, Reply};
 use crate::call::QueueEffect;
@@ -47,6 +48,23 @@ pub trait Interceptor: Send + Sync + 'static {
     /// Reports that a connection has ended completely. The client has disconnected, and the proxy
     /// has no open connection to the dependency.
     fn on_disconnect(&self, connection: ConnectionId, reason: &str);
+
+    /// Returns whether the application keeps its own address, and so its own login, for
+    /// `dependency`.
+    fn accepts_any_login(&self, dependency: &DependencyName) -> bool {
+        let _ = dependency;
+        false
+    }
+
+    /// Reports where a call's request ends in its connection, before [`Self::before`].
+    fn on_position(&self, call: CallId, position: Position) {
+        let _ = (call, position);
+    }
+
+    /// Reports that a client has subscribed to a pub/sub channel.
+    fn on_subscribe(&self, caller: &Caller, dependency: &DependencyName) {
+        let _ = (caller, dependency);
+    }
 
     /// Decides what happens to a call before it is forwarded.
     fn before(&self, call: Arc<Call>) -> BoxFuture<'static, RequestAction>;

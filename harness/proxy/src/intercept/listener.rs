@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rehearsal_core::ids::{Caller, ConnectionId, DependencyName};
+use rehearsal_process::sockets;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio_util::sync::CancellationToken;
@@ -17,7 +18,7 @@ use super::control::ListenerControl;
 use super::drain::drain;
 use super::{Gate, Interceptor};
 use crate::call::{Call, Request};
-use crate::tls::{Authority, Remote, Stream, Tls, is_tls_error};
+use crate::tls::{Authority, Received, Remote, Stream, Tls, is_tls_error};
 
 /// The configuration shared by all connections of one proxy.
 #[derive(Clone)]
@@ -70,6 +71,18 @@ impl ProxyContext {
             .hold_traffic(&self.caller, &self.dependency)
     }
 
+    /// Reports that the proxy has refused something that the real server may accept.
+    pub fn report_refusal(&self, reason: &dyn std::fmt::Display) {
+        let client = self
+            .caller
+            .incarnation()
+            .map_or("a client".to_owned(), |it| format!("`{}`", it.role));
+        let name = &self.dependency;
+        (self.interceptor).on_connection_error(&format!(
+            "the proxy for `{name}` refused {client}: {reason}"
+        ));
+    }
+
     /// Accepts a client's TLS handshake.
     pub async fn accept(&self, authority: &Authority, client: &mut Stream) -> io::Result<()> {
         let accepted = Box::pin(authority.accept(client)).await;
@@ -95,9 +108,9 @@ pub struct ConnectionContext {
     pub id: ConnectionId,
     /// The address of the proxy's own listener.
     pub listen_address: SocketAddr,
-    /// Whether another listener accepted the connection, such as a
-    /// [`SharedListener`](super::SharedListener).
-    pub is_handed_over: bool,
+    /// The ports of the client and of the socket that accepted it.
+    ports: (u16, u16),
+    received: Received,
     /// Cancelled when the proxy closes. The task that serves the connection then behaves as if the
     /// client had disconnected.
     pub closing: CancellationToken,
@@ -107,8 +120,18 @@ pub struct ConnectionContext {
 }
 
 impl ConnectionContext {
-    /// Creates a call with the next ID for a request that arrived on this connection.
-    pub fn new_call(&self, request: Request) -> Arc<Call> {
+    /// Creates a call with the next ID for a request that arrived on this connection. `unread` is
+    /// the number of bytes that the proxy has read beyond the end of the request.
+    pub fn new_call(&self, request: Request, unread: usize) -> Arc<Call> {
+        let call = self.new_pushed_call(request);
+        if let Some(position) = self.received.position(self.ports, unread) {
+            self.proxy.interceptor.on_position(call.id, position);
+        }
+        call
+    }
+
+    /// Like [`Self::new_call`], for a call that the dependency has started.
+    pub fn new_pushed_call(&self, request: Request) -> Arc<Call> {
         Arc::new(Call {
             id: self.proxy.interceptor.next_call_id(),
             caller: self.proxy.caller.clone(),
@@ -116,6 +139,19 @@ impl ConnectionContext {
             connection: self.id,
             request,
         })
+    }
+
+    /// Returns whether the proxy logs in for the client, whatever credentials that has. Other users
+    /// of this machine must know the password.
+    pub async fn accepts_any_login(&self, client: &Stream) -> bool {
+        let is_open = self
+            .proxy
+            .interceptor
+            .accepts_any_login(&self.proxy.dependency);
+        match client.local_addr() {
+            Ok(local) if is_open => sockets::is_trusted_peer(client.peer_addr(), local).await,
+            _ => false,
+        }
     }
 
     /// Starts TLS if the proxy offers it and the client begins with a handshake. On failure,
@@ -256,11 +292,11 @@ where
                 }
                 // Ignore a client that disconnected before it was accepted.
                 accepted = listener.accept() => if let Ok((client, _)) = accepted {
-                    self.spawn_connection(client, false);
+                    self.spawn_connection(client);
                 },
                 Some(client) = self.handed_over.recv() => {
                     if let Ok(client) = TcpStream::from_std(client) {
-                        self.spawn_connection(client, true);
+                        self.spawn_connection(client);
                     }
                 }
             }
@@ -271,7 +307,7 @@ where
     /// process can take it.
     async fn refuse(&mut self, listener: TcpListener) -> Option<TcpListener> {
         drain(listener.into_std().ok()?, |client| {
-            self.spawn_connection(client, false);
+            self.spawn_connection(client);
         })
         .await;
         let bound = loop {
@@ -296,14 +332,16 @@ where
         Some(listener)
     }
 
-    fn spawn_connection(&self, client: TcpStream, is_handed_over: bool) {
+    fn spawn_connection(&self, client: TcpStream) {
         let _ = client.set_nodelay(true);
         let context = &self.context;
         let id = context
             .interceptor
             .on_connect(&context.caller, &context.dependency);
         let gate = context.gate.child();
+        let (mut client, mut ports) = (Stream::from(client), (0, 0));
         if let (Ok(from), Ok(to)) = (client.peer_addr(), client.local_addr()) {
+            ports = (from.port(), to.port());
             context.interceptor.on_accept(id, (from, to), &gate);
         }
         let connection = ConnectionContext {
@@ -313,7 +351,8 @@ where
             },
             id,
             listen_address: self.address,
-            is_handed_over,
+            ports,
+            received: client.received(),
             closing: self.closing.child_token(),
             reset: CancellationToken::new(),
         };
@@ -323,7 +362,6 @@ where
         let interceptor = Arc::clone(&context.interceptor);
         let handle = Arc::clone(&self.handle);
         self.connections.spawn(async move {
-            let mut client = Stream::from(client);
             let reason = match connection.negotiate_tls(&mut client).await {
                 Ok(()) => handle(client, connection).await,
                 Err(reason) => reason,

@@ -11,15 +11,32 @@ use super::{Call, Interceptor, Reply, ReplyAction, RequestAction};
 
 /// Forwards everything and records nothing.
 #[derive(Default)]
-pub struct Passthrough(AtomicU64);
+pub struct Passthrough {
+    next_id: AtomicU64,
+    accepts_any_login: bool,
+}
+
+impl Passthrough {
+    /// See [`Interceptor::accepts_any_login`].
+    pub fn new(accepts_any_login: bool) -> Self {
+        Self {
+            accepts_any_login,
+            ..Self::default()
+        }
+    }
+}
 
 impl Interceptor for Passthrough {
     fn next_call_id(&self) -> CallId {
-        CallId(self.0.fetch_add(1, Ordering::Relaxed))
+        CallId(self.next_id.fetch_add(1, Ordering::Relaxed))
     }
 
     fn on_connect(&self, _: &Caller, _: &DependencyName) -> ConnectionId {
-        ConnectionId(self.0.fetch_add(1, Ordering::Relaxed))
+        ConnectionId(self.next_id.fetch_add(1, Ordering::Relaxed))
+    }
+
+    fn accepts_any_login(&self, _: &DependencyName) -> bool {
+        self.accepts_any_login
     }
 
     fn on_disconnect(&self, _: ConnectionId, _: &str) {}

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -34,7 +34,6 @@ pub struct SharedListener {
 struct Router {
     routes: watch::Sender<Routes>,
     next_id: AtomicU64,
-    has_rejected: AtomicBool,
     reject: Box<dyn Fn(TcpStream) -> BoxFuture<'static, ()> + Send + Sync>,
 }
 
@@ -79,7 +78,6 @@ impl SharedListener {
         let router = Arc::new(Router {
             routes: watch::Sender::default(),
             next_id: AtomicU64::new(0),
-            has_rejected: AtomicBool::new(false),
             reject: Box::new(reject),
         });
         let mut accepting = JoinSet::new();
@@ -112,11 +110,6 @@ impl SharedListener {
         });
         let router = Arc::clone(&self.router);
         SharedRoute { router, id }
-    }
-
-    /// Returns whether a process without a route has connected.
-    pub fn has_rejected(&self) -> bool {
-        self.router.has_rejected.load(Ordering::Relaxed)
     }
 
     /// Stops listening, and waits until the port is free.
@@ -169,10 +162,7 @@ impl Router {
                 // A process can connect before its driver has reported its PID. The sender lives in
                 // `self`, so waiting cannot fail.
                 Ok(Holder::Other) if is_starting => drop(changes.changed().await),
-                Ok(Holder::Other) => {
-                    self.has_rejected.store(true, Ordering::Relaxed);
-                    return (self.reject)(client).await;
-                }
+                Ok(Holder::Other) => return (self.reject)(client).await,
                 Ok(Holder::Closed) => return self.report_lost_request(&client, accepted).await,
                 Err(_) => return,
             }

@@ -76,6 +76,10 @@ pub(super) async fn serve(
 
 impl Connection {
     async fn run(&mut self) -> Result<std::convert::Infallible, End> {
+        let is_implicit = self.context.proxy.tls.is_implicit;
+        if let Some(authority) = self.authority.clone().filter(|_| is_implicit) {
+            self.accept_tls(&authority).await?;
+        }
         self.respond("220 rehearsal ESMTP").await?;
         loop {
             let line = self.read_line().await?;
@@ -126,6 +130,10 @@ impl Connection {
     async fn start_tls(&mut self, authority: &Authority) -> Result<(), End> {
         self.respond("220 Ready for TLS").await?;
         self.client.buffer.clear();
+        self.accept_tls(authority).await
+    }
+
+    async fn accept_tls(&mut self, authority: &Authority) -> Result<(), End> {
         let handshake = self
             .context
             .proxy
@@ -178,7 +186,9 @@ impl Connection {
         }
         let mail = Mail::parse(recipients, &data);
         let json = mail.to_json();
-        let call = self.context.new_call(Request::new(mail));
+        let call = self
+            .context
+            .new_call(Request::new(mail), self.client.buffer.len());
         let reply = match await_decision(&call, &self.context, &mut self.client, READ_AHEAD).await?
         {
             RequestAction::Respond(reply) => reply,

@@ -1,6 +1,7 @@
 //! The certificate authority of one run. It signs one certificate for the proxies, and one for each
 //! host that a client asks for with `CONNECT`. No private key is ever written to a file.
 
+use std::ffi::OsString;
 use std::fs::{self, Permissions};
 use std::io;
 use std::net::IpAddr;
@@ -10,6 +11,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use bytes::BufMut as _;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
@@ -26,6 +28,9 @@ const CA_FILE: &str = "ca.pem";
 /// Variables such as `SSL_CERT_FILE` replace the default trust store, so their file must include
 /// those root certificates too.
 const BUNDLE_FILE: &str = "bundle.pem";
+
+/// The same certificates for Java, which reads no PEM file.
+const JAVA_FILE: &str = "bundle.jks";
 
 /// The environment variables from which clients read trusted certificates.
 const TRUST_VARIABLES: [(&str, &str); 6] = [
@@ -46,13 +51,15 @@ pub struct Authority {
 
 impl Authority {
     /// Creates an authority and writes its certificate to `directory`. The proxies' certificate is
-    /// valid for localhost and for `listen_ip`.
-    pub fn new(listen_ip: IpAddr, directory: &Path) -> io::Result<Self> {
+    /// valid for localhost, `listen_ip` and `hosts`.
+    pub fn new(listen_ip: IpAddr, hosts: &[String], directory: &Path) -> io::Result<Self> {
         let (root, issuer) = create_root().map_err(io::Error::other)?;
         let listen_ip = listen_ip.to_string();
         let mut names = ["localhost", "127.0.0.1", &listen_ip]
             .map(str::to_owned)
             .to_vec();
+        names.extend_from_slice(hosts);
+        names.sort();
         names.dedup();
         let config = server_config(&issuer, &listen_ip, names).map_err(io::Error::other)?;
 
@@ -62,8 +69,15 @@ impl Authority {
         // Make the certificates readable by everyone, because the processes under test may run as
         // any user.
         fs::set_permissions(directory, Permissions::from_mode(0o755))?;
-        for (name, text) in [(CA_FILE, pem(&root)), (BUNDLE_FILE, bundle)] {
-            fs::write(directory.join(name), text)?;
+        for (name, content) in [
+            (CA_FILE, pem(&root).into_bytes()),
+            (BUNDLE_FILE, bundle.into_bytes()),
+            (
+                JAVA_FILE,
+                java_key_store(std::iter::once(&root).chain(&roots)),
+            ),
+        ] {
+            fs::write(directory.join(name), content)?;
             fs::set_permissions(directory.join(name), Permissions::from_mode(0o644))?;
         }
         Ok(Self {
@@ -78,10 +92,19 @@ impl Authority {
         self.directory.join(CA_FILE)
     }
 
+    /// Returns the path of the PEM file that also has the operating system's root certificates.
+    pub fn bundle(&self) -> PathBuf {
+        self.directory.join(BUNDLE_FILE)
+    }
+
     /// Returns the environment variables that make common clients trust the authority.
-    pub fn variables(&self) -> impl Iterator<Item = (&'static str, PathBuf)> {
-        let in_directory = |(name, file)| (name, self.directory.join(file));
-        TRUST_VARIABLES.into_iter().map(in_directory)
+    pub fn variables(&self) -> impl Iterator<Item = (&'static str, OsString)> {
+        let in_directory = |(name, file)| (name, self.directory.join(file).into());
+        let java = format!(
+            "-Djavax.net.ssl.trustStore={}",
+            self.directory.join(JAVA_FILE).display()
+        );
+        (TRUST_VARIABLES.into_iter().map(in_directory)).chain([("JAVA_TOOL_OPTIONS", java.into())])
     }
 
     /// Accepts a client's TLS handshake.
@@ -146,6 +169,28 @@ fn certificate_params(
     params.not_before = now - Duration::days(1);
     params.not_after = now + Duration::days(30);
     Ok(params)
+}
+
+/// Returns a JKS file of trusted certificates. Java checks its final digest only with a password.
+fn java_key_store<'a>(certificates: impl Iterator<Item = &'a CertificateDer<'a>>) -> Vec<u8> {
+    const MAGIC_AND_VERSION: [u8; 8] = [0xfe, 0xed, 0xfe, 0xed, 0, 0, 0, 2];
+    const TRUSTED_ENTRY: u64 = 2;
+    let (mut entries, mut count) = (Vec::new(), 0);
+    for certificate in certificates {
+        count += 1;
+        entries.put_uint(TRUSTED_ENTRY, 4);
+        // The alias, the time of creation and the type.
+        entries.put_slice(format!("\0\x04{count:04}\0\0\0\0\0\0\0\0\0\x05X.509").as_bytes());
+        entries.put_uint(certificate.len() as u64, 4);
+        entries.put_slice(certificate);
+    }
+    [
+        &MAGIC_AND_VERSION[..],
+        &u32::to_be_bytes(count),
+        &entries,
+        &[0; 20],
+    ]
+    .concat()
 }
 
 fn pem(certificate: &CertificateDer<'_>) -> String {

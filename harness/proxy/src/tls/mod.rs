@@ -8,6 +8,7 @@
 //! which works the same with or without encryption.
 
 mod authority;
+mod received;
 mod remote;
 mod session;
 mod stream;
@@ -18,6 +19,7 @@ mod verifier;
 use std::sync::Arc;
 
 pub use self::authority::Authority;
+pub(crate) use self::received::Received;
 pub use self::remote::Remote;
 pub(crate) use self::session::is_tls_error;
 pub use self::stream::Stream;
@@ -33,6 +35,8 @@ pub struct Tls {
     /// The certificate authority for the hosts that clients of an HTTP proxy ask for with
     /// `CONNECT`. If it is not set, `CONNECT` is an ordinary request.
     pub tunnels: Option<Arc<Authority>>,
+    /// Whether an SMTP client starts with the handshake, instead of asking for it (RFC 8314).
+    pub is_implicit: bool,
     /// The TLS settings for connecting to the dependency, if the dependency requires TLS.
     pub remote: Option<Arc<Remote>>,
 }

@@ -16,6 +16,7 @@ use rustls::Connection;
 use socket2::SockRef;
 use tokio::net::TcpStream;
 
+use super::Received;
 use super::stream::write_plain;
 
 /// The maximum plaintext length of one record (RFC 8446, 5.1).
@@ -28,6 +29,7 @@ pub(super) struct Session(Arc<Mutex<SessionState>>);
 #[derive(Debug)]
 struct SessionState {
     connection: Connection,
+    received: Received,
     /// Whether only part of a record has been written to the socket. If the write is cancelled at
     /// that point, no further record can be sent.
     is_mid_record: bool,
@@ -41,8 +43,13 @@ pub(crate) fn is_tls_error(error: &io::Error) -> bool {
 }
 
 impl Session {
-    pub(super) async fn handshake(connection: Connection, socket: &TcpStream) -> io::Result<Self> {
+    pub(super) async fn handshake(
+        connection: Connection,
+        socket: &TcpStream,
+        received: Received,
+    ) -> io::Result<Self> {
         let mut state = SessionState {
+            received,
             connection,
             is_mid_record: false,
             finished: false,
@@ -94,6 +101,7 @@ impl Session {
                     let count = plain.len().min(max_len);
                     consume(&plain[..count]);
                     io::BufRead::consume(&mut reader, count);
+                    state.received.add_decrypted(count);
                     return Poll::Ready(Ok(count));
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => false,
@@ -170,8 +178,13 @@ impl Session {
 impl SessionState {
     fn receive(&mut self, socket: &mut dyn Read) -> io::Result<usize> {
         let count = self.connection.read_tls(socket)?;
+        self.received.add_wire(count);
+        let was_handshaking = self.connection.is_handshaking();
         let processed = self.connection.process_new_packets();
-        processed.map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
+        let state = processed.map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
+        if was_handshaking || state.plaintext_bytes_to_read() > 0 {
+            self.received.complete_records();
+        }
         Ok(count)
     }
 

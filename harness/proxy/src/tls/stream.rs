@@ -14,6 +14,7 @@ use tokio::io::{AsyncRead, AsyncWriteExt, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
+use super::Received;
 use super::session::{MAX_RECORD_LEN, Session};
 
 /// The content type of a TLS handshake record.
@@ -24,6 +25,7 @@ const HANDSHAKE_RECORD: u8 = 0x16;
 pub struct Stream {
     socket: TcpStream,
     session: Option<Session>,
+    received: Received,
 }
 
 impl From<TcpStream> for Stream {
@@ -31,14 +33,19 @@ impl From<TcpStream> for Stream {
         Self {
             socket,
             session: None,
+            received: Received::default(),
         }
     }
 }
 
 impl Stream {
     pub(super) async fn encrypt(&mut self, connection: rustls::Connection) -> io::Result<()> {
-        self.session = Some(Session::handshake(connection, &self.socket).await?);
+        self.session = Some(Session::handshake(connection, &self.socket, self.received()).await?);
         Ok(())
+    }
+
+    pub(crate) fn received(&self) -> Received {
+        self.received.clone()
     }
 
     pub fn is_encrypted(&self) -> bool {
@@ -85,7 +92,7 @@ impl Stream {
             buffer.reserve(Self::READ_SIZE);
             match read_plain(&self.socket, buffer) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                read => return read,
+                read => return read.inspect(|count| self.received.add_wire(*count)),
             }
         }
     }
@@ -142,6 +149,7 @@ impl Stream {
         let reader = ReadHalf {
             half: reading,
             session: self.session.clone(),
+            received: self.received,
         };
         let writer = WriteHalf {
             half: writing,
@@ -183,6 +191,7 @@ fn read_plain(socket: &TcpStream, buffer: &mut BytesMut) -> io::Result<usize> {
 /// The reading half of a [`Stream`].
 pub(crate) struct ReadHalf {
     half: OwnedReadHalf,
+    received: Received,
     session: Option<Session>,
 }
 
@@ -205,9 +214,15 @@ impl AsyncRead for ReadHalf {
         cx: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Self { half, session } = self.get_mut();
+        let Self {
+            half,
+            session,
+            received,
+        } = self.get_mut();
         let Some(session) = session else {
-            return Pin::new(half).poll_read(cx, into);
+            let before = into.filled().len();
+            let read = Pin::new(half).poll_read(cx, into);
+            return read.map_ok(|()| received.add_wire(into.filled().len() - before));
         };
         let max_len = into.remaining();
         let read = session.poll_read(cx, half.as_ref(), max_len, |plain| into.put_slice(plain));

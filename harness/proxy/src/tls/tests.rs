@@ -19,7 +19,8 @@ async fn connect(
     verification: impl Fn(PathBuf) -> Verification,
 ) -> (io::Result<Stream>, io::Result<Stream>) {
     let directory = tempfile::tempdir().unwrap();
-    let authority = Authority::new(Ipv4Addr::new(10, 1, 2, 3).into(), directory.path()).unwrap();
+    let authority =
+        Authority::new(Ipv4Addr::new(10, 1, 2, 3).into(), &[], directory.path()).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let url = format!("https://{host}");
@@ -53,7 +54,8 @@ async fn requires_trusted_authority_and_matching_name() {
         .unwrap();
 
     let directory = tempfile::tempdir().unwrap();
-    let other_authority = Authority::new(Ipv4Addr::LOCALHOST.into(), directory.path()).unwrap();
+    let other_authority =
+        Authority::new(Ipv4Addr::LOCALHOST.into(), &[], directory.path()).unwrap();
     for (client, server) in [
         connect("other.test", Verification::File).await,
         connect("localhost", |_| Verification::SystemRoots).await,

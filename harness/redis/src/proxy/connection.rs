@@ -27,6 +27,9 @@ use super::view::QueueView;
 /// cannot notice a disconnect until it resumes reading.
 const MAX_BUFFERED_BYTES: usize = 16 << 20;
 
+/// The first bytes of a TLS connection, with which no command starts.
+const TLS_HANDSHAKE: [u8; 2] = [0x16, 0x03];
+
 /// The reason why a connection closed.
 #[derive(Debug)]
 pub(super) enum CloseReason {
@@ -136,6 +139,10 @@ impl RedisConnection {
     async fn run(&mut self) -> Result<std::convert::Infallible, CloseReason> {
         self.log_in().await?;
         loop {
+            if self.client.buffer.starts_with(&TLS_HANDSHAKE) {
+                let reason = "it uses TLS; add `tls: true` to the dependency";
+                self.context.proxy.report_refusal(&reason);
+            }
             loop {
                 let next = self.commands.next(&mut self.client.buffer);
                 let Some((request_bytes, command)) = next.map_err(CloseReason::Malformed)? else {
@@ -170,9 +177,15 @@ impl RedisConnection {
                     Some(Handling::Subscription(command)) => {
                         self.wait_while_hanging().await?;
                         self.session.on_subscription(&command);
+                        if !command.name.contains("UNSUBSCRIBE") {
+                            let proxy = &self.context.proxy;
+                            self.interceptor()
+                                .on_subscribe(&proxy.caller, &proxy.dependency);
+                        }
                         self.forward(&request_bytes).await?;
                     }
                     Some(Handling::Rejected(reason)) => {
+                        self.context.proxy.report_refusal(&reason);
                         self.send_reply(&RedisReply::failed(format!("ERR {reason}")))
                             .await?;
                     }
@@ -214,23 +227,29 @@ impl RedisConnection {
         Ok(())
     }
 
-    /// If `command` logs in as the default user, re-encodes it with the server's real password. The
-    /// client can therefore log in with any password.
+    /// If `command` logs in, re-encodes it with the server's real password. The client can therefore
+    /// log in with any password, and as any user if the dependency has an address.
     fn with_password(&self, command: &Command) -> Option<Vec<u8>> {
         let password = self.password.as_ref()?;
         let mut args = vec![command.name.as_bytes()];
         args.extend(command.arguments.iter().map(|arg| &arg[..]));
-        let position = match args[..] {
-            [b"AUTH", b"default", _] => 2,
-            [b"AUTH", _] => 1,
+        let user = match args[..] {
+            [b"AUTH", _] => return Some(encode_command(&[b"AUTH", password.as_bytes()])),
+            [b"AUTH", _, _] => 1,
             [b"HELLO", ..] => {
-                let is_login =
-                    |it: &[&[u8]]| it[0].eq_ignore_ascii_case(b"AUTH") && it[1] == b"default";
-                args.windows(3).position(is_login)? + 2
+                args.windows(3)
+                    .position(|it| it[0].eq_ignore_ascii_case(b"AUTH"))?
+                    + 1
             }
             _ => return None,
         };
-        args[position] = password.as_bytes();
+        let is_open = self
+            .interceptor()
+            .accepts_any_login(&self.context.proxy.dependency);
+        if args[user] != b"default" && !is_open {
+            return None;
+        }
+        args[user..user + 2].copy_from_slice(&[b"default", password.as_bytes()]);
         Some(encode_command(&args))
     }
 
@@ -240,7 +259,9 @@ impl RedisConnection {
         request: RedisRequest,
     ) -> Result<(), CloseReason> {
         let transaction = request.transaction;
-        let call = self.context.new_call(Request::new(request));
+        let call = self
+            .context
+            .new_call(Request::new(request), self.client.buffer.len());
         match socket::await_decision(&call, &self.context, &mut self.client, MAX_BUFFERED_BYTES)
             .await?
         {

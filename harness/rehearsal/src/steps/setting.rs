@@ -64,11 +64,11 @@ pub(super) fn values(manifest: &Arc<Manifest>) -> Vec<Step> {
             .doc("Sets the number of instances of a process.")
             .example("Given 2 instances of the worker run")
             .run(async |world: &mut ScenarioWorld, count: i64, role: RoleName| {
-                let count = check_instance_count(world.manifest(), count, &role)?;
+                let count = parse_instance_count(count)?;
                 world.plan("the number of instances")?.set_instances(role, count);
                 Ok(())
             })
-            .with_check(manifest, |manifest: &Manifest, count: i64, role: RoleName| check_instance_count(manifest, count, &role)),
+            .with_check(manifest, |_: &Manifest, count: i64, _: RoleName| parse_instance_count(count)),
         StepDefinition::given("the system is running")
             .also(StepKind::When)
             .doc("Starts all processes and waits until they are ready. Other steps do this \
@@ -119,21 +119,6 @@ fn check_value(
         Ok(())
     } else {
         Err(errors)
-    }
-}
-
-fn check_instance_count(
-    manifest: &Manifest,
-    count: i64,
-    role: &RoleName,
-) -> Result<u32, StepError> {
-    let count = parse_instance_count(count)?;
-    match manifest.processes.get(role).and_then(|it| it.fixed_port) {
-        Some(port) if count > 1 => Err(StepError::invalid(format!(
-            "several instances of `{role}` cannot listen on port {port}"
-        ))
-        .with_help("set `listens: true` and pass `${port}` to the process")),
-        _ => Ok(count),
     }
 }
 

@@ -170,5 +170,5 @@ fn detects_protocol_from_compose_image() {
         text.contains("shelf: { protocol: line, provide: container"),
         "{text}"
     );
-    assert!(text.contains("${shelf.url}"), "{text}");
+    assert!(text.contains("address: shelf"), "{text}");
 }

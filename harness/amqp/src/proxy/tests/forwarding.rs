@@ -72,6 +72,10 @@ struct Fixture {
 }
 
 async fn fixture(permits: usize) -> Fixture {
+    fixture_with_header(permits, PROTOCOL_HEADER).await
+}
+
+async fn fixture_with_header(permits: usize, header: &[u8]) -> Fixture {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let (permits, gate) = (Arc::new(Semaphore::new(permits)), Arc::new(Gate::new()));
     let context = ProxyContext {
@@ -84,12 +88,14 @@ async fn fixture(permits: usize) -> Fixture {
         tls: Tls::default(),
     };
     let view = Arc::<BrokerView>::default();
-    let proxy = open_with_view(context, Arc::clone(&view)).await.unwrap();
+    let proxy = open_with_view(context, Arc::clone(&view), None)
+        .await
+        .unwrap();
     let mut client = Peer(TcpStream::connect(proxy.address()).await.unwrap());
     let open = frame::method(1, id::CHANNEL_OPEN, |it| it.u8(0));
-    client.send(&[PROTOCOL_HEADER, &open]).await;
+    client.send(&[header, &open]).await;
     let mut broker = Peer(listener.accept().await.unwrap().0);
-    broker.expect_bytes(&[PROTOCOL_HEADER, &open]).await;
+    broker.expect_bytes(&[header, &open]).await;
     Fixture {
         client,
         broker,
@@ -195,4 +201,31 @@ async fn order_lock_blocks_deliveries_but_not_confirms() {
         .unwrap();
     drop(forwarding);
     it.client.expect_bytes(&[&deliver, &content]).await;
+}
+
+#[tokio::test]
+async fn older_headers_reach_the_broker() {
+    for header in frame::OLDER_HEADERS {
+        fixture_with_header(0, header).await;
+    }
+}
+
+#[test]
+fn another_login_keeps_the_client_s_properties() {
+    let start_ok = |mechanism, response: &[u8]| {
+        frame::method(0, id::START_OK, |it| {
+            it.long(b"\x01at\x01")
+                .name(mechanism)
+                .long(response)
+                .name("en_US")
+        })
+    };
+    assert_eq!(
+        frame::with_login(&start_ok("AMQPLAIN", b"guest"), "real", "secret"),
+        Some(start_ok("PLAIN", b"\0real\0secret"))
+    );
+    assert_eq!(
+        frame::with_login(&frame::method(0, id::START_OK, |it| it), "a", "b"),
+        None
+    );
 }

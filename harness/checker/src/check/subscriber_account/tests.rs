@@ -489,7 +489,7 @@ fn rejects_invalid_subscriber_declarations() {
 #[test]
 fn warns_about_subscriber_queue_not_consumed() {
     let warnings = |edits| without_directory(&manifest(edits).unwrap().warnings.join("\n"));
-    insta::assert_snapshot!(warnings(&[]), @"subscribers.yaml:7:3: dependency `queue` is never used; pass `${queue.url}` to a process in its `environment`, or remove it");
+    insta::assert_snapshot!(warnings(&[]), @"subscribers.yaml:7:3: dependency `queue` is never used; give it an `address`, pass `${queue.url}` to a process, or remove it");
     let swapped = [
         (
             "shipped, subscriber: queue/orders",
@@ -501,7 +501,7 @@ fn warns_about_subscriber_queue_not_consumed() {
         ),
     ];
     insta::assert_snapshot!(warnings(&swapped), @r"
-    subscribers.yaml:7:3: dependency `queue` is never used; pass `${queue.url}` to a process in its `environment`, or remove it
+    subscribers.yaml:7:3: dependency `queue` is never used; give it an `address`, pass `${queue.url}` to a process, or remove it
     subscribers.yaml:30:3: terminal state `shipped` may have the wrong subscriber; its `subscriber` is `queue/audit`, but the process that reaches it consumes `queue/orders`
     subscribers.yaml:31:3: terminal state `audited` may have the wrong subscriber; its `subscriber` is `queue/orders`, but the process that reaches it consumes `queue/audit`
     ");

@@ -33,7 +33,7 @@ mod triggers;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
 use futures::future::BoxFuture;
 use rehearsal_checker::history::{Event, Handling, History};
@@ -42,6 +42,7 @@ use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName, MessageName};
 use rehearsal_core::text::hex;
 use rehearsal_manifest::Manifest;
+use rehearsal_preload::stacks::Position;
 use rehearsal_proxy::call::{ConfirmedEffect, IdCandidate, ProtocolResponse, QueueEffect};
 use rehearsal_proxy::checkpoint::unknown_stage;
 use rehearsal_proxy::intercept::{
@@ -101,6 +102,8 @@ struct CoordinatorInner {
     calls: CallRecorder,
     pending_work: PendingWorkTracker,
     deliveries: DeliveryGate,
+    /// The refusals and warnings that are in the history already.
+    reported: Mutex<BTreeSet<String>>,
 }
 
 impl Coordinator {
@@ -129,6 +132,7 @@ impl Coordinator {
             calls: CallRecorder::new(&shared, messages.clone()),
             pending_work: PendingWorkTracker::new(&shared),
             deliveries: DeliveryGate::default(),
+            reported: Mutex::default(),
             call_survey,
             faults,
             messages,
@@ -164,6 +168,22 @@ impl Coordinator {
     /// Like [`Self::record_ambiguous`], but does nothing if the same reason was already recorded.
     pub(crate) fn record_ambiguous_once(&self, reason: &str) {
         self.0.shared.record_ambiguous_once(reason);
+    }
+
+    /// Records a warning, unless the history has it already.
+    pub(crate) fn warn_once(&self, warning: Option<String>) {
+        if let Some(warning) = warning.filter(|it| self.is_new(it)) {
+            self.history().append(Event::Warned { warning });
+        }
+    }
+
+    fn is_new(&self, text: &str) -> bool {
+        let mut reported = self
+            .0
+            .reported
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        reported.insert(text.to_owned())
     }
 
     /// Returns whether `caller` is a process that is being killed or has exited.
@@ -564,7 +584,30 @@ impl Interceptor for Coordinator {
     }
 
     fn on_connection_error(&self, reason: &str) {
-        self.0.shared.record_ambiguous_once(reason);
+        if self.is_new(reason) {
+            let reason = reason.to_owned();
+            self.history().append(Event::Refused { reason });
+        }
+    }
+
+    fn accepts_any_login(&self, dependency: &DependencyName) -> bool {
+        let declared = self.manifest().dependencies.get(dependency);
+        declared.is_some_and(|it| !it.addresses.is_empty())
+    }
+
+    fn on_position(&self, call: CallId, position: Position) {
+        self.0.call_recording.record_position(call, position);
+    }
+
+    fn on_subscribe(&self, caller: &Caller, dependency: &DependencyName) {
+        if let Some(process) = caller.incarnation() {
+            self.0
+                .shared
+                .state()
+                .activity
+                .record_subscription(process, dependency);
+            self.history().wake_watchers();
+        }
     }
 
     fn on_invalid_announcement(&self, caller: &Caller, reason: &str) {

@@ -120,9 +120,9 @@ impl PendingWorkTracker {
                 let latest = state
                     .activity
                     .latest_receive(incarnation, dependency, queue);
-                // A consumer of a database table may wait to be woken up, for example by `NOTIFY`,
+                // A consumer may wait to be woken up by `NOTIFY` or a pub/sub message,
                 // instead of polling. Do not require a poll once it has been idle for a while.
-                if self.is_table(dependency)
+                if (self.is_table(dependency) || state.activity.waits_for_notice(incarnation))
                     && Self::has_been_idle(state, incarnation, TIMER_IDLE_AFTER)
                 {
                     continue;

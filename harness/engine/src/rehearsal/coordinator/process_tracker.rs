@@ -84,6 +84,24 @@ impl ProcessTracker {
             .await;
     }
 
+    /// Waits until a consumer has subscribed to a channel, and has then not polled for a while. Such
+    /// a process polls only when it is notified.
+    pub(crate) async fn wait_as_subscriber(&self, incarnation: &Incarnation) {
+        let has_subscribed = || {
+            self.shared
+                .state()
+                .activity
+                .has_subscribed(incarnation)
+                .then_some(())
+        };
+        self.shared.wait_until(has_subscribed).await;
+        tokio::time::sleep(SUBSCRIBER_READY_AFTER).await;
+        self.shared
+            .state()
+            .activity
+            .record_waits_for_notice(incarnation);
+    }
+
     pub(crate) fn record_started(&self, incarnation: &Incarnation, pid: i32) {
         tracing::debug!(process = %incarnation, pid, "process started");
         self.shared.history().append(Event::Started {
@@ -246,6 +264,9 @@ impl ProcessTracker {
 /// The first unexpected exit already decides the verdict. After this many, the work is unlikely to
 /// finish, so there is no point in waiting for it.
 const CRASHES_OF_A_LOOP: usize = 3;
+
+/// Celery and RQ subscribe to a control channel first, and poll up to two seconds later.
+const SUBSCRIBER_READY_AFTER: Duration = Duration::from_secs(3);
 
 /// How long to wait for a process to exit after its connections have closed.
 const REAP_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,10 +1,11 @@
 //! Stores complete calls and their replies for `rehearse record`.
 
-use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use rehearsal_core::ids::{Caller, MessageName};
+use rehearsal_core::ids::{CallId, Caller, MessageName};
 use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_preload::stacks::Position;
 use rehearsal_proxy::intercept::{Call, Reply};
 
 use super::survey::is_durable_change;
@@ -12,17 +13,41 @@ use super::survey::is_durable_change;
 /// The calls that were made since the recording began.
 pub(crate) struct Recording {
     recorded: Mutex<Option<Vec<RecordedCall>>>,
+    /// Where each request ends in its connection, if that was asked for.
+    positions: OnceLock<Mutex<BTreeMap<CallId, Position>>>,
 }
 
 impl Recording {
     pub(super) fn new() -> Self {
         Self {
             recorded: Mutex::default(),
+            positions: OnceLock::new(),
         }
     }
 
     pub(crate) fn start(&self) {
         self.recorded().get_or_insert_default();
+    }
+
+    pub(crate) fn start_positions(&self) {
+        self.positions.get_or_init(Mutex::default);
+    }
+
+    pub(super) fn record_position(&self, call: CallId, position: Position) {
+        if let Some(positions) = self.positions.get() {
+            positions
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .insert(call, position);
+        }
+    }
+
+    pub(crate) fn position(&self, call: CallId) -> Option<Position> {
+        let positions = self.positions.get()?.lock();
+        positions
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(&call)
+            .cloned()
     }
 
     pub(crate) fn calls(&self) -> Vec<RecordedCall> {

@@ -13,7 +13,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use rehearsal_core::ids::{DependencyName, RunId};
+use rehearsal_core::ids::RunId;
 use rehearsal_core::private_dir::PrivateDir;
 use rehearsal_core::state::digest;
 use rehearsal_core::text::hex;
@@ -43,7 +43,7 @@ pub(super) struct Cache {
 }
 
 impl Cache {
-    /// `format` describes the server, and `values` has the values of the commands' placeholders.
+    /// `format` describes the server, and `values` has the placeholders of the stable addresses.
     ///
     /// # Errors
     /// Returns the reason why the commands cannot be cached.
@@ -62,7 +62,7 @@ impl Cache {
             let inherited = variables.iter();
             let inherited = inherited.filter(|(name, _)| is_allowed(name) && *name != "TERM");
             let commands = manifest.build.iter().chain(&manifest.prepare);
-            let commands = commands.map(|command| describe(manifest, command, values));
+            let commands = commands.map(|command| describe(command, values));
             let key = (
                 (env!("CARGO_PKG_VERSION"), format, &inputs.root),
                 inherited.collect::<Vec<_>>(),
@@ -177,16 +177,11 @@ fn age(entry: &Path) -> Duration {
     written.map_or(Duration::MAX, |it| it.elapsed().unwrap_or_default())
 }
 
-/// Renders a command. The placeholders of databases are left as they are, because their values
-/// differ in every run.
-fn describe(manifest: &Manifest, command: &Command, values: &BTreeMap<String, String>) -> String {
-    let rendered = command.render(&|name: &str| {
-        let owner = DependencyName::new(name.split('.').next()?);
-        let is_stable = name != "root" && !manifest.protocol_of(&owner).is_database();
-        let value = values.get(name).filter(|_| is_stable);
-        Some(format!("${{{name}={value:?}}}"))
-    });
-    format!("{rendered:?}")
+/// Renders a command. `values` has only the placeholders that are the same in every run.
+fn describe(command: &Command, values: &BTreeMap<String, String>) -> String {
+    let rendered =
+        command.render(&|name: &str| Some(format!("${{{name}={:?}}}", values.get(name))));
+    format!("{rendered:?} {:?}", command.image)
 }
 
 /// The files that the `prepare` commands read.

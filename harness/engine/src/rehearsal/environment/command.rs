@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use rehearsal_manifest::{Command, Manifest};
-use rehearsal_process::{Child, Logs, ProcessSpec, Registry, Variables};
-use rehearsal_proxy::intercept::SharedRoute;
+use rehearsal_process::{Child, Logs, ProcessSpec, StartError, Variables};
 
 use super::EnvironmentError;
 
@@ -39,75 +39,105 @@ pub(super) fn toolchain_variables(environment: &Variables) -> Variables {
     variables
 }
 
-/// Runs a command and waits for it to exit. Its connections to stable addresses take `routes`.
-#[expect(clippy::too_many_arguments, reason = "the arguments are unrelated")]
-pub(super) async fn run_command(
-    manifest: &Manifest,
-    command: &Command,
+/// One run of a command.
+pub(super) struct Invocation {
     section: &'static str,
-    values: &BTreeMap<String, String>,
-    mut environment: Variables,
+    /// The file and line of the command.
+    manifest: String,
+    command: String,
     log: PathBuf,
-    registry: &Registry,
-    routes: &[SharedRoute],
-) -> Result<(), EnvironmentError> {
-    let line = command.line.map(|line| format!(":{line}"));
-    let manifest_path = format!("{}{}", manifest.path.display(), line.unwrap_or_default());
-    let rendered = command
-        .render(&|name: &str| values.get(name).cloned())
-        .map_err(|source| EnvironmentError::Placeholder {
+    timeout: Duration,
+}
+
+impl Invocation {
+    /// Fills in the placeholders of a command. Its variables override those in `environment`.
+    pub(super) fn new(
+        manifest: &Manifest,
+        (section, command): (&'static str, &Command),
+        values: &BTreeMap<String, String>,
+        mut environment: Variables,
+        log: PathBuf,
+    ) -> Result<(Self, ProcessSpec), EnvironmentError> {
+        let line = command.line.map(|line| format!(":{line}"));
+        let place = format!("{}{}", manifest.path.display(), line.unwrap_or_default());
+        let rendered = command
+            .render(&|name: &str| values.get(name).cloned())
+            .map_err(|source| EnvironmentError::Placeholder {
+                section,
+                manifest: place.clone(),
+                source,
+            })?;
+        let (program, arguments) = rendered
+            .words
+            .split_first()
+            .expect("a command has a program");
+        let overrides = rendered.environment.iter();
+        environment.extend(overrides.map(|(name, value)| (name.into(), value.into())));
+        let spec = ProcessSpec {
+            name: section.to_owned(),
+            program: PathBuf::from(program),
+            arguments: arguments.iter().map(OsString::from).collect(),
+            environment,
+            directory: manifest.root.clone(),
+            logs: Logs::combined(&log),
+            account: None,
+            memory: None,
+            namespace: false,
+        };
+        let invocation = Self {
             section,
-            manifest: manifest_path.clone(),
-            source,
-        })?;
-    let command_line = rendered.words.join(" ");
-    let (program, arguments) = rendered
-        .words
-        .split_first()
-        .expect("a command has a program");
-    let overrides = rendered.environment.iter();
-    environment.extend(overrides.map(|(name, value)| (name.into(), value.into())));
-    let spec = ProcessSpec {
-        name: section.to_owned(),
-        program: PathBuf::from(program),
-        arguments: arguments.iter().map(OsString::from).collect(),
-        environment,
-        directory: manifest.root.clone(),
-        logs: Logs::combined(&log),
-        account: None,
-        memory: None,
-        namespace: false,
-    };
-    let child = Child::start(spec, registry)
-        .await
-        .map_err(|source| EnvironmentError::Command {
-            section,
-            manifest: manifest_path.clone(),
-            source,
-        })?;
-    for route in routes {
-        route.set_process(child.pid());
+            manifest: place,
+            command: rendered.words.join(" "),
+            log,
+            timeout: manifest.limits.build,
+        };
+        Ok((invocation, spec))
     }
-    let timeout = manifest.limits.build;
-    let Ok(outcome) = tokio::time::timeout(timeout, child.exited()).await else {
-        child.kill().await;
-        return Err(EnvironmentError::CommandTimedOut {
+
+    /// Waits for the command to exit.
+    pub(super) async fn wait(
+        self,
+        started: Result<Child, StartError>,
+    ) -> Result<(), EnvironmentError> {
+        let Self {
             section,
-            manifest: manifest_path,
-            command: command_line,
+            manifest,
+            command,
+            log,
             timeout,
-            log: log.display().to_string(),
-        });
-    };
-    if outcome.is_success() {
-        return Ok(());
+        } = self;
+        let log = log.display().to_string();
+        let child = match started {
+            Ok(child) => child,
+            Err(source) => {
+                return Err(EnvironmentError::Command {
+                    section,
+                    manifest,
+                    source,
+                });
+            }
+        };
+        let Ok(outcome) = tokio::time::timeout(timeout, child.exited()).await else {
+            child.kill().await;
+            return Err(EnvironmentError::CommandTimedOut {
+                section,
+                manifest,
+                command,
+                timeout,
+                log,
+            });
+        };
+        if outcome.is_success() {
+            return Ok(());
+        }
+        let output = child.logs().last_lines(20).join("\n");
+        Err(EnvironmentError::CommandFailed {
+            section,
+            manifest,
+            command,
+            outcome,
+            output,
+            log,
+        })
     }
-    Err(EnvironmentError::CommandFailed {
-        section,
-        manifest: manifest_path,
-        command: command_line,
-        outcome,
-        output: child.logs().last_lines(20).join("\n"),
-        log: log.display().to_string(),
-    })
 }

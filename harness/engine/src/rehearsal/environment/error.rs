@@ -8,6 +8,7 @@ use rehearsal_process::{DriverError, ExitOutcome, RunError, StartError};
 use rehearsal_proxy::dependency::ProvideError;
 
 use crate::rehearsal::addresses::AddressError;
+use crate::rehearsal::network::NetworkError;
 
 /// A failure to set up the environment of a run.
 #[derive(Debug, thiserror::Error)]
@@ -32,7 +33,7 @@ pub enum EnvironmentError {
     #[error(
         "the `{section}` command `{command}` in {manifest} {outcome}\n{output}\nsee {log} for \
          the full output; fix the command, and set every variable that it needs under its \
-         `environment`; it cannot connect to brokers or stubs"
+         `environment`"
     )]
     CommandFailed {
         section: &'static str,
@@ -61,6 +62,19 @@ pub enum EnvironmentError {
         manifest: String,
         source: UnknownPlaceholder,
     },
+    /// A `prepare` command used an undeclared address. `error` says how it ended, if it failed.
+    #[error("{refusals}{}", error.as_ref().map(|it| format!("\n{it}")).unwrap_or_default())]
+    Refused {
+        refusals: String,
+        error: Option<Box<Self>>,
+    },
+    #[error("cannot provide `{dependency}` to the `prepare` commands: {source}")]
+    Relay {
+        dependency: rehearsal_core::ids::DependencyName,
+        source: std::io::Error,
+    },
+    #[error(transparent)]
+    Network(#[from] NetworkError),
     #[error(transparent)]
     Address(#[from] AddressError),
     #[error(transparent)]

@@ -6,6 +6,7 @@
 mod cache;
 mod command;
 mod error;
+mod prepare;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -17,20 +18,23 @@ use futures::future::BoxFuture;
 
 use self::cache::Cache;
 pub use self::cache::clean_cache;
-use self::command::{display_command, run_command, toolchain_variables};
+use self::command::{Invocation, display_command, toolchain_variables};
 pub use self::error::EnvironmentError;
+use self::prepare::Preparation;
 use super::addresses::StableAddresses;
 use super::dependencies::Dependencies;
 use super::external_requests::ExternalRequests;
+use super::network::{Network, Redirects};
 use super::plan::Plan;
 use super::scratch::{self, Scratch};
 use crate::encryption::Encryption;
+use crate::servers::ProvisionRequest;
 use crate::servers::Servers;
-use crate::servers::{ProvisionRequest, placeholders};
 use rehearsal_checker::history::Entry;
 use rehearsal_checker::history::Event;
 use rehearsal_checker::history::History;
 use rehearsal_clock::{Clock, Library, Obstacle, Time};
+use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::ids::{RunId, StageName};
 use rehearsal_core::private_dir::{PrivateDir, create_output_dir};
@@ -40,12 +44,12 @@ use rehearsal_manifest::{Manifest, Provide};
 use rehearsal_process as deployment;
 use rehearsal_process::container::Engine;
 use rehearsal_process::{
-    Driver, DriverContext, DriverKind, Registry, RunGuard, RunOptions, Variables, WatchdogCommand,
+    Child, Driver, DriverContext, DriverKind, Registry, RunGuard, RunOptions, Variables,
+    WatchdogCommand,
 };
+use rehearsal_proxy::dependency::ProgressFn;
 use rehearsal_proxy::dependency::stub::Stub;
-use rehearsal_proxy::dependency::{AddressOnly, DatabaseTemplate, Lease as _, ProgressFn};
 use rehearsal_proxy::dependency::{ProvideError, RunResources};
-use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 
 /// The options for setting up a run.
 #[derive(Clone, Debug)]
@@ -79,10 +83,7 @@ pub struct Environment {
     servers: Servers,
     addresses: Arc<StableAddresses>,
     driver: Arc<dyn Driver>,
-    /// Whether the driver runs the processes in containers.
-    has_containers: bool,
-    /// An image that cannot load the clock's library. The first rehearsal with a clock looks for it.
-    incompatible_image: tokio::sync::OnceCell<Option<String>>,
+    network: Arc<Network>,
     versions: BTreeMap<String, String>,
     rehearsals: AtomicU32,
     /// Whether a message was submitted in any rehearsal.
@@ -157,8 +158,8 @@ impl Environment {
             engine,
         };
         let mut servers = Servers::new(context, Arc::new(encryption));
-        let driver = match start(&mut servers, kind, &report).await {
-            Ok(driver) => driver,
+        let (driver, network) = match start(&mut servers, kind, &options.directory, &report).await {
+            Ok(started) => started,
             Err(error) => {
                 servers.close().await;
                 return Err(error);
@@ -171,8 +172,7 @@ impl Environment {
             servers,
             addresses,
             driver,
-            has_containers: kind.needs_engine,
-            incompatible_image: tokio::sync::OnceCell::new(),
+            network: Arc::new(network),
             versions,
             rehearsals: AtomicU32::new(0),
             submitted: AtomicBool::new(false),
@@ -191,14 +191,10 @@ impl Environment {
         no_cache: bool,
         report: &ProgressFn,
     ) -> Result<(), EnvironmentError> {
-        let encryption = &self.servers.encryption;
-        let created = encryption.create_authority(self.driver.host_address(), self.registry());
-        created.map_err(ProvideError::TlsSetup)?;
         if self.manifest.prepare.is_empty() {
             return Ok(());
         }
-        let (values, relays) = self.prepare_values(None).await?;
-        futures::future::join_all(relays.iter().map(|(relay, _)| relay.close())).await;
+        let values = self.preparation().stable_values();
         let cache = if no_cache {
             Err("--no-cache".to_owned())
         } else {
@@ -216,13 +212,7 @@ impl Environment {
         if restored.is_ok() {
             return Ok(self.servers.save_prepared().await?);
         }
-        let prepared = self.prepare(None, "prepare.log").await;
-        for (name, _) in self.addresses.iter().filter(|(_, it)| it.has_rejected()) {
-            report(&format!(
-                "rejected a connection to `{name}`; `prepare` can only connect to databases"
-            ));
-        }
-        prepared?;
+        self.preparation().run(None, "prepare.log").await?;
         self.servers.save_prepared().await?;
         if let (Ok(cache), Some(data)) = (cache, self.servers.prepared_data())
             && let Err(error) = cache.store(data, self.registry().run())
@@ -233,14 +223,12 @@ impl Environment {
     }
 
     /// Creates the clock of the rehearsal with this `number`, if the whole system can follow it.
-    async fn new_clock(&self, number: u32) -> Result<Clock, Obstacle> {
+    fn new_clock(&self, number: u32) -> Result<Clock, Obstacle> {
         let clock = self.servers.new_clock(number)?;
-        let [library, _] = clock.files();
-        let find = || self.driver.incompatible_image(&library);
-        if let Some(image) = self.incompatible_image.get_or_init(find).await {
+        if let Some(image) = self.network.incompatible_images().first() {
             return Err(Obstacle::Image(image.clone()));
         }
-        if self.has_containers {
+        if self.network.has_containers() {
             let shared = clock.share();
             shared.map_err(|error| Obstacle::Unavailable(error.to_string()))?;
         }
@@ -286,85 +274,20 @@ impl Environment {
         Err(EnvironmentError::Queries(Box::new(error)))
     }
 
-    /// Returns the placeholder values for the `prepare` commands, and the relays that they point to.
-    async fn prepare_values(
-        &self,
-        replacement: Option<&dyn DatabaseTemplate>,
-    ) -> Result<(BTreeMap<String, String>, Vec<(Proxy, ProxyContext)>), EnvironmentError> {
-        let mut values = BTreeMap::from([("root".to_owned(), self.manifest.root_for_commands())]);
-        let mut relays = Vec::new();
-        let encryption = &self.servers.encryption;
-        values.extend(self.service_placeholders());
-        for shared in self.servers.templates() {
-            let name = shared.dependency();
-            let template = replacement
-                .filter(|own| own.dependency() == name)
-                .unwrap_or(&**shared);
-            let context = encryption.prepare_relay(name, template.address());
-            let mut at = template.address();
-            if context.tls.authority.is_some() || self.addresses.get(name).is_some() {
-                let relay = template.open_proxy(context.clone()).await;
-                let relay = relay.map_err(ProvideError::TlsSetup)?;
-                at = relay.address();
-                relays.push((relay, context));
-            }
-            values.extend(
-                encryption
-                    .adjust_placeholders(name, placeholders(name, at, template.placeholders(at))),
-            );
+    fn preparation(&self) -> Preparation<'_> {
+        Preparation {
+            manifest: &self.manifest,
+            servers: &self.servers,
+            addresses: &self.addresses,
+            network: &self.network,
+            driver: &*self.driver,
+            rehearsals: &self.rehearsals,
         }
-        Ok((values, relays))
-    }
-
-    /// Runs the `prepare` commands against the template databases. `replacement` overrides the
-    /// shared template of its dependency.
-    async fn prepare(
-        &self,
-        replacement: Option<&dyn DatabaseTemplate>,
-        log: &str,
-    ) -> Result<(), EnvironmentError> {
-        let (values, relays) = self.prepare_values(replacement).await?;
-        let encryption = &self.servers.encryption;
-        for command in &self.manifest.prepare {
-            let log = self.servers.context.logs.join(log);
-            let routes = relays.iter().filter_map(|(relay, context)| {
-                let listener = self.addresses.get(&context.dependency)?;
-                Some(listener.add_route(relay, context.clone()))
-            });
-            let routes: Vec<_> = routes.collect();
-            run_command(
-                &self.manifest,
-                command,
-                "prepare",
-                &values,
-                encryption.variables(),
-                log,
-                self.registry(),
-                &routes,
-            )
-            .await?;
-        }
-        futures::future::join_all(relays.iter().map(|(relay, _)| relay.close())).await;
-        Ok(())
     }
 
     /// Returns whether all processes reach the dependency `name` at the same address.
     pub fn has_stable_address(&self, name: &DependencyName) -> bool {
-        self.addresses.get(name).is_some()
-    }
-
-    /// Returns the placeholders of the services that have a stable address.
-    fn service_placeholders(&self) -> Vec<(String, String)> {
-        let mut values = Vec::new();
-        for (name, listener) in self.addresses.iter() {
-            let (protocol, at) = (self.manifest.protocol_of(name), listener.address());
-            if protocol.is_service() {
-                let scheme = protocol.syntax().schemes[0];
-                let own = placeholders(name, at, AddressOnly { scheme }.placeholders(at));
-                values.extend(self.servers.encryption.adjust_placeholders(name, own));
-            }
-        }
-        values
+        self.addresses.get(name).is_some() || !self.manifest.dependencies[name].addresses.is_empty()
     }
 
     /// Returns the registry of everything that the run has started.
@@ -424,7 +347,7 @@ impl Environment {
         }
         let number = self.rehearsals.fetch_add(1, Ordering::Relaxed) + 1;
         let time = if plan.has_clock() {
-            let clock = self.new_clock(number).await;
+            let clock = self.new_clock(number);
             clock.map_or_else(Time::Blocked, |it| Time::Skipping(Arc::new(it)))
         } else {
             Time::Real
@@ -444,6 +367,7 @@ impl Environment {
             manifest: Arc::clone(&context.manifest),
             encryption: Arc::clone(&self.servers.encryption),
             addresses: Arc::clone(&self.addresses),
+            redirects: Redirects::new(&self.network, plan.has_stacks())?,
             requests,
             scratch,
             time,
@@ -475,7 +399,7 @@ impl Environment {
             {
                 template.create().await?;
                 let log = format!("prepare-{}.log", provision_request.number);
-                self.prepare(Some(&*template), &log).await?;
+                self.preparation().run(Some(&*template), &log).await?;
             }
             self.servers
                 .lease(name, provision_request, provided)
@@ -526,13 +450,12 @@ impl Environment {
     }
 }
 
-fn install_library(registry: &Registry) -> Result<Library, Obstacle> {
-    let unavailable = |error: &dyn std::error::Error| Obstacle::Unavailable(error.to_string());
+fn install_library(registry: &Registry) -> Result<Library, String> {
     // The run's own directory is private, but PostgreSQL may run as another user.
     let directory = registry.create_directory(&std::env::temp_dir(), "clock");
-    let directory = directory.map_err(|error| unavailable(&error))?;
-    PrivateDir::create_searchable(&directory).map_err(|error| unavailable(&error))?;
-    Library::install(directory)
+    let directory = directory.map_err(|error| error.to_string())?;
+    PrivateDir::create_searchable(&directory).map_err(|error| error.to_string())?;
+    Library::install(directory).map_err(|error| error.to_string())
 }
 
 /// Removes what interrupted runs have left behind, and sends a description to `report`.
@@ -567,37 +490,59 @@ async fn build(
     for command in &manifest.build {
         report(&format!("building: {}", display_command(command)));
         let (variables, log) = (toolchain.clone(), logs.join("build.log"));
-        run_command(
-            manifest,
-            command,
-            "build",
-            &values,
-            variables,
-            log,
-            registry,
-            &[],
-        )
-        .await?;
+        let (invocation, spec) =
+            Invocation::new(manifest, ("build", command), &values, variables, log)?;
+        invocation.wait(Child::start(spec, registry).await).await?;
     }
     Ok(())
 }
 
-/// Starts the shared servers, then the driver.
+/// Starts the shared servers, then the driver and what depends on its address.
 async fn start(
     servers: &mut Servers,
     kind: DriverKind,
+    directory: &Path,
     report: &ProgressFn,
-) -> Result<Arc<dyn Driver>, EnvironmentError> {
+) -> Result<(Arc<dyn Driver>, Network), EnvironmentError> {
     servers.open(report).await?;
-    let processes = servers.context.manifest.processes.values();
-    let limits: Vec<_> = processes
-        .map(|process| &process.container.settings)
-        .collect();
+    let RunResources {
+        manifest,
+        registry,
+        engine,
+        library,
+        ..
+    } = &servers.context;
+    let processes = manifest
+        .processes
+        .values()
+        .map(|it| it.container.settings.clone());
+    let commands = manifest.commands().map(|it| ContainerSettings {
+        image: it.image.clone(),
+        ..ContainerSettings::default()
+    });
+    let settings: Vec<_> = processes.chain(commands).collect();
     let context = DriverContext {
-        registry: &servers.context.registry,
-        engine: servers.context.engine.as_ref(),
-        settings: &limits,
+        registry,
+        engine: engine.as_ref(),
+        settings: &settings.iter().collect::<Vec<_>>(),
         progress: &**report,
     };
-    (kind.open)(context).await.map_err(EnvironmentError::Driver)
+    let driver = (kind.open)(context)
+        .await
+        .map_err(EnvironmentError::Driver)?;
+    let opening = async {
+        let created = servers
+            .encryption
+            .create_authority(driver.host_address(), registry);
+        created.map_err(ProvideError::TlsSetup)?;
+        let (driver, authorities) = ((&*driver, kind.needs_engine), servers.encryption.bundle());
+        Ok(Network::open(manifest, library.clone(), driver, authorities, directory).await?)
+    };
+    match opening.await {
+        Ok(network) => Ok((driver, network)),
+        Err(error) => {
+            driver.close().await;
+            Err(error)
+        }
+    }
 }

@@ -36,6 +36,10 @@ pub(crate) struct Activity {
     claim_statements: ClaimStatements,
     /// The processes that have made their `ready` call.
     ready: BTreeSet<Incarnation>,
+    /// The consumers that have subscribed to a channel of the dependency that makes them ready.
+    subscribed: BTreeSet<Incarnation>,
+    /// Those of them that did not poll afterwards.
+    waiting_for_notice: BTreeSet<Incarnation>,
     /// The latest tick of each timer in each process. A timer is identified by its index in the
     /// manifest's `background` list.
     ticks: BTreeMap<(usize, Incarnation), Tick>,
@@ -55,6 +59,8 @@ impl Activity {
             last_statements: HashMap::new(),
             claim_statements: ClaimStatements::default(),
             ready: BTreeSet::new(),
+            subscribed: BTreeSet::new(),
+            waiting_for_notice: BTreeSet::new(),
             ticks: BTreeMap::new(),
             last_calls: BTreeMap::new(),
             effects: BTreeMap::new(),
@@ -137,11 +143,36 @@ impl Activity {
     pub(crate) fn is_silent(&self, process: &Incarnation) -> bool {
         let caller = Caller::Process(process.clone());
         !self.last_calls.contains_key(&caller)
+            && !self.waits_for_notice(process)
             && self.receives.keys().all(|(other, ..)| other != process)
     }
 
     pub(crate) fn has_shown_readiness(&self, incarnation: &Incarnation) -> bool {
         self.ready.contains(incarnation)
+    }
+
+    pub(crate) fn record_subscription(
+        &mut self,
+        process: &Incarnation,
+        dependency: &DependencyName,
+    ) {
+        let declared = self.manifest.processes.get(&process.role);
+        if declared.is_some_and(|it| it.ready.is_first_receive(dependency)) {
+            self.subscribed.insert(process.clone());
+        }
+    }
+
+    pub(crate) fn has_subscribed(&self, process: &Incarnation) -> bool {
+        self.subscribed.contains(process)
+    }
+
+    pub(crate) fn record_waits_for_notice(&mut self, process: &Incarnation) {
+        self.waiting_for_notice.insert(process.clone());
+    }
+
+    /// Returns whether a consumer polls only when a pub/sub message wakes it up.
+    pub(crate) fn waits_for_notice(&self, process: &Incarnation) -> bool {
+        self.waiting_for_notice.contains(process)
     }
 
     pub(crate) fn is_latest_receive(&self, call: CallId) -> bool {

@@ -21,6 +21,7 @@ use self::redis::{RedisQueueKeys, read_redis};
 use self::sqs::{QueueKeys, read_sqs};
 use self::tls::{TlsOptions, read_tls};
 use super::container::read_plain_environment;
+use super::network::read_endpoints;
 use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
 use crate::presets::Library;
@@ -33,9 +34,8 @@ use crate::protocol::{self, Config, Protocol};
 use crate::reader::context::Context;
 use crate::reader::placeholders::RESERVED;
 use crate::reader::table::Table;
-use crate::reader::value::{
-    child_path, choice, fixed_port, list, named_entries, number, read_each, text,
-};
+use crate::reader::value::{child_path, choice, named_entries, number, read_each, text};
+use crate::values::endpoint::Endpoint;
 use crate::values::noun::Noun;
 use crate::yaml::node::Node;
 use crate::yaml::source::Span;
@@ -51,10 +51,8 @@ pub struct Dependency {
     /// address.
     pub allow_external: bool,
     pub tls: TlsOptions,
-    /// The fixed loopback port at which processes reach the dependency.
-    pub address: Option<u16>,
-    /// The lowercase host names for which `${http_proxy.url}` leads to this dependency.
-    pub hosts: Vec<String>,
+    /// The addresses that the application has for this dependency.
+    pub addresses: Vec<Endpoint>,
     pub preset: Option<UsedPreset>,
     /// How long the system takes to run an interrupted or failed job again.
     pub recovery: Option<Duration>,
@@ -182,16 +180,14 @@ keys! {
         default: Described("`5432` (PostgreSQL), `9324` (SQS), `6379` (Redis), `5672` (AMQP); required for HTTP"),
         example: "4566",
     }
-    /// The port on `localhost` at which your processes reach the dependency. Set this if the port
-    /// is hard-coded in your application (docs/guides/applications.md).
+    /// The address that your application has for this dependency, or a list of them. Connections to
+    /// it go to the dependency, whatever login they use (docs/guides/applications.md). Write
+    /// `HOST:PORT`, `HOST` for all of its ports, `PORT` for `localhost`, or the path of a Unix socket.
     ADDRESS("address") {
-        shape: Integer,
-        default: Described("a free port for each process"),
-        example: "5432",
+        shape: AnyOf(&[Scalar, List(&Scalar)]),
+        default: Described("none, so processes need the placeholders"),
+        example: "db:5432",
     }
-    /// For HTTP: the host names that your application has hard-coded for this service. A process
-    /// reaches the service under these names if its HTTP proxy is `${http_proxy.url}`.
-    HOSTS("hosts") { shape: List(&Text), default: Described("none"), example: "[api.example.com]" }
     /// The management API port of an external RabbitMQ server. The API must be on the same host as
     /// `url`. It is accessed over HTTPS if `url` starts with `amqps://`.
     MANAGEMENT_PORT("management_port") {
@@ -212,7 +208,8 @@ keys! {
     /// Makes the proxies accept TLS connections from your processes. Each run creates a certificate
     /// authority and configures the processes to trust it. HTTP and Redis URLs then start with
     /// `https://` or `rediss://`. For PostgreSQL, add an `sslmode` to the URL yourself. SMTP uses
-    /// STARTTLS.
+    /// STARTTLS, except at port 465. A dependency with an `address` accepts TLS unless this is
+    /// `false`, but its placeholders change only if this is `true`.
     TLS("tls") { shape: Flag, default: Described("`true` if `url` uses TLS"), example: "true" }
     /// A PEM file with the external server's certificate or its certificate authority. The path is
     /// relative to the manifest.
@@ -324,10 +321,14 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
         None => Some(preset.as_ref().and_then(|it| it.library.recovery())),
     };
     uses?;
-    let address = table.optional(cx, DependencyKeys::ADDRESS, |cx, node| {
-        fixed_port(cx, node, table.key_path(DependencyKeys::ADDRESS)).map(Some)
+    let addresses = table.or_default(cx, DependencyKeys::ADDRESS, |cx, node, path| {
+        read_endpoints(cx, node, path, protocol.syntax().port)
     });
-    let hosts = table.or_default(cx, DependencyKeys::HOSTS, read_hosts);
+    // The application would choose the database by its number, and that one may hold real data.
+    if protocol == REDIS && written == Some("external") {
+        let applies_to = "a Redis server that the harness starts";
+        table.reject(cx, &[DependencyKeys::ADDRESS], applies_to);
+    }
     let is_at_least_once = table.or_default(cx, DependencyKeys::DELIVERY, |cx, node, key_path| {
         let (written, known) = (
             text(cx, node, key_path)?,
@@ -344,30 +345,8 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
         provide: provide?,
         allow_external: allow_external?,
         tls: tls?,
-        address: address?,
-        hosts: hosts?,
+        addresses: addresses?,
     })
-}
-
-fn read_hosts<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Option<Vec<String>> {
-    let items = list(cx, node, key_path)?.iter();
-    let hosts = items.map(|item| {
-        let host = text(cx, item, key_path)?.to_ascii_lowercase();
-        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
-        if host.is_empty() || !host.chars().all(is_allowed) {
-            return cx.fail(item.span, ManifestErrorKind::HostName { host });
-        }
-        if let Some(earlier) = cx.hosts.insert(host.clone(), item.span) {
-            cx.report_conflict(
-                item.span,
-                earlier,
-                ManifestErrorKind::DuplicateHost { host },
-            );
-            return None;
-        }
-        Some(host)
-    });
-    hosts.collect::<Vec<_>>().into_iter().collect()
 }
 
 fn reject_other_protocol_keys<'n>(
@@ -385,7 +364,7 @@ fn reject_other_protocol_keys<'n>(
     if protocol != HTTP {
         table.reject(
             cx,
-            &[DependencyKeys::ROUTES, DependencyKeys::HOSTS],
+            &[DependencyKeys::ROUTES],
             "a dependency with `protocol: http`",
         );
     }

@@ -47,9 +47,6 @@ fn read_queues<'n>(
     title: &str,
 ) -> Option<IndexMap<String, Queue>> {
     let entries = named_entries(cx, node, title, Noun::Queue, &[])?;
-    if entries.is_empty() {
-        return cx.fail_empty(node.anchor(), title);
-    }
     let names: Vec<_> = entries.iter().map(|&(name, _)| name).collect();
     let queues: IndexMap<String, Queue> = read_each(&entries, |&(name, node)| {
         Some((

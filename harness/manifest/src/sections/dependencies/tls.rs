@@ -18,8 +18,10 @@ use crate::yaml::source::Span;
 /// The TLS settings of a dependency.
 #[derive(Clone, Debug, Default)]
 pub struct TlsOptions {
-    /// Whether the proxies accept TLS connections from the system.
+    /// Whether the placeholders tell the system to use TLS.
     pub offered: bool,
+    /// Whether the proxies accept TLS connections from the system.
+    pub accepted: bool,
     /// How the server's certificate is verified, or `None` if the server does not use TLS.
     pub verification: Option<Verification>,
     /// The AWS region that the proxy uses when it signs SQS requests.
@@ -44,6 +46,9 @@ pub(crate) fn read_tls<'n>(
     }
     let encrypted = url.filter(|_| options.verification.is_some());
     options.offered = table.flag_or(cx, DependencyKeys::TLS, encrypted.is_some())?;
+    // An application that keeps its address also keeps its choice of TLS.
+    let has_address = table.get(DependencyKeys::ADDRESS).is_some();
+    options.accepted = table.flag_or(cx, DependencyKeys::TLS, options.offered || has_address)?;
     if encrypted.is_none() {
         table.reject(
             cx,

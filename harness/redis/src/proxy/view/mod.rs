@@ -24,6 +24,7 @@ mod copies;
 mod element;
 mod removed;
 mod scripts;
+mod streams;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -381,10 +382,8 @@ impl QueueView {
     pub(super) fn globs(&self) -> Vec<String> {
         let mut globs = Vec::new();
         for queue in self.queues.values() {
-            match &queue.kind {
-                KeyKind::Stream { .. } => continue,
-                KeyKind::Sorted { claim, .. } => globs.extend(claim.iter().map(KeyPattern::glob)),
-                KeyKind::List { .. } => {}
+            if let KeyKind::Sorted { claim, .. } = &queue.kind {
+                globs.extend(claim.iter().map(KeyPattern::glob));
             }
             globs.push(KeyPattern::escape(queue.key()));
             globs.extend(queue.processing.iter().map(KeyPattern::glob));
@@ -423,9 +422,14 @@ impl QueueView {
             queue: queue.clone(),
             command: script.name.clone(),
         };
-        let Some(steps) =
-            snapshots.and_then(|snapshots| self.diff_to_commands(caller, snapshots, result))
-        else {
+        let steps = snapshots
+            .map(streams::separate)
+            .and_then(|(streams, others)| {
+                let mut steps = self.diff_to_commands(caller, &others, result)?;
+                steps.extend(streams::diff_to_commands(&streams));
+                Some(steps)
+            });
+        let Some(steps) = steps else {
             return self.queues.keys().map(untracked_effect).collect();
         };
         let (commands, results) = steps.into_iter().unzip();
@@ -439,12 +443,7 @@ impl QueueView {
             results,
             ..RedisReply::default()
         };
-        let mut effects = self.on_reply(caller, at, &request, &reply);
-        let streams = self.queues.iter().filter(|(_, queue)| {
-            matches!(queue.kind, KeyKind::Stream { .. }) && script.touches_key(queue.key())
-        });
-        effects.extend(streams.map(|(name, _)| untracked_effect(name)));
-        effects
+        self.on_reply(caller, at, &request, &reply)
     }
 
     /// Adds a `body` field to each element that a script pushed. Some libraries push only a job ID

@@ -1,16 +1,16 @@
-//! Compiles `preload.c` into a shared library, which `src/library.rs` embeds.
+//! Compiles the files in `c/` into a shared library, which `src/library.rs` embeds.
 
 use std::path::PathBuf;
 use std::{env, fs};
 
 fn main() {
-    println!("cargo::rerun-if-changed=preload.c");
+    println!("cargo::rerun-if-changed=c");
     let variable = |name| env::var(name).expect("Cargo sets this variable");
     let output = PathBuf::from(variable("OUT_DIR")).join("preload.so");
     let target = variable("TARGET");
     let targets = ["x86_64-unknown-linux-gnu", "aarch64-unknown-linux-gnu"];
     if !targets.contains(&target.as_str()) {
-        // An empty library means that every rehearsal runs in real time.
+        // An empty library means that the harness does without it.
         return fs::write(output, []).expect("the output directory is writable");
     }
     let mut build = cc::Build::new();
@@ -23,7 +23,9 @@ fn main() {
         "-fPIC",
         "-s",
         "-Wl,--entry=probe",
-        "preload.c",
+        "c/addresses.c",
+        "c/clock.c",
+        "c/stacks.c",
         "-ldl",
         "-lpthread",
         "-o",
@@ -31,6 +33,6 @@ fn main() {
     let status = compiler.arg(output).status();
     assert!(
         status.as_ref().is_ok_and(std::process::ExitStatus::success),
-        "cannot compile preload.c: {status:?}"
+        "cannot compile the preloaded library: {status:?}"
     );
 }

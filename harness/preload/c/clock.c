@@ -1,41 +1,28 @@
-/* The library that is preloaded into the system's processes and servers.
+/* Makes a process follow the clock of its rehearsal.
  *
  * It adds the offset from a shared table to every clock, and publishes the deadline of every timed
  * wait there. When the harness has changed the offset, it sends WAKE to a waiting thread, which then
  * computes its timeout again. The library decides nothing.
  *
  * REHEARSE_CLOCK=FILE makes a process follow that table. REHEARSE_CLOCKS=DIRECTORY makes a
- * PostgreSQL backend follow DIRECTORY/DATABASE. Without either, every call is passed on unchanged.
- *
- * This code runs inside other programs: it keeps errno, survives fork and signals, and allocates only
- * through dlsym.
+ * PostgreSQL backend follow DIRECTORY/DATABASE.
  */
-#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <errno.h>
-#include <fcntl.h>
-#include <limits.h>
+#include "common.h"
+
 #include <linux/futex.h>
 #include <poll.h>
 #include <pthread.h>
 #include <semaphore.h>
 #include <signal.h>
-#include <stdarg.h>
 #include <stdatomic.h>
-#include <stdint.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 #include <sys/epoll.h>
 #include <sys/mman.h>
 #include <sys/select.h>
-#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/time.h>
 #include <sys/timerfd.h>
 #include <time.h>
-#include <unistd.h>
 
 /* Linux never sends this signal, and programs do not use it. */
 #define WAKE SIGSTKFLT
@@ -47,7 +34,7 @@
 #define ALARM (-1)
 #define ALARM_OFFER (-1)
 
-/* src/table.rs has the same layout. Times are nanoseconds on the shifted monotonic clock. */
+/* The `table` module of the `clock` crate has the same layout. Times are nanoseconds on the shifted monotonic clock. */
 #define CAPACITY 1024
 #define ID_BITS 24
 typedef int64_t nanos;
@@ -61,10 +48,6 @@ struct table {
 
 /* A timer in the kernel: a timerfd, or ITIMER_REAL as the descriptor ALARM. */
 struct timer { _Atomic int is_used; int descriptor; nanos interval; struct wait *wait; };
-
-/* The default model allocates on first use, which a signal handler must not do. */
-#define THREAD_LOCAL static __thread __attribute__((tls_model("initial-exec")))
-#define NEXT(name) ({ static __typeof__(name) *next; next ? next : (next = dlsym(RTLD_NEXT, #name)); })
 
 static struct table *table;
 static const char *clocks;

@@ -1,0 +1,279 @@
+//! Runs the `prepare` commands.
+//!
+//! They write to the template databases. Every other dependency that they can reach is provided as
+//! for a rehearsal, and discarded afterwards.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use rehearsal_clock::Time;
+use rehearsal_core::driver::ContainerSettings;
+use rehearsal_core::ids::DependencyName;
+use rehearsal_manifest::{Command, Manifest, Provide};
+use rehearsal_process::{Child, Driver};
+use rehearsal_proxy::dependency::stub::{ContentSource, Stub, StubContent, StubRoute};
+use rehearsal_proxy::dependency::{AddressOnly, DatabaseTemplate, Lease as _};
+use rehearsal_proxy::intercept::{Passthrough, Proxy, ProxyContext};
+use rehearsal_proxy::smtp::stub_routes;
+
+use super::EnvironmentError;
+use super::command::Invocation;
+use crate::protocols::runtime;
+use crate::rehearsal::addresses::StableAddresses;
+use crate::rehearsal::network::{Member, Network, Redirects};
+use crate::rehearsal::plan::Plan;
+use crate::servers::{
+    ProvisionRequest, ProvisionedDependency, Servers, aws_variables, placeholders,
+};
+
+const SECTION: &str = "prepare";
+
+/// The parts of a run that the commands need.
+pub(super) struct Preparation<'a> {
+    pub(super) manifest: &'a Manifest,
+    pub(super) servers: &'a Servers,
+    pub(super) addresses: &'a StableAddresses,
+    pub(super) network: &'a Arc<Network>,
+    pub(super) driver: &'a dyn Driver,
+    /// The number of the latest rehearsal.
+    pub(super) rehearsals: &'a AtomicU32,
+}
+
+/// What was set up for the commands.
+#[derive(Default)]
+struct Provided {
+    leases: Vec<(DependencyName, ProvisionedDependency)>,
+    proxies: Vec<(Proxy, ProxyContext)>,
+    values: BTreeMap<String, String>,
+}
+
+/// No message exists yet.
+struct NoContent;
+
+impl ContentSource for NoContent {
+    fn for_message(&self, _: &str) -> Option<StubContent> {
+        None
+    }
+
+    fn for_job(&self, _: &str) -> Option<StubContent> {
+        None
+    }
+}
+
+impl Preparation<'_> {
+    /// Returns the placeholders of the services that have a stable address.
+    pub(super) fn stable_values(&self) -> BTreeMap<String, String> {
+        let mut values = BTreeMap::new();
+        for (name, listener) in self.addresses.iter() {
+            let (scheme, at) = (
+                self.manifest.protocol_of(name).syntax().schemes[0],
+                listener.address(),
+            );
+            let own = placeholders(name, at, AddressOnly { scheme }.placeholders(at));
+            values.extend(self.servers.encryption.adjust_placeholders(name, own));
+        }
+        values
+    }
+
+    /// Runs the commands. `replacement` overrides the shared template of its dependency.
+    pub(super) async fn run(
+        &self,
+        replacement: Option<&dyn DatabaseTemplate>,
+        log: &str,
+    ) -> Result<(), EnvironmentError> {
+        let redirects = Redirects::new(self.network, false)?;
+        let mut provided = Provided::default();
+        let mut result = self.provide(replacement, &mut provided).await;
+        for (command, number) in self.manifest.prepare.iter().zip(1..) {
+            if result.is_ok() {
+                result = self
+                    .run_command((command, number), &provided, &redirects, log)
+                    .await;
+            }
+        }
+        futures::future::join_all(provided.proxies.iter().map(|(it, _)| it.close())).await;
+        for (name, lease) in &provided.leases {
+            // The run's final cleanup removes and reports any leftovers.
+            lease.release(name).await;
+        }
+        let refusals = redirects.refusals().join("\n");
+        if refusals.is_empty() {
+            return result;
+        }
+        let error = result.err().map(Box::new);
+        Err(EnvironmentError::Refused { refusals, error })
+    }
+
+    fn is_in_image(&self, command: &Command) -> bool {
+        command.image.is_some() && self.network.has_containers()
+    }
+
+    async fn provide(
+        &self,
+        replacement: Option<&dyn DatabaseTemplate>,
+        provided: &mut Provided,
+    ) -> Result<(), EnvironmentError> {
+        let (commands, encryption) = (&self.manifest.prepare, &self.servers.encryption);
+        let listen_ip: IpAddr = if commands.iter().any(|it| self.is_in_image(it)) {
+            self.driver.host_address()
+        } else {
+            Ipv4Addr::LOCALHOST.into()
+        };
+        for (name, dependency) in &self.manifest.dependencies {
+            let has_address = !dependency.addresses.is_empty();
+            let is_given = commands
+                .iter()
+                .flat_map(|it| self.manifest.given_to(it))
+                .any(|it| it == name);
+            if !has_address && !is_given || matches!(dependency.provide, Provide::Process { .. }) {
+                continue;
+            }
+            let context = |server| ProxyContext {
+                listen_ip,
+                interceptor: Arc::new(Passthrough::new(has_address)),
+                ..encryption.prepare_relay(name, server)
+            };
+            let failed = |source| EnvironmentError::Relay {
+                dependency: name.clone(),
+                source,
+            };
+            let shared = self.servers.templates().iter().map(|it| &**it);
+            let template = replacement
+                .into_iter()
+                .chain(shared)
+                .find(|it| it.dependency() == name);
+            let (proxy, context, parts) = if let Some(template) = template {
+                let context = context(template.address());
+                let proxy = template.open_proxy(context.clone()).await.map_err(failed)?;
+                let parts = template.placeholders(proxy.address());
+                (proxy, context, parts)
+            } else {
+                let ProvisionedDependency { server, lease, .. } =
+                    self.lease(name, &mut provided.leases).await?;
+                let context = context(server.address());
+                let proxy = lease
+                    .open_proxy(runtime(dependency.protocol), context.clone())
+                    .await
+                    .map_err(failed)?;
+                let parts = lease.placeholders(proxy.address());
+                (proxy, context, parts)
+            };
+            let values = placeholders(name, proxy.address(), parts);
+            provided
+                .values
+                .extend(encryption.adjust_placeholders(name, values));
+            provided.proxies.push((proxy, context));
+        }
+        provided.values.extend(self.stable_values());
+        provided
+            .values
+            .insert("root".to_owned(), self.manifest.root_for_commands());
+        Ok(())
+    }
+
+    /// Provides a dependency that has no template, and adds it to `leases`.
+    async fn lease<'l>(
+        &self,
+        name: &DependencyName,
+        leases: &'l mut Vec<(DependencyName, ProvisionedDependency)>,
+    ) -> Result<&'l ProvisionedDependency, EnvironmentError> {
+        let mut request = ProvisionRequest {
+            number: self.rehearsals.fetch_add(1, Ordering::Relaxed) + 1,
+            settings: Plan::default().settings(self.manifest),
+            dedicated: [].into(),
+            stubs: BTreeMap::new(),
+            time: Time::Real,
+        };
+        if self.manifest.dependencies[name].provide == Provide::Stub {
+            let failed = |source| EnvironmentError::Relay {
+                dependency: name.clone(),
+                source,
+            };
+            let lookup = |name: &str| request.settings.get(name).cloned();
+            let routes = stub_routes(self.manifest, name)
+                .into_iter()
+                .map(|it| StubRoute::new(it, &lookup));
+            let routes = routes
+                .collect::<Result<_, _>>()
+                .map_err(std::io::Error::other);
+            let stub = Stub::start(routes.map_err(failed)?, Arc::new(NoContent), |_: &_| {}).await;
+            request
+                .stubs
+                .insert(name.clone(), Arc::new(stub.map_err(failed)?));
+        }
+        leases.push((name.clone(), self.servers.server_for(name, &request).await?));
+        let (_, provided) = leases.last_mut().expect("a lease was just added");
+        self.servers.lease(name, &request, provided).await?;
+        Ok(provided)
+    }
+
+    async fn run_command(
+        &self,
+        (command, number): (&Command, u32),
+        provided: &Provided,
+        redirects: &Redirects,
+        log: &str,
+    ) -> Result<(), EnvironmentError> {
+        let (context, mut environment) = (&self.servers.context, aws_variables());
+        environment.extend(self.servers.encryption.variables());
+        let (invocation, mut spec) = Invocation::new(
+            self.manifest,
+            (SECTION, command),
+            &provided.values,
+            environment,
+            context.logs.join(log),
+        )?;
+        spec.name = format!("{SECTION}-{number}");
+        let is_isolated = self.is_in_image(command);
+        let mut settings = ContainerSettings {
+            image: command.image.clone().filter(|_| is_isolated),
+            ..ContainerSettings::default()
+        };
+        let proxies = provided.proxies.iter();
+        let member = Member {
+            role: SECTION,
+            command,
+            is_isolated,
+            proxies: &proxies
+                .clone()
+                .map(|(it, context)| (context.dependency.clone(), it.address()))
+                .collect(),
+            ports: &self
+                .addresses
+                .iter()
+                .map(|(_, it)| it.address().port())
+                .collect::<Vec<_>>(),
+            moved_port: None,
+            values: &provided.values,
+        };
+        // A migration tool in Go is common, and it has been given its database.
+        let _warning = redirects.attach(&member, &mut spec, &mut settings)?;
+        let routes = proxies.filter_map(|(proxy, context)| {
+            Some(
+                self.addresses
+                    .get(&context.dependency)?
+                    .add_route(proxy, context.clone()),
+            )
+        });
+        let routes: Vec<_> = routes.collect();
+        if is_isolated {
+            return match self.driver.placement().await {
+                Ok(placement) => {
+                    invocation
+                        .wait(placement.start(spec, &settings).await)
+                        .await
+                }
+                Err(error) => invocation.wait(Err(error)).await,
+            };
+        }
+        let started = Child::start(spec, &context.registry).await;
+        if let Ok(child) = &started {
+            for route in &routes {
+                route.set_process(child.pid());
+            }
+        }
+        invocation.wait(started).await
+    }
+}

@@ -1,0 +1,338 @@
+//! The addresses that processes have used although the manifest does not declare them.
+
+use std::collections::{BTreeSet, HashMap};
+use std::fs;
+use std::io::{self, Write as _};
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use rehearsal_manifest::{Endpoint, Manifest};
+use rehearsal_preload::routes::{Event, Report};
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+/// The file in a run's directory that has one [`Sighting`] on each line.
+const FILE: &str = "addresses.jsonl";
+/// How long a client may be silent before it gets the greeting of a mail server.
+const SILENCE: Duration = Duration::from_millis(500);
+
+/// Something that a process or command has done.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(tag = "event", rename_all = "kebab-case")]
+pub enum Sighting {
+    /// It listened on a fixed port that its `listens` does not name.
+    Bind { role: String, port: u16 },
+    /// It connected to an undeclared address.
+    Connect {
+        role: String,
+        address: String,
+        /// The supported protocol that its first bytes or the port suggest.
+        protocol: Option<String>,
+    },
+}
+
+/// Returns what the processes of the run in `directory` did while it was observing.
+pub fn read_sightings(directory: &Path) -> BTreeSet<Sighting> {
+    let text = fs::read_to_string(directory.join(FILE)).unwrap_or_default();
+    text.lines()
+        .filter_map(|line| serde_json::from_str(line).ok())
+        .collect()
+}
+
+/// What a client has sent first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Opening {
+    Known(&'static str),
+    Tls,
+    Other,
+    Nothing,
+}
+
+/// Accepts any connection, reads its first bytes, and closes it.
+pub(super) struct Observer {
+    address: SocketAddr,
+    file: PathBuf,
+    /// The opening of each connection, by its source port. The bytes may be secret, so they are not kept.
+    openings: Arc<Mutex<HashMap<u16, Opening>>>,
+    _accepting: JoinSet<()>,
+}
+
+impl Observer {
+    pub(super) async fn open(ip: IpAddr, directory: &Path) -> io::Result<Self> {
+        let listener = TcpListener::bind((ip, 0)).await?;
+        let (address, openings) = (
+            listener.local_addr()?,
+            Arc::<Mutex<HashMap<_, _>>>::default(),
+        );
+        let (mut accepting, shared) = (JoinSet::new(), Arc::clone(&openings));
+        accepting.spawn(async move {
+            while let Ok((mut client, peer)) = listener.accept().await {
+                let openings = Arc::clone(&shared);
+                tokio::spawn(async move {
+                    let opening = read_opening(&mut client).await;
+                    openings
+                        .lock()
+                        .unwrap_or_else(PoisonError::into_inner)
+                        .insert(peer.port(), opening);
+                });
+            }
+        });
+        Ok(Self {
+            address,
+            file: directory.join(FILE),
+            openings,
+            _accepting: accepting,
+        })
+    }
+
+    pub(super) fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    fn opening(&self, source_port: u16) -> Option<Opening> {
+        self.openings
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(&source_port)
+            .copied()
+    }
+
+    pub(super) fn save(&self, sightings: &BTreeSet<Sighting>) {
+        let lines = sightings
+            .iter()
+            .filter_map(|it| Some(serde_json::to_string(it).ok()? + "\n"));
+        let file = fs::OpenOptions::new()
+            .create(true)
+            .append(true)
+            .open(&self.file);
+        // If this fails, the run's error still names each address.
+        let _ = file.and_then(|mut it| it.write_all(lines.collect::<String>().as_bytes()));
+    }
+}
+
+async fn read_opening(client: &mut TcpStream) -> Opening {
+    let mut start = [0; 2048];
+    let mut read = timeout(SILENCE, client.read(&mut start)).await;
+    if read.is_err() && client.write_all(b"220 rehearsal ESMTP\r\n").await.is_ok() {
+        read = timeout(SILENCE, client.read(&mut start)).await;
+    }
+    classify(&start[..read.ok().and_then(Result::ok).unwrap_or_default()])
+}
+
+fn classify(start: &[u8]) -> Opening {
+    let text = String::from_utf8_lossy(start).to_ascii_lowercase();
+    let first_line = text.lines().next().unwrap_or_default();
+    Opening::Known(match start {
+        [] => return Opening::Nothing,
+        [0x16, 0x03, ..] => return Opening::Tls,
+        // A length, and then the request for encryption or version 3.
+        [0, 0, _, _, 0x04, 0xd2, 0x16, ..] | [0, 0, _, _, 0, 3, 0, ..] => "postgres",
+        [b'*', b'1'..=b'9', ..] => "redis",
+        // The other versions are AMQP 1.0, which is a different protocol.
+        [b'A', b'M', b'Q', b'P', 0, 0, 9, ..] | [b'A', b'M', b'Q', b'P', 1, 1, ..] => "amqp",
+        _ if text.starts_with("ehlo") || text.starts_with("helo") => "smtp",
+        _ if text.contains("x-amz-target: amazonsqs") || text.contains("/sqs/aws4_request") => {
+            "sqs"
+        }
+        _ if first_line.contains(" http/1.") => "http",
+        _ => return Opening::Other,
+    })
+}
+
+fn guess_protocol(address: &Endpoint, opening: Opening) -> Option<&'static str> {
+    let by_address = match address.port {
+        _ if address.host.starts_with("sqs.") => Some("sqs"),
+        None if address.host.contains(".s.PGSQL.") => Some("postgres"),
+        None if address.host.contains("redis") || address.host.contains("valkey") => Some("redis"),
+        Some(5432) => Some("postgres"),
+        Some(6379 | 6380) => Some("redis"),
+        Some(5671 | 5672) => Some("amqp"),
+        Some(25 | 465 | 587 | 1025 | 2525) => Some("smtp"),
+        Some(80 | 443) => Some("http"),
+        _ => None,
+    };
+    match opening {
+        Opening::Known(protocol) => Some(protocol),
+        Opening::Tls => by_address.or(Some("http")),
+        Opening::Nothing => by_address,
+        Opening::Other => None,
+    }
+}
+
+/// Turns the library's reports into sightings. `is_own_port` tells the ports of the rehearsal.
+pub(super) fn collect(
+    manifest: &Manifest,
+    reports: Vec<Report>,
+    observer: Option<&Observer>,
+    is_own_port: impl Fn(u16) -> bool,
+) -> BTreeSet<Sighting> {
+    // A name is `ROLE-INSTANCE#START`, or `prepare-NUMBER`.
+    let role_of = |name: &str| name.rsplit_once('-').map_or(name, |it| it.0).to_owned();
+    let mut sightings = BTreeSet::new();
+    for Report { process, event } in &reports {
+        let role = role_of(process);
+        let (address, source_port) = match event {
+            Event::Bind { port } => {
+                sightings.insert(Sighting::Bind { role, port: *port });
+                continue;
+            }
+            Event::Connect {
+                host,
+                port,
+                source_port,
+            } => (
+                Endpoint {
+                    host: host.clone(),
+                    port: *port,
+                },
+                *source_port,
+            ),
+        };
+        // A process may poll a port until it, or one of its children, listens there.
+        let is_bound_later = |port| {
+            let is_bind =
+                |it: &Report| it.event == Event::Bind { port } && role_of(&it.process) == role;
+            is_own_port(port) || reports.iter().any(is_bind)
+        };
+        if manifest.network.refuse.iter().any(|it| it.covers(&address))
+            || address.is_local() && address.port.is_some_and(is_bound_later)
+        {
+            continue;
+        }
+        let opening = observer
+            .and_then(|it| it.opening(source_port))
+            .unwrap_or(Opening::Nothing);
+        sightings.insert(Sighting::Connect {
+            role,
+            protocol: guess_protocol(&address, opening).map(str::to_owned),
+            address: address.to_string(),
+        });
+    }
+    sightings
+}
+
+/// Describes each refused address once, with the lines that would declare it.
+pub(super) fn describe_refusals(sightings: &BTreeSet<Sighting>) -> Vec<String> {
+    let mut described = BTreeSet::new();
+    let describe = |sighting: &Sighting| {
+        let Sighting::Connect {
+            role,
+            address,
+            protocol,
+        } = sighting
+        else {
+            return None;
+        };
+        described.insert(address.clone()).then_some(())?;
+        let listener = sightings.iter().find_map(|it| match it {
+            Sighting::Bind { role, port } => {
+                let names = [format!("localhost:{port}"), format!("{role}:{port}")];
+                names.contains(address).then_some((role, port))
+            }
+            Sighting::Connect { .. } => None,
+        });
+        let allow = format!(
+            "  network: {{ allow: [\"{address}\"] }}    # to reach the real server\n  network: {{ refuse: [\"{address}\"] }}   # to run without it"
+        );
+        let fix = match (listener, protocol.as_deref()) {
+            (Some((owner, port)), _) => format!("add `listens: {port}` to the process `{owner}`"),
+            (None, Some(protocol)) => {
+                let provide = match protocol {
+                    "http" => "stub, routes: []",
+                    "smtp" => "stub",
+                    "sqs" => "embedded, queues: {}",
+                    _ => "embedded",
+                };
+                format!(
+                    "run `rehearse record --write`, or add one of these lines to the manifest:\n  \
+                         NAME: {{ protocol: {protocol}, provide: {provide}, address: \"{address}\" }}   # under `dependencies`\n{allow}"
+                )
+            }
+            (None, None) => format!(
+                "if its protocol has a proxy, give a dependency this `address`; otherwise add one of these lines to the manifest:\n{allow}"
+            ),
+        };
+        Some(format!(
+            "refused a connection from `{role}` to {address}, which the manifest does not declare; {fix}"
+        ))
+    };
+    sightings.iter().filter_map(describe).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_bytes_outweigh_the_port() {
+        for (address, start, expected) in [
+            (
+                "db:6379",
+                &b"\0\0\0\x08\x04\xd2\x16\x2f"[..],
+                Some("postgres"),
+            ),
+            ("cache:7000", b"*1\r\n$4\r\nPING\r\n", Some("redis")),
+            ("broker:1", b"AMQP\x01\x01\x00\x09", Some("amqp")),
+            ("broker:5672", b"AMQP\x03\x01\x00\x00", None),
+            ("mail:1", b"ehlo me\r\n", Some("smtp")),
+            (
+                "aws:4566",
+                b"POST / HTTP/1.1\r\nX-Amz-Target: AmazonSQS.SendMessage",
+                Some("sqs"),
+            ),
+            ("search:9200", b"GET / HTTP/1.1\r\n", Some("http")),
+            ("grpc:80", b"PRI * HTTP/2.0\r\n", None),
+            ("pay:8443", b"\x16\x03\x01", Some("http")),
+            ("cache:6380", b"\x16\x03\x01", Some("redis")),
+            ("db:5432", b"", Some("postgres")),
+            ("db:3306", b"", None),
+        ] {
+            let endpoint = Endpoint::parse(address).unwrap();
+            assert_eq!(
+                guess_protocol(&endpoint, classify(start)),
+                expected,
+                "{address}"
+            );
+        }
+    }
+
+    #[test]
+    fn reports_only_what_the_manifest_and_the_process_itself_do_not_explain() {
+        let text = "{ version: 1, name: s, dependencies: {}, processes: { api: { command: sh } },
+            network: { refuse: [sentry.io] }, messages: { submit: { command: sh } } }";
+        let manifest = Manifest::parse(Path::new("rehearsal.yaml"), text).unwrap();
+        let connect = |host: &str, port| Event::Connect {
+            host: host.to_owned(),
+            port: Some(port),
+            source_port: 0,
+        };
+        let reports = [
+            ("api-1#1", connect("sentry.io", 443)),
+            ("api-1#1", connect("localhost", 8000)),
+            ("api-1#1", Event::Bind { port: 8000 }),
+            ("api-1#1", connect("db", 5432)),
+            ("my-worker-2#1", connect("db", 5432)),
+            ("my-worker-2#1", connect("api", 8000)),
+        ];
+        let reports = reports.map(|(name, event)| Report {
+            process: name.to_owned(),
+            event,
+        });
+        let refusals = describe_refusals(&collect(&manifest, reports.into(), None, |_| false));
+        let [database, api] = &refusals[..] else {
+            panic!("{refusals:?}")
+        };
+        assert!(
+            database.contains(r#"{ protocol: postgres, provide: embedded, address: "db:5432" }"#)
+        );
+        assert!(
+            api.contains("`my-worker`")
+                && api.ends_with("add `listens: 8000` to the process `api`")
+        );
+    }
+}

@@ -1,0 +1,256 @@
+//! Tells the application's files from those of its libraries.
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::HashMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use rehearsal_core::redact::redactor;
+use rehearsal_engine::rehearsal::Frame;
+use rehearsal_manifest::Manifest;
+
+use crate::flow::Source;
+
+/// Directories whose children are installed packages.
+const PACKAGE_DIRECTORIES: [&str; 4] = ["site-packages", "dist-packages", "node_modules", "gems"];
+/// Parts of the paths of standard libraries, and of scripts that only start a framework.
+const NOT_APPLICATION: [&str; 7] = [
+    "/lib/python",
+    "/lib/ruby",
+    "/usr/lib/",
+    "/vendor/",
+    "/bin/",
+    "/manage.py",
+    "<",
+];
+/// The files whose frames have a package's path instead of their own.
+const JVM_EXTENSIONS: [&str; 4] = ["java", "kt", "scala", "groovy"];
+/// An image has its code in a directory such as `/usr/src/app`.
+const MAX_IMAGE_PREFIX: usize = 3;
+/// Together with its place, an excerpt should fit on one line.
+const MAX_EXCERPT_LEN: usize = 80;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Owner {
+    /// Holds the file on this machine.
+    Application(PathBuf),
+    Package(String),
+    Other,
+}
+
+/// The places in which the application's code is.
+pub(crate) struct Files {
+    /// The directory in which the processes run.
+    root: PathBuf,
+    directories: Vec<PathBuf>,
+    packages: Vec<String>,
+    has_images: bool,
+    jvm_files: OnceCell<Vec<PathBuf>>,
+    owners: RefCell<HashMap<String, Owner>>,
+}
+
+impl Files {
+    pub(crate) fn new(manifest: &Manifest) -> Self {
+        let absolute = |path: &Path| Path::new(".").join(path).canonicalize().ok();
+        let root = absolute(&manifest.root).unwrap_or_default();
+        let default = || vec![".".to_owned(), manifest.name.clone()];
+        let source = manifest.source.clone().unwrap_or_else(default);
+        let mut processes = manifest.processes.values();
+        Self {
+            directories: source
+                .iter()
+                .filter_map(|it| absolute(&root.join(it)))
+                .collect(),
+            packages: source,
+            has_images: processes.any(|it| it.container.settings.image.is_some()),
+            ..Self::at(root)
+        }
+    }
+
+    pub(super) fn at(root: impl Into<PathBuf>) -> Self {
+        let root = root.into();
+        Self {
+            directories: vec![root.clone()],
+            root,
+            packages: Vec::new(),
+            has_images: false,
+            jvm_files: OnceCell::new(),
+            owners: RefCell::default(),
+        }
+    }
+
+    pub(super) fn owner(&self, file: &str) -> Owner {
+        let mut owners = self.owners.borrow_mut();
+        owners
+            .entry(file.to_owned())
+            .or_insert_with(|| self.find_owner(file))
+            .clone()
+    }
+
+    fn find_owner(&self, file: &str) -> Owner {
+        let path = self.root.join(file);
+        if let Some((name, _)) = package(&path) {
+            let simple = |name: &str| name.to_lowercase().replace('-', "_");
+            let is_own = self.packages.iter().any(|it| simple(it) == simple(&name));
+            return if is_own {
+                Owner::Application(path)
+            } else {
+                Owner::Package(name)
+            };
+        }
+        if is_jvm_file(&path) {
+            let all = self.jvm_files.get_or_init(|| {
+                self.directories
+                    .iter()
+                    .flat_map(|it| list_jvm_files(it))
+                    .collect()
+            });
+            return match all
+                .iter()
+                .filter(|it| it.ends_with(file))
+                .collect::<Vec<_>>()[..]
+            {
+                [only] => Owner::Application(only.clone()),
+                _ => Owner::Other,
+            };
+        }
+        let path = path.canonicalize().unwrap_or(path);
+        let inside = self
+            .directories
+            .iter()
+            .find_map(|it| path.strip_prefix(it).ok());
+        let text = format!("/{}", inside.unwrap_or(&path).display());
+        if NOT_APPLICATION.iter().any(|it| text.contains(it)) {
+            return Owner::Other;
+        }
+        if inside.is_some() {
+            return Owner::Application(path);
+        }
+        let ends = (1..=MAX_IMAGE_PREFIX)
+            .map(|skipped| path.iter().skip(1 + skipped).collect::<PathBuf>());
+        let mut copies = ends.flat_map(|end| self.directories.iter().map(move |it| it.join(&end)));
+        copies
+            .find(|it| self.has_images && it.is_file())
+            .map_or(Owner::Other, Owner::Application)
+    }
+
+    /// Describes a frame of the application.
+    pub(super) fn line(&self, frame: &Frame) -> Option<Source> {
+        let Owner::Application(path) = self.owner(&frame.file) else {
+            return None;
+        };
+        let text = fs::read_to_string(&path).unwrap_or_default();
+        let excerpt = text
+            .lines()
+            .nth((frame.line as usize).checked_sub(1)?)
+            .unwrap_or_default();
+        let excerpt = redactor()
+            .text(excerpt.trim())
+            .chars()
+            .take(MAX_EXCERPT_LEN)
+            .collect();
+        let installed = package(&path).map(|(_, inside)| inside);
+        // CI runs at the top of the repository, and its annotations need paths from there.
+        let here = std::env::current_dir()
+            .and_then(|it| it.canonicalize())
+            .unwrap_or_default();
+        let relative = [&here, &self.root]
+            .into_iter()
+            .find_map(|it| path.strip_prefix(it).ok());
+        Some(Source::Line {
+            file: installed
+                .as_deref()
+                .or(relative)
+                .unwrap_or(&path)
+                .display()
+                .to_string(),
+            line: frame.line,
+            function: frame.function.clone(),
+            excerpt,
+            is_installed: installed.is_some(),
+        })
+    }
+}
+
+/// Returns the name of the installed package that has `path`, and the path from the package on.
+fn package(path: &Path) -> Option<(String, PathBuf)> {
+    let parts: Vec<&str> = path.to_str()?.split('/').collect();
+    let at = parts
+        .iter()
+        .rposition(|it| PACKAGE_DIRECTORIES.contains(it))?;
+    let name = match (parts[at], &parts[at + 1..]) {
+        (_, [scope, name, ..]) if scope.starts_with('@') => format!("{scope}/{name}"),
+        // The directory of a gem ends with its version.
+        ("gems", [name, ..]) => name
+            .split('-')
+            .take_while(|it| !it.starts_with(char::is_numeric))
+            .collect::<Vec<_>>()
+            .join("-"),
+        (_, [name, ..]) => name.trim_end_matches(".py").to_owned(),
+        _ => return None,
+    };
+    Some((name, parts[at + 1..].iter().collect()))
+}
+
+fn is_jvm_file(path: &Path) -> bool {
+    path.extension()
+        .is_some_and(|it| JVM_EXTENSIONS.iter().any(|known| it == *known))
+}
+
+fn list_jvm_files(directory: &Path) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if is_jvm_file(&entry.path()) {
+            files.push(entry.path());
+        } else if entry.file_type().is_ok_and(|it| it.is_dir())
+            && !name.starts_with('.')
+            && !["target", "reports", "node_modules"].contains(&&*name)
+        {
+            files.extend(list_jvm_files(&entry.path()));
+        }
+    }
+    files
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_directory_and_the_named_packages_belong_to_the_application() {
+        let files = Files {
+            packages: vec!["my-shop".to_owned()],
+            ..Files::at("/app")
+        };
+        let owner = |file| match files.owner(file) {
+            Owner::Application(_) => "own".to_owned(),
+            Owner::Package(name) => name,
+            Owner::Other => "-".to_owned(),
+        };
+        for (file, expected) in [
+            ("/app/shop/views.py", "own"),
+            ("worker.rb", "own"),
+            (
+                "/app/.venv/lib/python3.11/site-packages/my_shop/tasks.py",
+                "own",
+            ),
+            (
+                "/app/.venv/lib/python3.11/site-packages/celery/app.py",
+                "celery",
+            ),
+            (
+                "/app/vendor/bundle/gems/redis-client-0.2.0/lib/a.rb",
+                "redis-client",
+            ),
+            ("/app/node_modules/@redis/client/index.js", "@redis/client"),
+            ("/app/.venv/bin/celery", "-"),
+            ("/app/manage.py", "-"),
+            ("<frozen runpy>", "-"),
+            ("/usr/lib/python3.11/socket.py", "-"),
+            ("java/net/Socket.java", "-"),
+        ] {
+            assert_eq!(owner(file), expected, "{file}");
+        }
+    }
+}

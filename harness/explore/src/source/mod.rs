@@ -1,0 +1,318 @@
+//! Finds the line of the application that makes each call.
+//!
+//! One more fault-free run records the stack of every call. A line is only ever shown to people, and
+//! a missing one is better than a wrong one, so every rule here gives up when it is in doubt.
+
+mod files;
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use rehearsal_core::call::ReplyKind;
+use rehearsal_core::ids::RoleName;
+use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_engine::rehearsal::{Frame, Stack};
+
+pub(crate) use self::files::Files;
+use self::files::Owner;
+use crate::flow::{Flow, Source};
+
+/// One call of the run that records stacks.
+pub(crate) struct TracedCall {
+    pub(crate) process: RoleName,
+    pub(crate) call: NormalizedCall,
+    pub(crate) reply: ReplyKind,
+    /// The stack of each write that may have sent the call.
+    pub(crate) stacks: Vec<Stack>,
+    /// Whether the call came after the submission.
+    pub(crate) is_work: bool,
+    pub(crate) receives: bool,
+    pub(crate) settles: bool,
+}
+
+/// A call with the frames that matter.
+struct Attributed<'a> {
+    traced: &'a TracedCall,
+    stack: &'a Stack,
+    /// The positions of the application's frames in the stack, from the innermost on.
+    own: Vec<usize>,
+}
+
+impl Attributed<'_> {
+    fn frame(&self, depth: usize) -> Option<&Frame> {
+        self.own.get(depth).map(|at| &self.stack.frames[*at])
+    }
+
+    fn chain(&self, depth: usize) -> Vec<&Frame> {
+        (depth..).map_while(|it| self.frame(it)).collect()
+    }
+}
+
+/// Sets the source of each call of `flow` that `calls` leave no doubt about.
+pub(crate) fn attach(flow: &mut Flow, calls: &[TracedCall], files: &Files) {
+    let mut sources = Vec::new();
+    for process in calls.iter().map(|it| &it.process).collect::<BTreeSet<_>>() {
+        let own: Vec<&TracedCall> = calls.iter().filter(|it| it.process == *process).collect();
+        let found = attribute(&own, flow, files);
+        sources.extend(own.into_iter().zip(found).filter(|(it, _)| it.is_work));
+    }
+    let keys: Vec<_> = flow
+        .calls
+        .iter()
+        .map(|it| (it.process.clone(), it.call.clone(), it.reply))
+        .collect();
+    for (index, (key, target)) in keys.iter().zip(&mut flow.calls).enumerate() {
+        let (process, call, reply) = key;
+        let same = sources.iter().filter(|(it, _)| {
+            it.process == *process && it.reply == *reply && call.covers(&it.call)
+        });
+        let same: Vec<&Option<Source>> = same.map(|(_, source)| source).collect();
+        let count = |keys: &[_]| keys.iter().filter(|it| *it == key).count();
+        target.source = match &same[..] {
+            [first, rest @ ..] if rest.iter().all(|it| it == first) => (*first).clone(),
+            all if all.len() == count(&keys) => all[count(&keys[..index])].clone(),
+            _ => None,
+        };
+    }
+}
+
+/// Returns the source of each of the `calls` of one process.
+fn attribute(calls: &[&TracedCall], flow: &Flow, files: &Files) -> Vec<Option<Source>> {
+    let is_own = |frame: &Frame| matches!(files.owner(&frame.file), Owner::Application(_));
+    let own_frames = |stack: &Stack| -> Vec<Frame> {
+        stack
+            .frames
+            .iter()
+            .chain(stack.origin.iter().flatten())
+            .filter(|it| is_own(it))
+            .cloned()
+            .collect()
+    };
+    let attributed: Vec<Option<Attributed<'_>>> = calls
+        .iter()
+        .map(|traced| {
+            let (stack, others) = traced.stacks.split_first()?;
+            let own = (0..stack.frames.len())
+                .filter(|at| is_own(&stack.frames[*at]))
+                .collect();
+            others
+                .iter()
+                .all(|it| own_frames(it) == own_frames(stack))
+                .then_some(Attributed { traced, stack, own })
+        })
+        .collect();
+    let all: Vec<&Attributed<'_>> = attributed.iter().flatten().collect();
+    let origin = |it: &Attributed<'_>| {
+        it.stack
+            .origin
+            .iter()
+            .flatten()
+            .find(|it| is_own(it))
+            .cloned()
+    };
+    // A task that already ran before the submission is a library's loop, whoever has started it.
+    let lasting: HashSet<Frame> = all
+        .iter()
+        .filter(|it| !it.traced.is_work && it.own.is_empty())
+        .filter_map(|it| origin(it))
+        .collect();
+    let mut callbacks = HashSet::new();
+    let source = |call: &Option<Attributed<'_>>| {
+        let call = call.as_ref()?;
+        let is_first = call.stack.callback == 0 || callbacks.insert(call.stack.callback);
+        let frame = match (call.own.is_empty(), origin(call)) {
+            (false, _) if is_run_loop(call, &all, files) => {
+                return library(call, flow, files, true);
+            }
+            (false, _) => distinguishing_frame(call, &all).cloned(),
+            (true, Some(frame)) if !lasting.contains(&frame) => Some(frame).filter(|_| is_first),
+            (true, origin) => {
+                return library(
+                    call,
+                    flow,
+                    files,
+                    origin.is_some() || call.stack.origin.is_none(),
+                );
+            }
+        };
+        frame
+            .filter(|it| it.line > 0)
+            .and_then(|it| files.line(&it))
+    };
+    attributed.iter().map(source).collect()
+}
+
+/// Returns whether the innermost line of the application only starts a library's loop, such as
+/// `worker.run()`. Every call of the library is then under that line.
+fn is_run_loop(call: &Attributed<'_>, all: &[&Attributed<'_>], files: &Files) -> bool {
+    let chain = call.chain(0);
+    let direct = || {
+        all.iter()
+            .filter(|it| it.chain(0) == chain)
+            .map(|it| it.traced)
+    };
+    let receives_and_settles = direct().any(|it| it.receives && !it.settles)
+        && direct().any(|it| it.settles && !it.receives);
+    // The same line is further out, with frames of a library between it and the application's handler.
+    let calls_back = |other: &&&Attributed<'_>| {
+        (1..other.own.len()).any(|depth| {
+            let between = &other.stack.frames[other.own[depth - 1] + 1..other.own[depth]];
+            other.chain(depth) == chain
+                && between
+                    .iter()
+                    .any(|it| matches!(files.owner(&it.file), Owner::Package(_)))
+        })
+    };
+    let (inner, different) = (
+        all.iter().filter(calls_back).count(),
+        direct().map(|it| &it.call).collect::<HashSet<_>>().len(),
+    );
+    let is_under_most = (inner + direct().count()) * 2 > all.len();
+    receives_and_settles
+        || is_under_most
+            && (inner > 0
+                || different > 1
+                    && direct().any(|it| !it.is_work)
+                    && direct().any(|it| it.receives))
+}
+
+/// Returns the innermost frame, unless it is a helper through which different lines make different
+/// calls.
+fn distinguishing_frame<'a>(
+    call: &'a Attributed<'_>,
+    all: &[&Attributed<'_>],
+) -> Option<&'a Frame> {
+    let is_shared = |depth: &usize| {
+        all.iter().any(|other| {
+            other.traced.call != call.traced.call
+                && (0..=*depth).all(|it| other.frame(it) == call.frame(it))
+                && other
+                    .frame(depth + 1)
+                    .zip(call.frame(depth + 1))
+                    .is_some_and(|(one, two)| one != two)
+        })
+    };
+    call.frame((0..call.own.len()).find(|it| !is_shared(it))?)
+}
+
+/// Names the library that has made a call by itself. `is_complete` says that no frame of the
+/// application can be missing from the stack. Otherwise only a worker library is certain.
+fn library(call: &Attributed<'_>, flow: &Flow, files: &Files, is_complete: bool) -> Option<Source> {
+    let inner = &call.stack.frames[..call.own.first().copied().unwrap_or(call.stack.frames.len())];
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    for frame in inner.iter().chain(call.stack.origin.iter().flatten()) {
+        if let Owner::Package(name) = files.owner(&frame.file) {
+            *counts.entry(name).or_default() += 1;
+        }
+    }
+    let simple = |name: &str| name.to_lowercase().replace(['_', '-', ' '], "");
+    let mut used = flow.libraries.iter().map(|it| &it.name);
+    let named = used
+        .find(|name| counts.keys().any(|it| simple(it) == simple(name)))
+        .cloned();
+    let most = counts
+        .into_iter()
+        .max_by_key(|(_, count)| *count)
+        .map(|(name, _)| name);
+    named.or(most.filter(|_| is_complete)).map(Source::Library)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::for_tests::flow;
+
+    /// Each row is a call and its stack. `a:3` is a line of the application, a word is a package, and
+    /// the frames after `|` are the origin. A call with `?` comes before the submission.
+    fn sources(rows: &[(&str, &str)]) -> Vec<String> {
+        let frames = |text: &str| -> Vec<Frame> {
+            let frame = |word: &str| Frame {
+                file: word
+                    .split_once(':')
+                    .map_or(format!("/x/site-packages/{word}/m.py"), |it| {
+                        format!("/app/{}", it.0)
+                    }),
+                line: word.split_once(':').map_or(1, |it| it.1.parse().unwrap()),
+                function: "f".to_owned(),
+            };
+            text.split_whitespace().map(frame).collect()
+        };
+        let work: Vec<&str> = rows
+            .iter()
+            .map(|it| it.0)
+            .filter(|it| !it.ends_with('?'))
+            .collect();
+        let calls = rows.iter().map(|(name, stack)| {
+            let (own, origin) = stack
+                .split_once('|')
+                .map_or((*stack, None), |it| (it.0, Some(it.1)));
+            let call = flow(name.trim_end_matches('?')).calls.remove(0);
+            TracedCall {
+                stacks: vec![Stack {
+                    frames: frames(own),
+                    origin: origin.map(frames),
+                    callback: 0,
+                }],
+                is_work: !name.ends_with('?'),
+                receives: name.starts_with("receive"),
+                settles: name.starts_with("delete"),
+                process: call.process,
+                call: call.call,
+                reply: call.reply,
+            }
+        });
+        let mut flow = flow(&work.join(", "));
+        attach(&mut flow, &calls.collect::<Vec<_>>(), &Files::at("/app"));
+        flow.calls
+            .iter()
+            .map(|it| it.source.as_ref().map_or("-".to_owned(), Source::label))
+            .collect()
+    }
+
+    #[test]
+    fn the_line_that_starts_a_library_s_loop_is_not_blamed_for_its_calls() {
+        let rows = [
+            ("receive", "redis jobs jobs a:30"),
+            ("insert", "psycopg a:7 jobs a:30"),
+            ("delete", "redis jobs jobs a:30"),
+        ];
+        assert_eq!(sources(&rows), ["inside jobs", "a:7", "inside jobs"]);
+    }
+
+    #[test]
+    fn a_loop_of_the_application_keeps_its_own_lines() {
+        let rows = [
+            ("receive", "redis a:20 a:30"),
+            ("insert", "psycopg a:7 a:21 a:30"),
+            ("delete", "redis a:22 a:30"),
+        ];
+        assert_eq!(sources(&rows), ["a:20", "a:7", "a:22"]);
+    }
+
+    #[test]
+    fn a_shared_helper_gives_way_to_its_caller() {
+        assert_eq!(
+            sources(&[("insert", "pg db:2 a:7"), ("update", "pg db:2 a:8")]),
+            ["a:7", "a:8"]
+        );
+    }
+
+    #[test]
+    fn equal_calls_from_different_lines_are_matched_in_order() {
+        assert_eq!(
+            sources(&[("insert", "pg a:7"), ("insert", "pg a:9")]),
+            ["a:7", "a:9"]
+        );
+    }
+
+    #[test]
+    fn an_origin_counts_only_while_it_waits_for_the_call() {
+        let rows = [
+            ("receive?", "jobs | a:30"),
+            ("receive", "jobs | a:30"),
+            ("insert", "pg | a:7"),
+            ("update", "pg | a:0"),
+            ("delete", "pg |"),
+        ];
+        assert_eq!(sources(&rows), ["inside jobs", "a:7", "-", "-"]);
+    }
+}

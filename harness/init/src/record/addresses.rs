@@ -1,0 +1,253 @@
+//! Declares the addresses that the processes have connected to or listened on.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use rehearsal_engine::rehearsal::Sighting;
+use rehearsal_manifest::{Editor, Endpoint, Manifest, NewValue, Provide};
+
+use crate::draft::{manifest_name, quoted, usual_name};
+use crate::unproxied::{OTHER_BROKERS, server_at};
+
+/// Adds `listens`, dependencies and their addresses. Returns a description of each addition.
+pub(super) fn add(editor: &mut Editor, path: &Path, sightings: &BTreeSet<Sighting>) -> Vec<String> {
+    let mut added = Vec::new();
+    for sighting in sightings {
+        // Each edit changes what the next one has to do.
+        let Ok(manifest) = Manifest::parse(path, editor.text()) else {
+            break;
+        };
+        added.extend(match sighting {
+            Sighting::Bind { role, port } => add_port(editor, &manifest, (role, *port), sightings),
+            Sighting::Connect {
+                address, protocol, ..
+            } => {
+                let (address, protocol) = (Endpoint::parse(address), protocol.as_ref());
+                address.zip(protocol).and_then(|(address, protocol)| {
+                    add_address(editor, &manifest, address, protocol)
+                })
+            }
+        });
+    }
+    added
+}
+
+/// Explains the connections whose protocol has no proxy.
+pub(super) fn describe_unsupported(sightings: &BTreeSet<Sighting>) -> Vec<String> {
+    let describe = |sighting: &Sighting| {
+        let Sighting::Connect {
+            role,
+            address,
+            protocol: None,
+        } = sighting
+        else {
+            return None;
+        };
+        let server = Endpoint::parse(address)?.port.and_then(server_at);
+        Some(format!(
+            "`{role}` connects to {address}{}, whose protocol has no proxy; run that server as a \
+             process (see {OTHER_BROKERS}), or list the address under `network.allow`",
+            server
+                .map(|it| format!(", probably {it}"))
+                .unwrap_or_default()
+        ))
+    };
+    sightings.iter().filter_map(describe).collect()
+}
+
+/// Sets `listens` if the harness or another process has to reach the port. A process that only
+/// serves metrics needs none.
+fn add_port(
+    editor: &mut Editor,
+    manifest: &Manifest,
+    (role, port): (&str, u16),
+    sightings: &BTreeSet<Sighting>,
+) -> Option<String> {
+    let (_, process) = manifest
+        .processes
+        .iter()
+        .find(|(name, _)| name.as_str() == role)?;
+    if process.fixed_port.is_some()
+        || process
+            .command
+            .placeholders()
+            .any(|it| ["port", "listen"].contains(&it))
+    {
+        return None;
+    }
+    let names = [format!("localhost:{port}"), format!("{role}:{port}")];
+    let is_called =
+        |it: &Sighting| matches!(it, Sighting::Connect { address, .. } if names.contains(address));
+    let value = port.to_string();
+    if process.listens {
+        editor
+            .replace_flag(&["processes", role, "listens"], &value)
+            .ok()?;
+    } else {
+        sightings.iter().find(|it| is_called(it))?;
+        editor
+            .insert(&["processes", role], "listens", &NewValue::Line(value), &[])
+            .ok()?;
+    }
+    Some(format!("processes.{role}.listens: {port}"))
+}
+
+fn add_address(
+    editor: &mut Editor,
+    manifest: &Manifest,
+    mut address: Endpoint,
+    protocol: &str,
+) -> Option<String> {
+    let is_own = manifest.processes.iter().any(|(name, it)| {
+        name.as_str() == address.host || address.is_local() && it.fixed_port == address.port
+    });
+    let mut known = manifest.dependencies.values().flat_map(|it| &it.addresses);
+    if is_own || known.any(|it| it.covers(&address)) {
+        return None;
+    }
+    if let Some(port) = address
+        .host
+        .rsplit_once(".s.PGSQL.")
+        .and_then(|it| it.1.parse().ok())
+    {
+        // This address includes the socket.
+        address = Endpoint::local(port);
+    } else if matches!(address.port, Some(80 | 443)) && !address.is_local() {
+        address.port = None;
+    }
+    let value = quoted(&address.to_string());
+    // `--database` and `--queue` declare a dependency before its address is known.
+    let mut dependencies = manifest.dependencies.iter();
+    let same = dependencies.find(|(name, it)| {
+        it.protocol.key() == protocol
+            && it.addresses.is_empty()
+            && !matches!(
+                it.provide,
+                Provide::External { .. } | Provide::Process { .. }
+            )
+            && (protocol != "http" || address.host.contains(name.as_str()))
+    });
+    if let Some((name, _)) = same {
+        editor
+            .insert(
+                &["dependencies", name.as_str()],
+                "address",
+                &NewValue::Line(value.clone()),
+                &[],
+            )
+            .ok()?;
+        return Some(format!("dependencies.{name}.address: {value}"));
+    }
+    let provide = match protocol {
+        "http" | "smtp" => "stub",
+        _ => "embedded",
+    };
+    let rest = match protocol {
+        "http" => ", routes: []",
+        "sqs" => ", queues: {}",
+        _ => "",
+    };
+    let entry = format!("{{ protocol: {protocol}, provide: {provide}, address: {value}{rest} }}");
+    let name = unused_name(editor, &address, protocol);
+    // An empty mapping has to be in flow style, in which all entries would share one line.
+    let mut edited = Editor::new(editor.text().replacen(
+        "\ndependencies: {}\n",
+        "\ndependencies:\n",
+        1,
+    ));
+    edited
+        .insert(
+            &["dependencies"],
+            &name,
+            &NewValue::Line(entry.clone()),
+            &[],
+        )
+        .ok()?;
+    *editor = edited;
+    Some(format!("dependencies.{name}: {entry}"))
+}
+
+fn unused_name(editor: &Editor, address: &Endpoint, protocol: &str) -> String {
+    let labels: Vec<&str> = address.host.split('.').collect();
+    let name = match (protocol, &labels[..]) {
+        ("http", ["localhost"]) => format!("http-{}", address.port.unwrap_or_default()),
+        ("http", [.., name, _] | [name]) => manifest_name(name),
+        _ => usual_name(protocol).to_owned(),
+    };
+    let taken = [editor.keys(&["dependencies"]), editor.keys(&["processes"])].concat();
+    let mut names = (2..=taken.len() + 2).map(|number| format!("{name}-{number}"));
+    if taken.contains(&name) {
+        names.find(|it| !taken.contains(it)).unwrap_or(name)
+    } else {
+        name
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn added(dependencies: &str, sightings: &[(&str, &str)]) -> Vec<String> {
+        let mut editor = Editor::new(format!(
+            "version: 1\nname: s\ndependencies: {dependencies}\nprocesses:\n  api: {{ command: sh, listens: true }}\n  \
+             worker: {{ command: sh }}\nmessages: {{ submit: {{ command: sh }} }}\n"
+        ));
+        let sightings = sightings
+            .iter()
+            .map(|(first, second)| match second.parse() {
+                Ok(port) => Sighting::Bind {
+                    role: (*first).to_owned(),
+                    port,
+                },
+                Err(_) => Sighting::Connect {
+                    role: "worker".to_owned(),
+                    address: (*first).to_owned(),
+                    protocol: Some((*second).to_owned()),
+                },
+            });
+        add(
+            &mut editor,
+            Path::new("rehearsal.yaml"),
+            &sightings.collect(),
+        )
+    }
+
+    #[test]
+    fn each_server_becomes_one_dependency() {
+        let sightings = [
+            ("/run/postgresql/.s.PGSQL.5432", "postgres"),
+            ("localhost:5432", "postgres"),
+            ("api.stripe.com:443", "http"),
+            ("files.stripe.com:443", "http"),
+        ];
+        assert_eq!(
+            added("{}", &sightings),
+            [
+                r#"dependencies.database: { protocol: postgres, provide: embedded, address: "localhost:5432" }"#,
+                "dependencies.stripe: { protocol: http, provide: stub, address: api.stripe.com, routes: [] }",
+                "dependencies.stripe-2: { protocol: http, provide: stub, address: files.stripe.com, routes: [] }",
+            ]
+        );
+    }
+
+    #[test]
+    fn a_declared_dependency_gets_the_address() {
+        assert_eq!(
+            added(
+                "{ jobs: { protocol: redis, provide: embedded } }",
+                &[("cache:6379", "redis")]
+            ),
+            [r#"dependencies.jobs.address: "cache:6379""#]
+        );
+    }
+
+    #[test]
+    fn a_port_is_declared_only_if_it_has_a_client_and_never_becomes_a_stub() {
+        let sightings = [
+            ("api", "8000"),
+            ("worker", "9100"),
+            ("localhost:8000", "http"),
+        ];
+        assert_eq!(added("{}", &sightings), ["processes.api.listens: 8000"]);
+    }
+}

@@ -1,0 +1,211 @@
+//! Proposes the queues that the traffic shows on Redis, SQS and `RabbitMQ`, if no preset declares them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rehearsal_core::ids::DependencyName;
+use rehearsal_manifest::protocol::amqp::AMQP;
+use rehearsal_manifest::{Editor, Manifest, NewValue};
+use rehearsal_redis::proxy::{Command, RedisRequest};
+
+use super::names::yaml_string;
+use super::observed::ObservedRun;
+use crate::draft::manifest_name;
+
+/// Adds the queues of each dependency that has none. Returns a description of each addition.
+pub(super) fn add(editor: &mut Editor, manifest: &Manifest, runs: &[ObservedRun]) -> Vec<String> {
+    let mut added = Vec::new();
+    for (name, dependency) in manifest
+        .dependencies
+        .iter()
+        .filter(|(_, it)| it.preset.is_none())
+    {
+        let mut queues = BTreeMap::new();
+        if dependency.config.queues().is_empty() {
+            let commands = runs.iter().map(|run| {
+                let requests = run
+                    .calls_to(name)
+                    .filter_map(|it| it.call.request.get::<RedisRequest>());
+                requests.flat_map(|it| &it.commands).collect()
+            });
+            queues = redis_queues(&commands.collect::<Vec<_>>());
+        }
+        // A name that differs between the runs is that of a temporary queue.
+        let is_lasting = |queue: &&_| runs.iter().all(|run| run.undeclared_queues.contains(queue));
+        let undeclared = runs
+            .iter()
+            .flat_map(|run| &run.undeclared_queues)
+            .filter(is_lasting);
+        for (_, queue) in undeclared.filter(|(owner, _)| owner == name) {
+            let (key, value) = match manifest_name(queue) {
+                key if dependency.protocol == AMQP && key != *queue => {
+                    (key, format!("{{ name: {} }}", yaml_string(queue)))
+                }
+                _ => (queue.clone(), "{}".to_owned()),
+            };
+            queues.insert(key, value);
+        }
+        added.extend(
+            queues
+                .iter()
+                .filter_map(|(key, value)| insert(editor, name, key, value)),
+        );
+    }
+    added
+}
+
+/// Adds one queue, and returns the description.
+pub(super) fn insert(
+    editor: &mut Editor,
+    dependency: &DependencyName,
+    key: &str,
+    value: &str,
+) -> Option<String> {
+    let path = ["dependencies", dependency.as_str(), "queues"];
+    let inserted = if editor.has(&path) {
+        editor.insert(&path, key, &NewValue::Line(value.to_owned()), &[])
+    } else {
+        editor.insert(
+            &path[..2],
+            "queues",
+            &NewValue::Line(format!("{{ {key}: {value} }}")),
+            &[],
+        )
+    };
+    inserted
+        .ok()
+        .map(|()| format!("dependencies.{dependency}.queues.{key}: {value}"))
+}
+
+/// How a command takes elements from a key.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Source {
+    key: String,
+    /// `list`, `stream` or `sorted_set`.
+    kind: &'static str,
+    group: Option<String>,
+}
+
+/// Returns the keys that were filled and consumed in every run, each with its manifest entry.
+fn redis_queues(runs: &[Vec<&Command>]) -> BTreeMap<String, String> {
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let keys = |command: &Command| {
+        command
+            .keys()
+            .into_iter()
+            .map(|it| text(it))
+            .collect::<Vec<_>>()
+    };
+    // For each source: the runs that consume it, and the keys to which its elements move.
+    let mut sources: BTreeMap<Source, (BTreeSet<usize>, BTreeSet<String>)> = BTreeMap::new();
+    for (run, commands) in runs.iter().enumerate() {
+        for command in commands {
+            let (mut from, name) = (keys(command), command.name.trim_start_matches('B'));
+            let (kind, to) = match name {
+                "LPOP" | "RPOP" | "LMPOP" => ("list", None),
+                "LMOVE" | "RPOPLPUSH" => ("list", from.pop()),
+                "ZPOPMIN" | "ZPOPMAX" => ("sorted_set", None),
+                "XREADGROUP" => ("stream", None),
+                _ => continue,
+            };
+            for key in from {
+                let group = command
+                    .arguments
+                    .get(1)
+                    .filter(|_| kind == "stream")
+                    .map(|it| text(it));
+                let (runs, processing) = sources.entry(Source { key, kind, group }).or_default();
+                runs.insert(run);
+                processing.extend(to.clone());
+            }
+        }
+    }
+    let fills =
+        |it: &&&Command| ["LPUSH", "RPUSH", "XADD", "ZADD", "EVAL", "EVALSHA"].contains(&&*it.name);
+    let filled: BTreeSet<String> = runs
+        .iter()
+        .flatten()
+        .filter(fills)
+        .flat_map(|it| keys(it))
+        .collect();
+    sources.retain(|source, (seen, _)| seen.len() == runs.len() && filled.contains(&source.key));
+    let entries = sources
+        .iter()
+        .map(|(Source { key, kind, group }, (_, processing))| {
+            let mut parts = vec![format!("{kind}: {}", yaml_string(key))];
+            parts.extend(group.iter().map(|it| format!("group: {}", yaml_string(it))));
+            parts.extend(
+                common_pattern(processing).map(|it| format!("processing: {}", yaml_string(&it))),
+            );
+            let has_siblings = sources.keys().filter(|it| it.key == *key).count() > 1;
+            let name = group
+                .as_ref()
+                .filter(|_| has_siblings)
+                .map_or(key.clone(), |it| format!("{key}-{it}"));
+            (manifest_name(&name), format!("{{ {} }}", parts.join(", ")))
+        });
+    entries.collect()
+}
+
+/// Returns a pattern for keys that may end with a worker's ID, such as `doing:*`.
+fn common_pattern(keys: &BTreeSet<String>) -> Option<String> {
+    let (first, last) = (keys.first()?, keys.last()?);
+    if first == last {
+        return Some(first.clone());
+    }
+    let common: String = first
+        .chars()
+        .zip(last.chars())
+        .take_while(|(a, b)| a == b)
+        .map(|it| it.0)
+        .collect();
+    // Two IDs can start with the same characters by chance.
+    Some(format!(
+        "{}*",
+        &common[..=common.rfind([':', '-', '_', '.'])?]
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn queues(runs: [&str; 2]) -> Vec<String> {
+        let parse =
+            |line: &str| Command::new(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+        let runs = runs.map(|run| run.split(", ").map(parse).collect::<Vec<_>>());
+        let found = redis_queues(
+            &runs
+                .iter()
+                .map(|it| it.iter().collect())
+                .collect::<Vec<_>>(),
+        );
+        found
+            .iter()
+            .map(|(name, value)| format!("{name}: {value}"))
+            .collect()
+    }
+
+    #[test]
+    fn a_queue_is_a_key_that_every_run_fills_and_consumes() {
+        assert_eq!(
+            queues([
+                "LPUSH a:b x, BRPOP a:b idle 0, RPUSH r1 x, BLPOP r1 0",
+                "LPUSH a:b x, BRPOP a:b idle 0"
+            ]),
+            [r#"a-b: { list: "a:b" }"#]
+        );
+        let stream = "XADD s * k v, XREADGROUP GROUP g c STREAMS s >";
+        assert_eq!(queues([stream, stream]), ["s: { stream: s, group: g }"]);
+    }
+
+    #[test]
+    fn a_processing_key_with_an_id_becomes_a_pattern() {
+        assert_eq!(
+            queues([
+                "LPUSH q x, BLMOVE q doing:417 LEFT LEFT 0",
+                "BRPOPLPUSH q doing:42 0"
+            ]),
+            [r#"q: { list: q, processing: "doing:*" }"#]
+        );
+    }
+}

@@ -1,0 +1,357 @@
+//! Recognizes a table that serves as a queue, although no preset knows it.
+//!
+//! A process polls such a table and changes its rows, and each message inserts a row. The condition
+//! of the poll says which rows are waiting.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+
+use regex::Regex;
+use rehearsal_core::ids::RoleName;
+use rehearsal_manifest::{Editor, Manifest, NewValue};
+use rehearsal_postgres::proxy::{Bind, PgRequest, Statement};
+
+use super::names::yaml_string;
+use super::observed::ObservedRun;
+use super::queues;
+use crate::draft::manifest_name;
+
+/// A statement counts as a poll if a process runs it this many times more than there are messages.
+const MIN_EXTRA_POLLS: usize = 1;
+
+fn pattern(text: &str) -> Regex {
+    Regex::new(text).expect("the pattern is valid")
+}
+
+static SOURCE: LazyLock<Regex> = LazyLock::new(|| pattern(r#"(?i)\bfrom ([\w."]+)"#));
+static WRITE: LazyLock<Regex> =
+    LazyLock::new(|| pattern(r#"(?i)\b(insert into|update|delete from) ([\w."]+)"#));
+static CLAUSE_END: LazyLock<Regex> =
+    LazyLock::new(|| pattern(r"(?i)^(order by|limit|fetch|for|returning|group by)\b"));
+static PARAMETER: LazyLock<Regex> = LazyLock::new(|| pattern(r"\$(\d+)"));
+static QUALIFIER: LazyLock<Regex> = LazyLock::new(|| pattern(r#"(^|[ (])(?:"?[A-Za-z_]\w*"?\.)+"#));
+static TIME: LazyLock<Regex> =
+    LazyLock::new(|| pattern(r"(?i)now\(\)|_timestamp|'\d{4}-\d\d-\d\d|\$\d"));
+static DUE: LazyLock<Regex> = LazyLock::new(|| {
+    pattern(r#"(?i)^("?\w+"?) ?<=? ?(now\(\)|\w*_timestamp(\(\))?|'[^']*'|\$\d+)(::[\w ]+)?$"#)
+});
+static COLUMN: LazyLock<Regex> = LazyLock::new(|| pattern(r#"(?i)^("?\w+"?) ?(=|in\b|is null)"#));
+static KEY: LazyLock<Regex> = LazyLock::new(|| pattern(r#"(?i)\bwhere \(?("?\w+"?) ?(=|in\b)"#));
+
+/// Adds the first queue table and its consumer. Returns a description of each addition.
+pub(super) fn add(
+    editor: &mut Editor,
+    manifest: &Manifest,
+    runs: &[ObservedRun],
+    messages: usize,
+) -> Vec<String> {
+    // Beside a real queue, such a table is an outbox, and its relay must not get a second instance.
+    let Some(run) = runs.first().filter(|_| manifest.queues().next().is_none()) else {
+        return Vec::new();
+    };
+    for dependency in manifest.dependencies.keys() {
+        let mut statements: BTreeMap<&RoleName, Vec<&Statement>> = BTreeMap::new();
+        for recorded in run.calls_to(dependency) {
+            if let (Some(role), Some(request)) = (
+                ObservedRun::role(recorded),
+                recorded.call.request.get::<PgRequest>(),
+            ) {
+                statements
+                    .entry(role)
+                    .or_default()
+                    .extend(&request.statements);
+            }
+        }
+        let all: Vec<&Statement> = statements.values().flatten().copied().collect();
+        for (role, own) in statements
+            .iter()
+            .filter(|(role, _)| manifest.processes.contains_key(**role))
+        {
+            let Some((name, keys)) = find_queue(own, &all, messages) else {
+                continue;
+            };
+            let Some(queue) = queues::insert(editor, dependency, &name, &keys) else {
+                continue;
+            };
+            let (mut added, value) = (vec![queue], format!("{dependency}/{name}"));
+            if editor
+                .insert(
+                    &["processes", role.as_str()],
+                    "consumes",
+                    &NewValue::Line(value.clone()),
+                    &[],
+                )
+                .is_ok()
+            {
+                added.push(format!("processes.{role}.consumes: {value}"));
+            }
+            return added;
+        }
+    }
+    Vec::new()
+}
+
+/// Returns the name and the keys of the queue that the statements in `own` consume.
+fn find_queue(own: &[&Statement], all: &[&Statement], messages: usize) -> Option<(String, String)> {
+    let writes = |statements: &[&Statement], table: &str, is_insert: bool| -> Vec<String> {
+        let is_match = |sql: &String| {
+            WRITE.captures_iter(sql).any(|it| {
+                plain_name(&it[2]) == plain_name(table)
+                    && it[1].eq_ignore_ascii_case("insert into") == is_insert
+            })
+        };
+        statements
+            .iter()
+            .map(|it| with_values(it))
+            .filter(is_match)
+            .collect()
+    };
+    own.iter().find_map(|poll| {
+        let (sql, normalized) = (with_values(poll), poll.normalized());
+        let locks = sql.to_lowercase().contains("skip locked");
+        let repeats = || {
+            own.iter()
+                .filter(|it| it.normalized() == normalized)
+                .count()
+                >= messages + MIN_EXTRA_POLLS
+        };
+        let source = SOURCE
+            .captures_iter(&sql)
+            .last()
+            .filter(|_| locks || repeats())?;
+        let (table, rest) = (&source[1], &sql[source.get(0)?.end()..]);
+        let changes = writes(own, table, false);
+        if writes(all, table, true).len() < messages.max(1) || changes.is_empty() {
+            return None;
+        }
+        let mut keys = vec![("table", table.replace('"', ""))];
+        let id = changes
+            .iter()
+            .find_map(|it| Some(KEY.captures(&unqualified(it))?[1].to_owned()));
+        let (waiting, due) = split_condition(&condition(rest));
+        // A poll that names one row is a lookup within a job.
+        if waiting.iter().any(|it| {
+            COLUMN
+                .captures(it)
+                .is_some_and(|it| Some(&it[1]) == id.as_deref())
+        }) {
+            return None;
+        }
+        keys.extend(id.filter(|it| plain_name(it) != "id").map(|it| ("id", it)));
+        keys.push((
+            "waiting",
+            if waiting.is_empty() {
+                "true".to_owned()
+            } else {
+                waiting.join(" and ")
+            },
+        ));
+        keys.extend(in_flight(&waiting, &changes).map(|it| ("in_flight", it)));
+        keys.extend(due.map(|it| ("due", it)));
+        let keys: Vec<String> = keys
+            .iter()
+            .map(|(key, value)| format!("{key}: {}", yaml_string(value)))
+            .collect();
+        Some((
+            manifest_name(&plain_name(table)),
+            format!("{{ {} }}", keys.join(", ")),
+        ))
+    })
+}
+
+fn plain_name(name: &str) -> String {
+    name.rsplit('.')
+        .next()
+        .unwrap_or(name)
+        .trim_matches('"')
+        .to_lowercase()
+}
+
+fn unqualified(sql: &str) -> String {
+    QUALIFIER.replace_all(sql, "$1").into_owned()
+}
+
+/// Returns the SQL with each known bind value in the place of its parameter.
+fn with_values(statement: &Statement) -> String {
+    let replace = |found: &regex::Captures<'_>| {
+        let index = found[1]
+            .parse::<usize>()
+            .ok()
+            .and_then(|it| it.checked_sub(1));
+        match index.and_then(|it| statement.binds.get(it)) {
+            Some(Bind::Text(text)) => format!("'{}'", text.replace('\'', "''")),
+            Some(Bind::Null) => "null".to_owned(),
+            _ => found[0].to_owned(),
+        }
+    };
+    PARAMETER
+        .replace_all(statement.sql.original(), replace)
+        .into_owned()
+}
+
+/// Returns the offsets of the words that are outside all parentheses and quotes, and the offset at
+/// which the enclosing parenthesis closes.
+fn outer_words(sql: &str) -> (Vec<usize>, usize) {
+    let (mut offsets, mut depth, mut is_quoted) = (Vec::new(), 0, false);
+    for (at, character) in sql.char_indices() {
+        match character {
+            '\'' => is_quoted = !is_quoted,
+            _ if is_quoted => {}
+            '(' => depth += 1,
+            ')' | ';' if depth == 0 => return (offsets, at),
+            ')' => depth -= 1,
+            ' ' if depth == 0 => offsets.push(at + 1),
+            _ => {}
+        }
+    }
+    (offsets, sql.len())
+}
+
+fn starts_with_word(text: &str, word: &str) -> bool {
+    text.split([' ', '('])
+        .next()
+        .is_some_and(|it| it.eq_ignore_ascii_case(word))
+}
+
+/// Returns the `where` condition of the query that continues with `rest` after its table.
+fn condition(rest: &str) -> String {
+    let (words, end) = outer_words(rest);
+    let start = words
+        .iter()
+        .find(|at| starts_with_word(&rest[**at..], "where"))
+        .map_or(end, |at| at + "where".len());
+    let clause = words
+        .iter()
+        .find(|at| **at > start && CLAUSE_END.is_match(&rest[**at..]));
+    unqualified(rest[start..clause.map_or(end, |at| *at)].trim())
+}
+
+/// Splits a condition at each outer `operator`.
+fn split(condition: &str, operator: &str) -> Vec<String> {
+    let mut text = condition.trim();
+    while let Some(inner) = text
+        .strip_prefix('(')
+        .filter(|it| outer_words(it).1 + 1 == it.len())
+    {
+        text = inner[..inner.len() - 1].trim();
+    }
+    let (mut parts, mut start) = (Vec::new(), 0);
+    for at in outer_words(text)
+        .0
+        .into_iter()
+        .filter(|at| starts_with_word(&text[*at..], operator))
+    {
+        parts.push(text[start..at].trim().to_owned());
+        start = at + operator.len();
+    }
+    parts.push(text[start..].trim().to_owned());
+    parts
+}
+
+/// Returns the terms that describe a waiting row, and the one that says when it is due.
+fn split_condition(condition: &str) -> (Vec<String>, Option<String>) {
+    let (mut waiting, mut due) = (Vec::new(), None);
+    // An alternative that depends on the time usually takes over a row whose lease has expired.
+    let alternatives = split(condition, "or");
+    let usual = alternatives
+        .iter()
+        .find(|it| !TIME.is_match(it))
+        .unwrap_or(&alternatives[0]);
+    if alternatives.len() > 1 && !TIME.is_match(condition) {
+        return (vec![format!("({})", alternatives.join(" or "))], None);
+    }
+    let terms = split(usual, "and");
+    for term in terms.iter().filter(|it| !it.is_empty()) {
+        if terms.len() > 1 || split(term, "or").len() > 1 {
+            let inner = split_condition(term);
+            waiting.extend(inner.0);
+            due = due.or(inner.1);
+        } else if let Some(found) = DUE.captures(term).filter(|_| TIME.is_match(term)) {
+            due = Some(format!("{} <= now()", &found[1]));
+        } else if !TIME.is_match(term) {
+            waiting.push(term.clone());
+        }
+    }
+    (waiting, due)
+}
+
+/// Returns the condition for a claimed row, if a worker changes a row once to claim it and once more
+/// to finish it. Otherwise it holds a lock, which the harness sees by itself.
+fn in_flight(waiting: &[String], changes: &[String]) -> Option<String> {
+    let shapes: BTreeSet<&str> = changes
+        .iter()
+        .filter_map(|it| it.split(['\'', '$']).next())
+        .collect();
+    waiting.iter().enumerate().find_map(|(index, term)| {
+        let found = COLUMN.captures(term)?;
+        let assignment = pattern(&format!(
+            r#"(?i)(?:\bset |, ?){} ?= ?('[^']*'|[\w$]+)"#,
+            regex::escape(&found[1])
+        ));
+        let values: Vec<String> = changes
+            .iter()
+            .filter_map(|it| Some(assignment.captures(it)?[1].to_owned()))
+            .collect();
+        let claimed = values.first()?;
+        let is_null = found[2].eq_ignore_ascii_case("is null");
+        let is_changed_again =
+            shapes.len() > 1 || !is_null && values.iter().any(|it| it != claimed);
+        let is_deleted = changes.iter().any(|it| starts_with_word(it, "delete"));
+        let mut terms = waiting.to_vec();
+        terms[index] = match (is_null, is_changed_again) {
+            (_, false) => return None,
+            (true, _) if is_deleted || waiting.len() > 1 => format!("{} is not null", &found[1]),
+            (false, _) if is_deleted || values.iter().any(|it| it != claimed) => {
+                return Some(format!("{} = {claimed}", &found[1]));
+            }
+            _ => return None,
+        };
+        Some(terms.join(" and "))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn queue(own: &[&str]) -> Option<String> {
+        let parse = |sql: &&str| Statement::new(*sql, vec![Bind::Text("new".to_owned())]);
+        let own: Vec<Statement> = own.iter().map(parse).collect();
+        let insert = parse(&"insert into jobs (body) values ($1)");
+        let own: Vec<&Statement> = own.iter().collect();
+        find_queue(&own, &[&own[..], &[&insert]].concat(), 1).map(|it| it.1)
+    }
+
+    #[test]
+    fn reads_the_states_from_the_claim_and_the_final_write() {
+        let claim = "update jobs set status = 'running' where id = (select id from jobs where (status = 'new' and \
+                     run_at <= now()) or (status = 'running' and lease < now()) order by id for update skip locked)";
+        assert_eq!(
+            queue(&[claim, "update jobs set status = 'done' where id = 7"]).unwrap(),
+            r#"{ table: jobs, waiting: "status = 'new'", in_flight: "status = 'running'", due: "run_at <= now()" }"#
+        );
+    }
+
+    #[test]
+    fn a_row_that_is_only_locked_has_no_state_in_flight() {
+        let poll = r#"SELECT "jobs"."n" FROM "jobs" WHERE ("jobs"."state" = $1 AND "jobs"."tries" < 3) LIMIT 1 FOR UPDATE SKIP LOCKED"#;
+        assert_eq!(
+            queue(&[
+                poll,
+                r#"UPDATE "jobs" SET "state" = 'done' WHERE "jobs"."n" = 7"#
+            ])
+            .unwrap(),
+            r#"{ table: jobs, id: "\"n\"", waiting: "\"state\" = 'new' and \"tries\" < 3" }"#
+        );
+    }
+
+    #[test]
+    fn a_lookup_or_a_table_that_is_only_read_is_not_a_queue() {
+        let lookup = "select * from jobs where id = 7";
+        assert_eq!(
+            queue(&[lookup, lookup, "update jobs set n = 1 where id = 7"]),
+            None
+        );
+        assert_eq!(queue(&["select count(*) from jobs"; 5]), None);
+    }
+}

@@ -1,0 +1,101 @@
+//! Installs the preloaded library for a run.
+
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+const CONTENT: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/preload.so"));
+
+/// Environment variables, by name.
+pub type Variables = BTreeMap<OsString, OsString>;
+
+/// A directory with the library, in which a run keeps the files that it shares with the library.
+#[derive(Clone, Debug)]
+pub struct Library {
+    directory: PathBuf,
+}
+
+impl Library {
+    /// Writes the library into `directory`, which every process of the run must be able to search.
+    ///
+    /// # Errors
+    /// Fails if the platform is not supported, or the file cannot be written.
+    pub fn install(directory: PathBuf) -> io::Result<Self> {
+        if CONTENT.is_empty() {
+            return Err(io::Error::other("it needs glibc on x86-64 or ARM64"));
+        }
+        let library = Self { directory };
+        write(&library.file(), CONTENT, 0o755)?;
+        Ok(library)
+    }
+
+    pub fn file(&self) -> PathBuf {
+        self.directory.join("preload.so")
+    }
+
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Adds the library to the variables of a process, after any that it preloads already.
+    pub fn preload(&self, variables: &mut Variables) {
+        let (libraries, file) = (
+            variables.entry("LD_PRELOAD".into()).or_default(),
+            self.file(),
+        );
+        if !std::env::split_paths(libraries).any(|it| it == file) {
+            append(libraries, ":", file.as_os_str());
+        }
+    }
+
+    /// Returns the variables for a PostgreSQL server. Each of its sessions follows the clock that
+    /// was shared under the name of its database, if there is one.
+    pub fn database_variables(&self) -> Variables {
+        let mut variables =
+            Variables::from([("REHEARSE_CLOCKS".into(), self.directory.clone().into())]);
+        self.preload(&mut variables);
+        variables
+    }
+}
+
+/// Adds an item to a variable that holds a list.
+pub(crate) fn append(list: &mut OsString, separator: &str, item: &OsStr) {
+    if !list.is_empty() {
+        list.push(separator);
+    }
+    list.push(item);
+}
+
+/// Writes a file whose `mode` does not depend on the umask.
+pub(crate) fn write(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
+    fs::write(path, content)?;
+    fs::set_permissions(path, Permissions::from_mode(mode))
+}
+
+/// Creates a directory whose `mode` does not depend on the umask.
+pub(crate) fn create_directory(path: &Path, mode: u32) -> io::Result<()> {
+    fs::create_dir(path)?;
+    fs::set_permissions(path, Permissions::from_mode(mode))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn is_preloaded_once_after_other_libraries() {
+        let library = Library {
+            directory: "/run".into(),
+        };
+        let mut variables = Variables::from([("LD_PRELOAD".into(), "other.so".into())]);
+        library.preload(&mut variables);
+        library.preload(&mut variables);
+        assert_eq!(
+            variables[OsStr::new("LD_PRELOAD")],
+            "other.so:/run/preload.so"
+        );
+    }
+}
