@@ -1,17 +1,17 @@
 version: 1
 name: patchman
 dependencies:
-  database: { protocol: postgres, provide: embedded }
-  redis: { protocol: redis, provide: embedded, uses: celery }
+  database: { protocol: postgres, provide: embedded, address: 5432 }
+  redis: { protocol: redis, provide: embedded, address: 6379, uses: celery }
 prepare:
   - command: [sh, -c, django-admin migrate && django-admin shell < seed.py]
-    environment: &base { PYTHONPATH: ., DJANGO_SETTINGS_MODULE: settings, DATABASE_URL: "${database.url}" }
+    environment: &all { PYTHONPATH: ., DJANGO_SETTINGS_MODULE: settings }
     inputs: [entry.toml, settings.py, seed.py]
 processes:
   web:
-    command: gunicorn patchman.wsgi --preload --bind ${listen}
-    environment: &all { <<: *base, REDIS_URL: "${redis.url}" }
-    listens: true
+    command: gunicorn patchman.wsgi --preload
+    environment: *all
+    listens: 8000
     ready_within: 1m
   worker:
     command: celery -A patchman worker --beat -c 1 --without-mingle --without-gossip --without-heartbeat

@@ -4,13 +4,14 @@ from urllib.parse import urlsplit
 
 from patchman.settings import *
 
+os.environ.setdefault("DATABASE_URL", "postgres://patchman@localhost/patchman")
 SECRET_KEY = "gallery-only"
 DATABASES["default"] = {
     "ENGINE": "django.db.backends.postgresql",
     "NAME": urlsplit(os.environ["DATABASE_URL"]).path[1:],
     "OPTIONS": {"dsn": os.environ["DATABASE_URL"]},
 }
-CELERY_BROKER_URL = CACHES["default"]["LOCATION"] = os.environ.get("REDIS_URL", "")
+CELERY_BROKER_URL = CACHES["default"]["LOCATION"] = os.environ.get("REDIS_URL", "redis://localhost")
 # Patchman retries unprocessed reports every five minutes. Its other periodic tasks are left out.
 CELERY_BEAT_SCHEDULE = {"retry": {"task": "reports.tasks.process_reports", "schedule": 300}}
 # A scenario rejects messages without a job ID, so this task uses a queue that the manifest does not declare.

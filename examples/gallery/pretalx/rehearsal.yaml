@@ -1,18 +1,18 @@
 version: 1
 name: pretalx
 dependencies:
-  database: { protocol: postgres, provide: embedded }
-  redis: { protocol: redis, provide: embedded, uses: celery }
-  mail: { protocol: smtp, provide: stub }
+  database: { protocol: postgres, provide: embedded, address: 5432 }
+  redis: { protocol: redis, provide: embedded, address: 6379, uses: celery }
+  mail: { protocol: smtp, provide: stub, address: 25 }
 prepare:
   - command: [sh, -c, django-admin migrate && python3 seed.py]
-    environment: &base { PYTHONPATH: ., DJANGO_SETTINGS_MODULE: settings, DATABASE_URL: "${database.url}" }
+    environment: &all { PYTHONPATH: ., DJANGO_SETTINGS_MODULE: settings }
     inputs: [entry.toml, settings.py, seed.py]
 processes:
   web:
-    command: gunicorn pretalx.wsgi --preload --timeout 120 --bind ${listen}
-    environment: &all { <<: *base, PRETALX_CELERY_BROKER: "${redis.url}", PRETALX_MAIL_PORT: "${mail.port}" }
-    listens: true
+    command: gunicorn pretalx.wsgi --preload --timeout 120
+    environment: *all
+    listens: 8000
     ready_within: 1m
   worker:
     command: celery -A pretalx.celery_app worker -c 1 --without-mingle --without-gossip --without-heartbeat

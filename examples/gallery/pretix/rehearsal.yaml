@@ -1,26 +1,19 @@
 version: 1
 name: pretix
 dependencies:
-  database: { protocol: postgres, provide: embedded }
-  broker: { protocol: amqp, provide: embedded, uses: celery, queues: { notifications: {}, mail: {} } }
-  crm: { protocol: http, provide: stub, routes: [{ on: POST /orders }] }
-  mail: { protocol: smtp, provide: stub }
+  database: { protocol: postgres, provide: embedded, address: 5432 }
+  broker: { protocol: amqp, provide: embedded, address: 5672, uses: celery, queues: { notifications: {}, mail: {} } }
+  crm: { protocol: http, provide: stub, address: crm.example.org, routes: [{ on: POST /orders }] }
+  mail: { protocol: smtp, provide: stub, address: 25 }
 prepare:
   - command: [sh, -c, python3 -m pretix migrate && python3 -m pretix shell < seed.py]
-    environment: &base
-      PRETIX_CONFIG_FILE: pretix.cfg
-      PRETIX_DATABASE_HOST: ${database.host}
-      PRETIX_DATABASE_PORT: ${database.port}
-      PRETIX_DATABASE_NAME: ${database.name}
-      PRETIX_DATABASE_USER: ${database.user}
-      PRETIX_DATABASE_PASSWORD: ${database.password}
-      WEBHOOK_URL: ${crm.url}/orders
-    inputs: [entry.toml, seed.py]
+    environment: &all { PRETIX_CONFIG_FILE: pretix.cfg }
+    inputs: [entry.toml, pretix.cfg, seed.py]
 processes:
   web:
-    command: gunicorn pretix.wsgi --preload --timeout 120 --bind ${listen}
-    environment: &all { <<: *base, PRETIX_CELERY_BROKER: "${broker.url}", PRETIX_MAIL_PORT: "${mail.port}" }
-    listens: true
+    command: gunicorn pretix.wsgi --preload --timeout 120
+    environment: *all
+    listens: 8000
     ready_within: 1m
   worker:
     command: celery -A pretix.celery_app worker -c 1 --without-mingle --without-gossip --without-heartbeat

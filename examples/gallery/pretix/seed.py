@@ -12,5 +12,5 @@ with scopes_disabled():
     event.quotas.create(name="All", size=None).items.add(event.items.create(name="Ticket", default_price=10))
     team = organizer.teams.create(name="API", all_events=True, all_event_permissions=True)
     team.tokens.create(name="Gallery", token="gallery-only")
-    webhook = organizer.webhooks.create(target_url=os.environ["WEBHOOK_URL"], all_events=True)
+    webhook = organizer.webhooks.create(target_url=os.environ.get("WEBHOOK_URL", "https://crm.example.org/orders"), all_events=True)
     webhook.listeners.create(action_type="pretix.event.order.placed")
