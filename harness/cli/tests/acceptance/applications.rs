@@ -163,7 +163,7 @@ fn explore_finds_bug_at_fixed_port() {
     let failures = failures(&system.project());
     let marks: Vec<&str> = failures.iter().map(|(mark, _)| &**mark).collect();
     assert_eq!(marks, ["duplicated"], "{printed}");
-    assert_mentions(&printed, &["app.py:19 in notify", "urlopen(request"]);
+    assert_mentions(&printed, &["app.py:20 in notify", "urlopen(request"]);
 }
 
 #[test]

@@ -121,7 +121,7 @@ fn inserts_mapping_in_block_and_flow_style() {
 #[test]
 fn only_a_flag_of_its_own_is_replaced() {
     let mut editor = Editor::new("a: { b: true } # x\nc: &c true\nd: *c\ne: 1\n");
-    for key in ["d", "e", "missing"] {
+    for key in ["c", "e", "missing"] {
         assert!(editor.replace_flag(&[key], "8000").is_err(), "{key}");
     }
     editor.replace_flag(&["a", "b"], "8000").unwrap();
