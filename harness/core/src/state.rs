@@ -33,6 +33,9 @@ pub enum StoreKind {
     /// `line`. Any other file is one record, whose `line` is a digest of its contents.
     /// Unusual permissions are an additional record.
     Files,
+    /// An object store. Each object is a record with the fields `path`, which starts with its bucket,
+    /// `headers` and `body`. An unfinished upload has the `path` `.uploads`, and the field `object`.
+    Objects,
 }
 
 /// A collection of records, such as a table.

@@ -22,6 +22,10 @@ const BUILT_IN: &[&dyn ProtocolRuntime] = &[
     &rehearsal_amqp::runtime::Runtime,
     #[cfg(feature = "smtp")]
     &rehearsal_proxy::smtp::Runtime,
+    #[cfg(feature = "mysql")]
+    &rehearsal_mysql::Runtime,
+    #[cfg(feature = "s3")]
+    &rehearsal_s3::Runtime,
 ];
 
 static REGISTERED: RwLock<Vec<&dyn ProtocolRuntime>> = RwLock::new(Vec::new());

@@ -130,6 +130,15 @@ impl Servers {
             let format = format.ok_or_else(|| format!("`{name}` is not embedded"))?;
             formats.push(format!("{name}={format}"));
         }
+        let protocols = self
+            .templates
+            .iter()
+            .map(|it| self.context.manifest.protocol_of(it.dependency()).key());
+        if protocols.collect::<BTreeSet<_>>().len() > 1 {
+            return Err(
+                "the cache holds only one server, but there are two kinds of database".to_owned(),
+            );
+        }
         if formats.is_empty() {
             return Err("the manifest has no database".to_owned());
         }
@@ -263,8 +272,11 @@ impl Servers {
         // server must never be killed, so the rehearsal gets a new embedded server in its place.
         let clock_scope = (provision_request.time.clock()).and(self.providers[name].clock_scope());
         let has_clock = clock_scope == Some(ClockScope::Server);
-        let needs_dedicated = (has_clock || provision_request.dedicated.contains(name))
-            && self.providers[name].is_shared(&Provide::Embedded);
+        let is_always_dedicated = self.providers[name].is_always_dedicated()
+            && *server_context.provide() == Provide::Embedded;
+        let needs_dedicated =
+            (has_clock || is_always_dedicated || provision_request.dedicated.contains(name))
+                && self.providers[name].is_shared(&Provide::Embedded);
         let shared = self.shared.get(name).filter(|_| !needs_dedicated);
         let mut dedicated = None;
         let server: Arc<dyn Server> = match (server_context.provide(), shared) {

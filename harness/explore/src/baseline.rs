@@ -10,7 +10,7 @@ use rehearsal_core::redact::redactor;
 use rehearsal_core::sql::updated_columns;
 use rehearsal_engine::rehearsal::{AnsweredCall, RehearsalError};
 use rehearsal_manifest::presets::Library;
-use rehearsal_manifest::protocol::postgres::PgConfig;
+use rehearsal_manifest::protocol::sql::SqlConfig;
 use rehearsal_manifest::{Dependency, Manifest, nearest};
 use rehearsal_run::Slot;
 
@@ -453,7 +453,7 @@ fn queue_bookkeeping(
         };
         let library = libraries.iter().find(|(of, _)| of == name);
         let mut own = library.map(|(_, it)| it.bookkeeping()).unwrap_or_default();
-        let tables = dependency.config.get::<PgConfig>().into_iter();
+        let tables = dependency.config.get::<SqlConfig>().into_iter();
         for queue in tables.flat_map(|config| config.queues.values()) {
             let columns = |is_claim: bool| -> BTreeSet<String> {
                 let calls = calls().filter(|call| (call.received > 0) == is_claim);

@@ -48,6 +48,8 @@ pub enum Gap {
     NoCalls(RoleName),
     /// The process consumed a message, but left nothing to compare.
     NoEffect(RoleName),
+    /// The system writes to this server, or may do so, and nothing shows the result.
+    NotCompared(String),
     /// The requests to this service used the URL that the submit command was given.
     SubmitUrl(DependencyName),
     /// Only one of the fault-free runs made these calls.
@@ -88,6 +90,7 @@ impl Gap {
         match self {
             Self::NoCalls(_) | Self::NoEffect(_) => "not observed",
             Self::Unstable(_) => "unstable",
+            Self::NotCompared(_) => "not compared",
             _ => "not tried",
         }
     }
@@ -103,6 +106,10 @@ impl fmt::Display for Gap {
             Self::NoEffect(role) => write!(
                 f,
                 "`{role}` consumed a message but left no observable effect"
+            ),
+            Self::NotCompared(name) => write!(
+                f,
+                "what the system stores in `{name}`, so a lost or repeated write there cannot fail a test"
             ),
             Self::SubmitUrl(name) => write!(
                 f,
@@ -183,6 +190,7 @@ impl Coverage {
                 StoreKind::Queue => format!("{} ({names})", plural(count, "queue")),
                 StoreKind::Keys => format!("all Redis keys ({names})"),
                 StoreKind::Requests => format!("the requests to {names}"),
+                StoreKind::Objects => format!("the objects in {names}"),
                 StoreKind::Files => format!("the files in {names}"),
             }
         });

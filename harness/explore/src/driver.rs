@@ -273,6 +273,8 @@ impl Explorer {
             .expect("there is a kind of message");
         coverage.equivalent_kinds = equivalent_kinds;
         baseline.record_comparison(scope.manifest, &mut coverage);
+        let uncompared = crate::uncompared::find(scope.manifest, &flows, &coverage);
+        coverage.gaps.extend(uncompared);
         let plan = TestPlan::new(scope, &explorer.traces, flows, coverage);
         if plan.tests.is_empty() {
             return Err(ExploreError::NoPoints(plan.coverage.gaps));

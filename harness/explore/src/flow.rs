@@ -184,7 +184,7 @@ impl FlowCall {
                     && address.clone().count() == segments.clone().count()
                     && address.zip(segments).all(fits)
             }
-            (StoreKind::Requests | StoreKind::Keys, _) => is_own,
+            (StoreKind::Requests | StoreKind::Keys | StoreKind::Objects, _) => is_own,
             (StoreKind::Table, Signature::Statements(sql) | Signature::Commit(sql)) => {
                 let table = difference.store.rsplit([':', '.']).next();
                 let mut words = sql.split(|c: char| !c.is_alphanumeric() && c != '_');

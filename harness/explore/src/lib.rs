@@ -63,6 +63,7 @@ mod source;
 mod summary;
 mod trace;
 mod trial;
+mod uncompared;
 mod wording;
 
 pub use compare::{Change, Difference, DifferenceKind, Direction, Expectation};

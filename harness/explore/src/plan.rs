@@ -691,7 +691,9 @@ impl Planner<'_> {
             }
             // A connection to a database or a broker is rarely given a timeout, and needs none
             // while its server is healthy.
-            FaultKind::Hang => point.reply.is_none() && protocol.is_service(),
+            FaultKind::Hang => {
+                point.reply.is_none() && (protocol.is_service() || protocol.has_objects())
+            }
             // The statement that records the failure is often the job's own `update`.
             FaultKind::PermanentError => {
                 point.reply.is_none()
@@ -708,8 +710,8 @@ impl Planner<'_> {
         for (name, dependency) in &self.manifest().dependencies {
             if let Err(reason) = Plan::default().prepare_restart(self.manifest(), name) {
                 tests.retain(|test| test.site.dependency() != name);
-                // A service keeps no state for the system, and other faults cover its downtime.
-                if !dependency.protocol.is_service() {
+                // A hosted service loses nothing in a crash, and other faults cover its downtime.
+                if !dependency.protocol.is_service() && !dependency.protocol.has_objects() {
                     reasons.push(Gap::NoRestart {
                         dependency: name.clone(),
                         reason,

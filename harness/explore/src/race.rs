@@ -26,6 +26,16 @@ struct Access {
 impl Access {
     fn of(call: &FlowCall) -> Option<Self> {
         let (names, writes) = match (&call.call.signature, call.kind) {
+            (
+                Signature::Action {
+                    action,
+                    queue: bucket,
+                },
+                kind,
+            ) if is_object_action(action) => (
+                Some(bucket.iter().cloned().collect()),
+                kind != CallKind::Read,
+            ),
             // A queue orders these itself, and the order of such requests is not compared.
             (_, CallKind::Receive | CallKind::Take | CallKind::Request)
             | (Signature::Action { .. }, _)
@@ -52,6 +62,10 @@ impl Access {
         let is_empty = names.as_ref().is_some_and(BTreeSet::is_empty);
         (!is_empty).then_some(Self { names, writes })
     }
+}
+
+fn is_object_action(action: &str) -> bool {
+    rehearsal_manifest::protocol::all().any(|it| it.has_objects() && it.actions().contains(&action))
 }
 
 /// Returns the tables that a normalized statement names. An extra word only causes an extra test.

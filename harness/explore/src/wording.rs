@@ -78,6 +78,11 @@ fn describe_damage(flow: &Flow, window: &Window<'_>, difference: &Difference) ->
         (Missing, StoreKind::Table) => format!("a row of `{state}` is lost"),
         (Missing, StoreKind::Queue) => format!("a message to `{state}` is lost"),
         (Missing, StoreKind::Schema) => format!("`{state}` is never created"),
+        (Missing, StoreKind::Objects) => format!("the object `{state}` is lost"),
+        (Duplicate | Unexpected, StoreKind::Objects) if state.ends_with("/.uploads") => {
+            "an unfinished upload is left behind".to_owned()
+        }
+        (Duplicate, StoreKind::Objects) => format!("an extra object `{state}` is left behind"),
         (Missing, _) => format!("a write to `{state}` is lost"),
         (Duplicate, StoreKind::Table) => format!("a row of `{state}` is written twice"),
         (Duplicate, StoreKind::Queue) => format!("a message to `{state}` is sent twice"),

@@ -242,7 +242,7 @@ impl Draft {
             });
         }
         self.todos.extend(gaps.into_iter().map(Todo::Gap));
-        if self.prepare.is_empty() && self.find("postgres").is_some() {
+        if self.prepare.is_empty() && self.find("postgres").or(self.find("mysql")).is_some() {
             self.todos.push(Todo::Check(
                 "the database starts empty; if your processes do not create their tables, add \
                  the migration under `prepare`, or pass `--prepare COMMAND`"
@@ -471,7 +471,8 @@ fn unfinished_command(key: &str) -> String {
 /// Returns the name for the first dependency with this protocol.
 pub(super) fn usual_name(protocol: &str) -> &str {
     match protocol {
-        "postgres" => "database",
+        "postgres" | "mysql" => "database",
+        "s3" => "files",
         "sqs" => "queue",
         "amqp" => "broker",
         "smtp" => "mail",

@@ -16,7 +16,12 @@ pub(super) fn add_dependencies(draft: &mut Draft, options: &Options) -> Result<(
     match options.database.as_deref() {
         None => {}
         Some("postgres" | "postgresql") => _ = draft.find_or_add("postgres"),
-        Some(other) => add_unproxied(draft, other, "use `--database postgres`")?,
+        Some("mysql" | "mariadb") => _ = draft.find_or_add("mysql"),
+        Some(other) => add_unproxied(
+            draft,
+            other,
+            "use `--database postgres` or `--database mysql`",
+        )?,
     }
     if let Some(queue) = &options.queue {
         let (kind, names) = queue.split_once(':').unwrap_or((queue, ""));

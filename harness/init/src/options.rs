@@ -28,7 +28,7 @@ pub struct Options {
     /// Name the worker library, such as celery or sidekiq [default: detected from the commands]
     #[arg(long, value_name = "NAME")]
     pub uses: Option<String>,
-    /// Add a database (only postgres has a proxy) [default: observed]
+    /// Add a database (postgres or mysql) [default: observed]
     #[arg(long, value_name = "KIND")]
     pub database: Option<String>,
     /// Add a stub for an external HTTP service (can be repeated) [default: observed]

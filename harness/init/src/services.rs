@@ -145,7 +145,7 @@ fn add_preparation(draft: &mut Draft, service: &Service, command: Process) {
     let mut databases = draft
         .dependencies
         .iter()
-        .filter(|it| it.protocol == "postgres");
+        .filter(|it| matches!(it.protocol, "postgres" | "mysql"));
     if databases.any(|one| {
         command.texts().any(|it| one.occurs_in(it))
             || service
@@ -156,7 +156,7 @@ fn add_preparation(draft: &mut Draft, service: &Service, command: Process) {
         draft.prepare.push(command);
     } else {
         draft.notes.insert(format!(
-            "skipped `{}`: it runs once and does not use PostgreSQL",
+            "skipped `{}`: it runs once and uses no database",
             command.name
         ));
     }
@@ -183,14 +183,14 @@ impl Converter<'_> {
         let service = &self.compose.services[name];
         let image = match protocol {
             // A stub replaces the service, so its image is not built.
-            "http" | "smtp" | "sqs" => service.image.as_deref().unwrap_or(name).to_owned(),
+            "http" | "smtp" | "sqs" | "s3" => service.image.as_deref().unwrap_or(name).to_owned(),
             _ => self.image(name, service),
         };
         let (index, in_containers) = (self.draft.add(name, protocol), self.draft.in_containers);
         let dependency = &mut self.draft.dependencies[index];
         (dependency.image, dependency.comment) = match protocol {
             "http" | "smtp" => (None, Some(format!("Stub for {image}."))),
-            _ if protocol == "sqs" || !in_containers => {
+            _ if matches!(protocol, "sqs" | "s3") || !in_containers => {
                 (None, Some(format!("The embedded server replaces {image}.")))
             }
             _ if image.contains("bitnami") => {
@@ -224,10 +224,14 @@ impl Converter<'_> {
                 )));
                 continue;
             }
-            let file = format!("--file={path}");
-            let args = ["psql", "--quiet", "--set=ON_ERROR_STOP=1", &url, &file];
+            let (file, source) = (format!("--file={path}"), format!("--execute=source {path}"));
+            let mut args = vec!["psql", "--quiet", "--set=ON_ERROR_STOP=1", &url, &file];
+            if protocol == "mysql" {
+                // The address is redirected, and any login leads to the rehearsal's database.
+                args = vec!["mysql", "--no-defaults", "--host", name, &source];
+            }
             self.draft.prepare.push(Process {
-                args: args.map(str::to_owned).into(),
+                args: args.into_iter().map(str::to_owned).collect(),
                 ..Process::default()
             });
         }
@@ -495,6 +499,7 @@ fn server_protocol(text: &str, host: &str) -> Option<&'static str> {
         .filter(|_| authority.split(':').next() == Some(host));
     words.find_map(|word| match word {
         "postgres" | "postgresql" | "postgis" | "pgsql" | "psql" => Some("postgres"),
+        "mysql" | "mysql2" | "mariadb" | "trilogy" => Some("mysql"),
         "redis" | "rediss" | "valkey" => Some("redis"),
         "amqp" | "amqps" | "pyamqp" => Some("amqp"),
         "smtp" | "smtps" | "submission" => Some("smtp"),

@@ -7,7 +7,6 @@ pub(super) const OTHER_BROKERS: &str = "\"Other brokers\" in docs/reference/queu
 const UNPROXIED: &[(&str, u16, &str)] = &[
     ("Kafka", 9092, "kafka redpanda"),
     ("ZooKeeper", 2181, "zookeeper"),
-    ("MySQL", 3306, "mysql mariadb percona"),
     ("MongoDB", 27017, "mongo mongodb"),
     ("SQL Server", 1433, "mssql sqlserver"),
     ("NATS", 4222, "nats"),
@@ -18,14 +17,13 @@ const UNPROXIED: &[(&str, u16, &str)] = &[
     ("Cassandra", 9042, "cassandra scylla"),
     ("CouchDB", 5984, "couchdb"),
     ("Memcached", 11211, "memcached"),
-    ("MinIO", 9000, "minio"),
     ("Pulsar", 6650, "pulsar"),
     ("ActiveMQ", 61616, "activemq artemis"),
     ("Mosquitto", 1883, "mosquitto mqtt"),
     ("beanstalkd", 11300, "beanstalkd"),
 ];
 
-/// Returns the name and port of a server without a proxy, given a word such as `mariadb`.
+/// Returns the name and port of a server without a proxy, given a word such as `redpanda`.
 pub(super) fn unproxied_server(word: &str) -> Option<(&'static str, u16)> {
     let found = UNPROXIED.iter().find(|(.., words)| has_word(word, words));
     found.map(|(name, port, _)| (*name, *port))

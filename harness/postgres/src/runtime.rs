@@ -3,7 +3,8 @@
 use std::io;
 
 use futures::future::BoxFuture;
-use rehearsal_manifest::protocol::postgres::{POSTGRES, PgConfig};
+use rehearsal_manifest::protocol::postgres::POSTGRES;
+use rehearsal_manifest::protocol::sql::SqlConfig;
 use rehearsal_manifest::protocol::{Config, Protocol};
 use rehearsal_proxy::dependency::{ProtocolRuntime, Provider};
 use rehearsal_proxy::intercept::{Proxy, ProxyContext};
@@ -19,7 +20,7 @@ impl ProtocolRuntime for Runtime {
     }
 
     fn provider(&self, config: &dyn Config) -> Box<dyn Provider> {
-        let PgConfig { queues } = config.downcast::<PgConfig>().clone();
+        let SqlConfig { queues } = config.downcast::<SqlConfig>().clone();
         Box::new(PgProvider::new(queues))
     }
 

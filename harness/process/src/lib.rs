@@ -24,6 +24,7 @@ pub mod container;
 #[cfg(not(feature = "containers"))]
 #[path = "container/absent.rs"]
 pub mod container;
+mod data_base;
 mod descendant;
 mod driver;
 mod drivers;
@@ -50,6 +51,7 @@ mod watchdog;
 pub use capture::flush_log;
 pub use child::spawn::Account;
 pub use child::{Child, ProcessSpec, ProcessState, SignalError, StartError};
+pub use data_base::{default_base, default_bases};
 pub use descendant::{Descendant, DescendantError};
 pub use driver::{
     ContainerSettings, Driver, DriverError, OpenFuture, Placement, PlacementError, Port,

@@ -7,6 +7,7 @@ pub enum Package {
     Redis,
     RabbitMq,
     Python,
+    MariaDb,
 }
 
 impl Package {
@@ -23,25 +24,52 @@ impl Package {
             let value = release.lines().find_map(|line| line.strip_prefix(key));
             value.unwrap_or_default().split(['"', '\'', ' '])
         };
-        let package = |names: [&'static str; 4]| names[self as usize];
+        let package = |names: [&'static str; 5]| names[self as usize];
         let native = ids("ID=").chain(ids("ID_LIKE=")).find_map(|id| {
             let (command, names) = match id {
                 "debian" | "ubuntu" => (
                     "apt-get install",
-                    ["postgresql", "redis-server", "rabbitmq-server", "python3"],
+                    [
+                        "postgresql",
+                        "redis-server",
+                        "rabbitmq-server",
+                        "python3",
+                        "mariadb-server",
+                    ],
                 ),
                 "fedora" | "rhel" => (
                     "dnf install",
-                    ["postgresql-server", "redis", "rabbitmq-server", "python3"],
+                    [
+                        "postgresql-server",
+                        "redis",
+                        "rabbitmq-server",
+                        "python3",
+                        "mariadb-server",
+                    ],
                 ),
                 "suse" | "opensuse" => (
                     "zypper install",
-                    ["postgresql-server", "redis", "rabbitmq-server", "python3"],
+                    [
+                        "postgresql-server",
+                        "redis",
+                        "rabbitmq-server",
+                        "python3",
+                        "mariadb",
+                    ],
                 ),
-                "arch" => ("pacman -S", ["postgresql", "valkey", "rabbitmq", "python"]),
+                "arch" => (
+                    "pacman -S",
+                    ["postgresql", "valkey", "rabbitmq", "python", "mariadb"],
+                ),
                 "alpine" => (
                     "apk add",
-                    ["postgresql", "redis", "rabbitmq-server", "python3"],
+                    [
+                        "postgresql",
+                        "redis",
+                        "rabbitmq-server",
+                        "python3",
+                        "mariadb",
+                    ],
                 ),
                 _ => return None,
             };
@@ -49,7 +77,13 @@ impl Package {
             Some(format!("{sudo}{command} {}", package(names)))
         });
         native.unwrap_or_else(|| {
-            let name = package(["postgresql", "redis-server", "rabbitmq-server", "python"]);
+            let name = package([
+                "postgresql",
+                "redis-server",
+                "rabbitmq-server",
+                "python",
+                "mysql-server",
+            ]);
             format!("conda install --channel conda-forge {name}")
         })
     }

@@ -14,6 +14,8 @@ pub enum Requirement {
     /// A container engine that the current user can access.
     Docker,
     Postgres,
+    /// MariaDB, MySQL, their drivers and the other S3 servers. `.ci/run --full` installs them.
+    Stores,
     RabbitMq,
     Redis,
     /// A headless browser.
@@ -31,6 +33,7 @@ impl Requirement {
         match self {
             Self::Docker => "docker",
             Self::Postgres => "postgres",
+            Self::Stores => "stores",
             Self::RabbitMq => "rabbitmq",
             Self::Redis => "redis",
             Self::Chromium => "chromium",
@@ -96,6 +99,13 @@ pub fn redis() -> bool {
     result
         .map_err(|error| Requirement::Redis.report_missing(error))
         .is_ok()
+}
+
+/// Returns the first of `paths` that is missing, after it has reported the test as skipped.
+pub fn missing_store<'a>(paths: &[&'a std::path::Path]) -> Option<&'a std::path::Path> {
+    let missing = paths.iter().copied().find(|it| !it.exists())?;
+    Requirement::Stores.report_missing(format!("{} is missing", missing.display()));
+    Some(missing)
 }
 
 /// Returns whether Neovim is installed. If not, reports the test as skipped.

@@ -98,7 +98,7 @@ impl Application {
         // Remove the cached databases only if no other run is active. An active run would have to
         // recreate them.
         if report.alive.is_empty() {
-            for base in postgres::default_bases() {
+            for base in rehearsal_process::default_bases() {
                 match postgres::remove_templates(&base) {
                     Ok(removed) => removed.iter().for_each(|path| {
                         print(&format!("removed cached database {}", path.display()));

@@ -1,7 +1,9 @@
 //! Runs the commands in the `expect` file of each directory in `tests/cases/`.
 
-use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{env, fs, iter};
 
 use tempfile::TempDir;
 
@@ -15,22 +17,52 @@ const CASES: PythonFixture = PythonFixture {
 /// The directory with the modules that the programs of several cases import.
 const SHARED: &str = "shared";
 
+const MARIADB: &str = "/usr/sbin/mariadbd";
+
+/// Returns the path of a program that `.ci/run --full` installs from conda-forge.
+fn installed(program: &str) -> PathBuf {
+    Path::new(env!("CARGO_TARGET_TMPDIR"))
+        .with_file_name("stores/bin")
+        .join(program)
+}
+
 fn assert_holds(test: &str) {
-    let has_servers = || {
-        needs::redis()
-            && (!test.ends_with("rabbitmq") || needs::rabbitmq())
-            && (!test.ends_with("containers") || needs::docker())
-    };
-    let Some(path) = CASES.path().filter(|_| has_servers()) else {
-        return;
-    };
-    let copy = TempDir::new().unwrap();
+    let has_servers = needs::redis()
+        && (!test.ends_with("rabbitmq") || needs::rabbitmq())
+        && (!test.ends_with("containers") || needs::docker());
+    if test.starts_with("mysql_") {
+        with_each_mysql(test, |_, it| it.to_owned());
+    } else if test == "s3_servers" {
+        let programs = ["minio", "weed"].map(installed);
+        if needs::missing_store(&[&programs[0], &programs[1]]).is_none() {
+            run_case(test, &programs, |_, it| it.to_owned());
+        }
+    } else if has_servers {
+        run_case(test, &[], |_, it| it.to_owned());
+    }
+}
+
+fn with_each_mysql(test: &str, adapt: fn(&Path, &str) -> String) {
+    for server in [PathBuf::from(MARIADB), installed("mysqld")] {
+        if needs::missing_store(&[Path::new(MARIADB), &server]).is_none() {
+            run_case(test, &[server], adapt);
+        }
+    }
+}
+
+/// Runs a case with `programs` first in its `PATH`. `adapt` can change its copy and its commands.
+fn run_case(test: &str, programs: &[PathBuf], adapt: fn(&Path, &str) -> String) {
+    let Some(path) = CASES.path() else { return };
+    let (copy, links) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     copy_dir(&CASES.source().join(SHARED), copy.path());
     copy_dir(&CASES.source().join(test.replace('_', "-")), copy.path());
-    for line in fs::read_to_string(copy.path().join("expect"))
-        .unwrap()
-        .lines()
-    {
+    for program in programs {
+        symlink(program, links.path().join(program.file_name().unwrap())).unwrap();
+    }
+    let path = env::join_paths(iter::once(links.path().to_owned()).chain(env::split_paths(&path)))
+        .unwrap();
+    let expect = fs::read_to_string(copy.path().join("expect")).unwrap();
+    for line in adapt(copy.path(), &expect).lines() {
         let (code, script) = line.split_once(' ').unwrap();
         let output = Command::new("bash")
             .args(["-c", script])
@@ -39,12 +71,45 @@ fn assert_holds(test: &str) {
             .env("REHEARSE", env!("CARGO_BIN_EXE_rehearse"))
             .output()
             .unwrap();
+        let printed = output_text(&output);
         assert_eq!(
             output.status.code(),
             code.parse().ok(),
-            "{script}\n{}",
-            output_text(&output)
+            "{script} with {programs:?}\n{printed}"
         );
+    }
+}
+
+/// Replaces PostgreSQL with MySQL, and keeps only the commands that look for races.
+fn port_races(case: &Path, expect: &str) -> String {
+    fs::rename(case.join("store_mysql.py"), case.join("store.py")).unwrap();
+    for manifest in ["broken.yaml", "fixed.yaml"].map(|it| case.join(it)) {
+        let text = fs::read_to_string(&manifest).unwrap();
+        fs::write(
+            manifest,
+            text.replace("protocol: postgres", "protocol: mysql"),
+        )
+        .unwrap();
+    }
+    let is_race = |it: &&str| it.contains("--fault race") && !it.contains("lag-");
+    expect
+        .lines()
+        .filter(is_race)
+        .collect::<Vec<_>>()
+        .join("\n")
+}
+
+#[test]
+fn races_are_found_on_mysql() {
+    if needs::redis() {
+        for case in [
+            "lost_update",
+            "fan_in_write_skew",
+            "enqueue_before_commit",
+            "order_and_cancel",
+        ] {
+            with_each_mysql(case, port_races);
+        }
     }
 }
 
@@ -103,4 +168,14 @@ cases! {
     init_wrong_variable_kinds,
     prepare_needs_redis,
     stream_in_lua,
+    mysql_ddl_commits,
+    mysql_prepared_autocommit,
+    mysql_lastrowid_as_reference,
+    mysql_skip_locked_queue,
+    mysql_clients,
+    mysql_faults,
+    s3_random_key_orphan,
+    s3_conditional_put,
+    s3_multipart_cleanup,
+    s3_servers,
 }

@@ -181,9 +181,9 @@ fn gaps_are_marked_and_nothing_is_recorded() {
             "# submit: { process: web,",
         ],
     );
-    let outcome = init(&[], &["--process=worker=shop", "--database=mysql"]);
+    let outcome = init(&[], &["--process=worker=shop", "--database=mongodb"]);
     assert_eq!(outcome.code, Some(0), "{}", outcome.printed);
-    assert_mentions(&outcome.printed, &[GAPS, "MySQL", "Other brokers"]);
+    assert_mentions(&outcome.printed, &[GAPS, "MongoDB", "Other brokers"]);
 }
 
 #[test]
@@ -228,7 +228,7 @@ fn what_was_observed_is_kept_if_the_system_cannot_run() {
     // Bash opens these connections itself. The first bytes are those of a Redis client.
     let script =
         "exec 3<>/dev/tcp/cache/7000 && printf '*1\\r\\n$4\\r\\nPING\\r\\n' >&3; read -r <&3
-        exec 4<>/dev/tcp/mysql/3306; read -r <&4; exit 7";
+        exec 4<>/dev/tcp/mongo/27017; read -r <&4; exit 7";
     if !test_support::needs::redis() {
         return;
     }
@@ -240,7 +240,7 @@ fn what_was_observed_is_kept_if_the_system_cannot_run() {
     );
     assert_mentions(
         &outcome.printed,
-        &["mysql:3306", "MySQL", "code 7", "record --write"],
+        &["mongo:27017", "MongoDB", "code 7", "record --write"],
     );
 }
 

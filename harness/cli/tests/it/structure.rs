@@ -164,7 +164,9 @@ fn inherent_impls_are_in_the_file_of_their_type() {
 
 #[test]
 fn engine_names_protocol_crates_only_in_its_registry() {
-    let specific = Regex::new(r"rehearsal_(postgres|redis|amqp|sqs)\b|\.get::<|downcast").unwrap();
+    let specific =
+        Regex::new(r"rehearsal_(postgres|mysql|redis|amqp|sqs|s3|sql)\b|\.get::<|downcast")
+            .unwrap();
     for (path, code) in &crates()["engine"] {
         assert!(
             path == Path::new("protocols.rs") || !specific.is_match(code),
@@ -211,11 +213,15 @@ fn checker_and_protocols_depend_only_on_lower_layers() {
         "proxy",
         "sqs-server",
         "clock",
+        "sql",
     ];
     let mut allowed = vec![("checker", &protocol_layer[..2])];
-    allowed.extend(["postgres", "redis", "amqp", "sqs"].map(|name| (name, &protocol_layer[..])));
+    allowed.extend(
+        ["postgres", "mysql", "redis", "amqp", "sqs", "s3", "sql"]
+            .map(|name| (name, &protocol_layer[..])),
+    );
     allowed.push(("test-support", &[]));
-    let dependency = Regex::new(r"(?m)^rehearsal-([a-z-]+)").unwrap();
+    let dependency = Regex::new(r"(?m)^rehearsal-([a-z0-9-]+)").unwrap();
     let harness = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     for (name, allowed) in allowed {
         let manifest = fs::read_to_string(harness.join(name).join("Cargo.toml")).unwrap();

@@ -3,9 +3,10 @@
 //!
 //! | protocol | normalized form |
 //! |---|---|
-//! | PostgreSQL | the statements without literals and bind values; for a `COMMIT`, the statements that it commits |
+//! | PostgreSQL, MySQL | the statements without literals and bind values; for a `COMMIT`, the statements that it commits |
 //! | SQS | the action and the queue's name in the manifest |
 //! | AMQP | the method and the queue's name in the manifest |
+//! | S3 | the action and the bucket |
 //! | HTTP | the method and the path without IDs |
 //! | Redis | the commands and their keys without IDs |
 //!
@@ -40,15 +41,15 @@ pub struct NormalizedCall {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Signature {
-    /// The statements of one PostgreSQL round trip, joined by `; `.
+    /// The statements of one SQL round trip, joined by `; `.
     Statements(String),
     /// A `COMMIT`. The string lists those statements of the transaction that can modify data.
     Commit(String),
-    /// An SQS action or an AMQP method.
+    /// An SQS or S3 action, or an AMQP method.
     Action {
         /// The name of the action, such as `DeleteMessage`.
         action: String,
-        /// The queue's name in the manifest, if the action has a queue.
+        /// The queue's name in the manifest, or the bucket.
         queue: Option<String>,
     },
     /// An HTTP request.
@@ -138,7 +139,9 @@ const READ_ONLY_WORDS: &str = "all and any array array_agg as avg bool_and bool_
     clock_timestamp coalesce count current_database current_schema current_setting else exists \
     extract filter from greatest hashtext hashtextextended in join lateral least length lower \
     make_interval max min not now nullif on or over select set_config string_agg sum then \
-    unnest upper using values version when where";
+    unnest upper using values version when where \
+    concat database date_add date_sub if ifnull index json_extract json_unquote last_insert_id \
+    unix_timestamp utc_timestamp";
 
 /// Returns whether a statement calls a function or procedure that may modify data. PostgreSQL's
 /// reply does not show whether the function changed anything.

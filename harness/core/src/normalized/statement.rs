@@ -62,7 +62,8 @@ pub(crate) fn short_names(normalized: &str) -> Vec<String> {
     let tokens = tokens(normalized);
     let words: Vec<&str> = tokens.iter().map(String::as_str).collect();
     let length = match words.as_slice() {
-        ["insert", "into", ..] | ["delete", "from", ..] => 3,
+        ["insert" | "replace", "into", ..] | ["delete", "from", ..] => 3,
+        ["insert", "ignore", "into", ..] => 4,
         ["update", ..] => 2,
         _ => return Vec::new(),
     };

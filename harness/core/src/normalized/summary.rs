@@ -99,7 +99,7 @@ fn summarize(call: &str) -> Option<String> {
 
 fn summarize_statement(words: &[&str]) -> Option<String> {
     match words {
-        ["insert" | "update" | "delete" | "merge", ..] => write_at(words, 0),
+        ["insert" | "update" | "delete" | "merge" | "replace", ..] => write_at(words, 0),
         ["with", ..] if !words.contains(&"(") => None,
         // If a `with` query contains a write, summarize that write, even if the main statement is a
         // `select`.
@@ -135,6 +135,8 @@ fn write_at(words: &[&str], at: usize) -> Option<String> {
     }
     let (verb, target) = match &words[at..] {
         ["insert", "into", target @ ..] => ("insert into", target),
+        ["insert", "ignore", "into", target @ ..] => ("insert ignore into", target),
+        ["replace", "into", target @ ..] => ("replace into", target),
         ["merge", "into", target @ ..] => ("merge into", target),
         ["delete", "from", target @ ..] => ("delete from", target),
         ["update", target @ ..] if target.contains(&"set") => ("update", target),

@@ -186,6 +186,7 @@ impl fmt::Display for Difference {
             StoreKind::Keys => ("keys of", "value"),
             StoreKind::Queue => ("queue", "message"),
             StoreKind::Requests => ("requests to", "request"),
+            StoreKind::Objects => ("objects in", "object"),
             StoreKind::Files => ("files in", "line"),
         };
         let kind = match self.kind {

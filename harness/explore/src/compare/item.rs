@@ -114,7 +114,7 @@ impl State {
             let id = Arc::new(StoreId {
                 key: match store.kind {
                     StoreKind::Requests => vec!["method".to_owned(), "path".to_owned()],
-                    StoreKind::Files => vec!["path".to_owned()],
+                    StoreKind::Files | StoreKind::Objects => vec!["path".to_owned()],
                     _ => store.key,
                 },
                 kind: store.kind,
@@ -253,7 +253,7 @@ impl Item {
                 let field = leaf("field").map(|field| format!(".{field}"));
                 format!("{name}/{key}{}", field.unwrap_or_default())
             }
-            StoreKind::Requests | StoreKind::Files => {
+            StoreKind::Requests | StoreKind::Files | StoreKind::Objects => {
                 let path = leaf("path").unwrap_or_default();
                 format!("{name}/{}", path.trim_start_matches('/'))
             }

@@ -112,6 +112,11 @@ fn add_address(
     {
         // This address includes the socket.
         address = Endpoint::local(port);
+    } else if ["/mysqld.sock", "/mysql.sock"]
+        .iter()
+        .any(|it| address.host.ends_with(it))
+    {
+        address = Endpoint::local(3306);
     } else if matches!(address.port, Some(80 | 443)) && !address.is_local() {
         address.port = None;
     }

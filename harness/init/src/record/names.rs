@@ -3,7 +3,7 @@
 //! parcels`.
 
 use rehearsal_core::sql::{Lexer, Sql, Token};
-use rehearsal_postgres::proxy::Statement;
+use rehearsal_sql::Statement;
 
 /// The maximum number of words in a statement pattern.
 const MAX_WORDS: usize = 12;

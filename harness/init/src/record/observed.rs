@@ -4,9 +4,9 @@ use rehearsal_core::ids::{DependencyName, RoleName};
 use rehearsal_engine::rehearsal::RecordedCall;
 use rehearsal_engine::rehearsal::search::KnownIds;
 use rehearsal_manifest::Manifest;
-use rehearsal_postgres::proxy::{PgRequest, Statement};
 use rehearsal_proxy::call::{Announcement, ConfirmedEffect};
 use rehearsal_proxy::checkpoint;
+use rehearsal_sql::{SqlRequest, Statement};
 
 /// The calls, IDs and result of one rehearsal without faults.
 pub struct ObservedRun {
@@ -71,6 +71,6 @@ pub(super) fn all_statements<'s>(
     dependency: &'s DependencyName,
 ) -> Vec<&'s Statement> {
     let calls = runs.iter().flat_map(|run| run.calls_to(dependency));
-    let requests = calls.filter_map(|recorded| recorded.call.request.get::<PgRequest>());
+    let requests = calls.filter_map(|recorded| recorded.call.request.get::<SqlRequest>());
     requests.flat_map(|request| &request.statements).collect()
 }

@@ -7,10 +7,10 @@ use rehearsal_core::normalized::{NormalizedCall, Signature};
 use rehearsal_engine::rehearsal::RecordedCall;
 use rehearsal_manifest::protocol::QueueOperation;
 use rehearsal_manifest::{Entry, Manifest};
-use rehearsal_postgres::proxy::{PgReply, PgRequest, Statement};
 use rehearsal_proxy::call::DurableStatement as _;
 use rehearsal_proxy::http;
 use rehearsal_proxy::http::{HttpReply, HttpRequest};
+use rehearsal_sql::{SqlReply, SqlRequest, Statement};
 use rehearsal_sqs::proxy::{SqsReply, SqsRequest};
 
 use super::names;
@@ -262,7 +262,7 @@ fn as_pattern(manifest: &Manifest, dependency: &DependencyName, path: &str) -> S
 /// Returns the write that best describes a committed transaction. Prefers statements with a message
 /// ID, and then inserts.
 fn main_statement<'s>(runs: &[ObservedRun], recorded: &'s RecordedCall) -> Option<&'s Statement> {
-    let reply = recorded.reply.as_deref()?.get::<PgReply>()?;
+    let reply = recorded.reply.as_deref()?.get::<SqlReply>()?;
     let has_id = |statement: &&Statement| {
         let is_known = |value: &String| runs.iter().any(|run| run.known_ids.contains_key(value));
         statement.values().iter().any(is_known)
@@ -285,7 +285,7 @@ fn main_statement<'s>(runs: &[ObservedRun], recorded: &'s RecordedCall) -> Optio
 fn others<'s>(runs: &'s [ObservedRun], role: &RoleName, own: &Statement) -> Vec<&'s Statement> {
     let calls = runs.iter().flat_map(|run| &run.calls);
     let calls = calls.filter(|recorded| ObservedRun::role(recorded) == Some(role));
-    let requests = calls.filter_map(|recorded| recorded.call.request.get::<PgRequest>());
+    let requests = calls.filter_map(|recorded| recorded.call.request.get::<SqlRequest>());
     names::other_statements(own, requests.flat_map(|request| &request.statements))
 }
 

@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use regex::Regex;
 use rehearsal_core::ids::RoleName;
 use rehearsal_manifest::{Editor, Manifest, NewValue};
-use rehearsal_postgres::proxy::{Bind, PgRequest, Statement};
+use rehearsal_sql::{Bind, SqlRequest, Statement};
 
 use super::names::yaml_string;
 use super::observed::ObservedRun;
@@ -54,7 +54,7 @@ pub(super) fn add(
         for recorded in run.calls_to(dependency) {
             if let (Some(role), Some(request)) = (
                 ObservedRun::role(recorded),
-                recorded.call.request.get::<PgRequest>(),
+                recorded.call.request.get::<SqlRequest>(),
             ) {
                 statements
                     .entry(role)

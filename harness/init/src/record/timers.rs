@@ -9,8 +9,8 @@ use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol;
 use rehearsal_manifest::protocol::QueueOperation;
 use rehearsal_manifest::protocol::redis::RedisConfig;
-use rehearsal_postgres::proxy::{PgRequest, Statement};
 use rehearsal_redis::proxy::RedisRequest;
+use rehearsal_sql::{SqlRequest, Statement};
 
 use super::names;
 use super::observed::{ObservedRun, all_statements, is_delivery};
@@ -194,7 +194,7 @@ fn polling_query<'s>(
         let calls = run.calls.iter();
         let calls = calls.skip_while(|one| one.messages.is_empty());
         for recorded in calls.filter(|one| ObservedRun::role(one) == Some(role)) {
-            let Some(request) = recorded.call.request.get::<PgRequest>() else {
+            let Some(request) = recorded.call.request.get::<SqlRequest>() else {
                 continue;
             };
             let anonymous = recorded.messages.is_empty() && !recorded.durable;
@@ -215,7 +215,7 @@ fn polling_query<'s>(
         };
         let before = own().take_while(|one| one.messages.is_empty());
         let idle = before.chain(own().rev().take_while(|one| one.messages.is_empty()));
-        let idle = idle.filter_map(|one| one.call.request.get::<PgRequest>());
+        let idle = idle.filter_map(|one| one.call.request.get::<SqlRequest>());
         let idle: BTreeSet<&str> = idle
             .flat_map(|it| &it.statements)
             .map(|it| it.sql.original())

@@ -14,3 +14,14 @@ postgres:
       dead_letter: failed
     failed: { table: delayed_jobs, waiting: failed_at is not null }
   signs: [delayed_jobs]
+mysql:
+  queues:
+    "{queue}":
+      table: delayed_jobs
+      waiting: locked_at is null and failed_at is null
+      in_flight: locked_at is not null and failed_at is null
+      due: run_at <= utc_timestamp(6)
+      expire: update delayed_jobs set locked_at = null, locked_by = null where id = ?
+      dead_letter: failed
+    failed: { table: delayed_jobs, waiting: failed_at is not null }
+  signs: [delayed_jobs]

@@ -9,6 +9,13 @@ postgres:
   bookkeeping: [django_q_task.attempt_count]
   signs: [django_q_ormq]
   recovery: 60s
+mysql:
+  default_queue: jobs
+  queues:
+    "{queue}": { table: django_q_ormq, waiting: "`lock` <= utc_timestamp(6)", in_flight: "`lock` > utc_timestamp(6)", claim: "`lock`" }
+  bookkeeping: [django_q_task.attempt_count]
+  signs: [django_q_ormq]
+  recovery: 60s
 redis:
   queues:
     "{queue}": { list: "django_q:{queue}:q" }

@@ -21,6 +21,17 @@ postgres:
       claim: attempts
   signs: [reserved_at]
   recovery: 90s
+mysql:
+  queues:
+    "{queue}":
+      table: jobs
+      where: queue = '{queue}'
+      waiting: reserved_at is null
+      in_flight: reserved_at is not null
+      due: available_at <= unix_timestamp()
+      claim: attempts
+  signs: [reserved_at]
+  recovery: 90s
 sqs:
   queues:
     "{queue}": {}

@@ -76,6 +76,7 @@ pub struct Preset {
     default_queue: String,
     redis: Option<Transport>,
     postgres: Option<Transport>,
+    mysql: Option<Transport>,
     amqp: Option<Transport>,
     sqs: Option<Transport>,
 }
@@ -270,6 +271,7 @@ impl Preset {
             ("amqp", &self.amqp),
             ("sqs", &self.sqs),
             ("postgres", &self.postgres),
+            ("mysql", &self.mysql),
         ];
         let all = all.into_iter();
         all.filter_map(|(protocol, transport)| Some((protocol, transport.as_ref()?)))

@@ -14,6 +14,18 @@ postgres:
       claim: delivered_at
   signs: [messenger_messages]
   recovery: 1h
+mysql:
+  default_queue: default
+  queues:
+    "{queue}":
+      table: messenger_messages
+      where: queue_name = '{queue}'
+      waiting: delivered_at is null
+      in_flight: delivered_at is not null
+      due: available_at <= utc_timestamp()
+      claim: delivered_at
+  signs: [messenger_messages]
+  recovery: 1h
 redis:
   queues:
     "{queue}": { stream: "{queue}", group: symfony }

@@ -54,6 +54,11 @@ impl CallPattern {
         self.protocol
     }
 
+    /// Returns whether a call in `protocol` can match. A statement does not name its database.
+    pub fn applies_to(&self, protocol: &'static dyn Protocol) -> bool {
+        protocol == self.protocol || protocol.is_database() && self.protocol.is_database()
+    }
+
     /// Checks that the proxy can duplicate the calls that match this pattern.
     ///
     /// # Errors

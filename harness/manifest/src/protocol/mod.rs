@@ -10,19 +10,22 @@ mod call_pattern;
 mod call_pattern_tests;
 mod config;
 pub mod http;
+pub mod mysql;
 pub mod postgres;
 pub mod redis;
 mod registry;
+pub mod s3;
 pub mod smtp;
 mod spec;
 mod spelling;
+pub mod sql;
 pub mod sqs;
 mod wording;
 
 pub use self::call_pattern::{CallPattern, CallPatternError};
 pub use self::config::{Config, DeadLetter, ManifestSyntax};
 pub use self::registry::queue_operation;
-pub use self::registry::{DuplicateProtocol, all, find, register};
+pub use self::registry::{DuplicateProtocol, all, find, is_built_in, register};
 pub use self::spec::{
     Capability, Protocol, ProtocolMutation, QueueOperation, ReceiveMode, Unsupported,
 };

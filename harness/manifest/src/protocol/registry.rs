@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use super::{Protocol, QueueOperation, amqp, http, postgres, redis, smtp, sqs};
+use super::{Protocol, QueueOperation, amqp, http, mysql, postgres, redis, s3, smtp, sqs};
 
 /// The built-in protocols, in the order that error messages list them.
 ///
@@ -15,6 +15,8 @@ const BUILT_IN: &[&dyn Protocol] = &[
     redis::REDIS,
     amqp::AMQP,
     smtp::SMTP,
+    mysql::MYSQL,
+    s3::S3,
 ];
 
 /// A node of an append-only linked list, which can be read without a lock.
@@ -57,6 +59,11 @@ pub fn all() -> impl Iterator<Item = &'static dyn Protocol> {
     let registered = std::iter::successors(REGISTERED.get(), |entry| entry.next.get());
     let registered = registered.map(|entry| entry.protocol);
     BUILT_IN.iter().copied().chain(registered)
+}
+
+/// Returns whether `protocol` comes with the harness.
+pub fn is_built_in(protocol: &'static dyn Protocol) -> bool {
+    BUILT_IN.contains(&protocol)
 }
 
 /// Finds a protocol by the name that manifests use for it, such as `sqs`.

@@ -96,6 +96,11 @@ pub trait Protocol: Sync {
         false
     }
 
+    /// Returns whether a dependency with this protocol stores objects in buckets.
+    fn has_objects(&self) -> bool {
+        false
+    }
+
     /// Returns the mutations that `rehearse mutate` applies to a call.
     ///
     /// Implementations should return only mutations that would break a correct system. A harmless

@@ -31,7 +31,7 @@ pub(crate) struct Context<'n> {
     pub(crate) queries: Vec<Query>,
     /// The placeholders read so far.
     pub(crate) used_placeholders: BTreeSet<String>,
-    /// The names of the PostgreSQL queues that have no `insert` key.
+    /// The names of the table queues that have no `insert` key.
     pub(crate) queues_without_insert: BTreeSet<String>,
     /// The addresses read so far.
     pub(crate) addresses: BTreeMap<Endpoint, Span>,
@@ -170,7 +170,9 @@ impl<'n> Context<'n> {
         key_path: &str,
     ) -> Option<()> {
         match self.dependency(span, name)?.protocol {
-            Some(protocol) if protocol != needed => {
+            Some(protocol)
+                if protocol != needed && !(protocol.is_database() && needed.is_database()) =>
+            {
                 let (key_path, dependency) = (key_path.to_owned(), name.to_owned());
                 let kind = ManifestErrorKind::WrongProtocol {
                     key_path,

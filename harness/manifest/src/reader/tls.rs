@@ -43,11 +43,11 @@ pub(crate) fn parse_tls_request(name: &str, value: &str) -> Option<TlsRequest> {
     let name = name.to_ascii_lowercase().replace(['-', '_'], "");
     match (name.as_str(), value.to_ascii_lowercase().as_str()) {
         (_, value) if OFF.contains(&value) => None,
-        ("sslmode" | "ssl", "allow" | "prefer") => Some(TlsRequest::Optional),
+        ("sslmode" | "ssl", "allow" | "prefer" | "preferred") => Some(TlsRequest::Optional),
         ("sslmode" | "ssl" | "usessl" | "requiressl", _)
         | ("sslnegotiation", "direct")
         | ("sslrootcert", "system") => Some(TlsRequest::Tls),
-        ("sslrootcert" | "sslcacerts" | "cacertfile", _) => Some(TlsRequest::TrustFile),
+        ("sslrootcert" | "sslca" | "sslcacerts" | "cacertfile", _) => Some(TlsRequest::TrustFile),
         ("sslcert" | "sslkey" | "sslcertfile" | "sslkeyfile" | "certfile" | "keyfile", _)
         | ("channelbinding" | "gssencmode", "require") => Some(TlsRequest::EndToEnd),
         _ => None,

@@ -18,11 +18,11 @@ use crate::yaml::node::Node;
 /// A pattern that selects calls to one dependency.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Pattern {
-    /// PostgreSQL: a call that runs a statement containing this text. Identifiers are compared by
+    /// SQL: a call that runs a statement containing this text. Identifiers are compared by
     /// PostgreSQL's rules for case and quoting. Text inside the statement's string literals does
     /// not match.
     Statement(Sql),
-    /// PostgreSQL: a transaction with a statement containing this text.
+    /// SQL: a transaction with a statement containing this text.
     ///
     /// A `before` stage is reached just before the COMMIT, or before the statement in autocommit
     /// mode. An `after` stage is reached once the transaction is durable.
@@ -33,6 +33,11 @@ pub enum Pattern {
         action: String,
         /// The queue's name in the manifest.
         queue: Option<String>,
+    },
+    /// S3: an action, optionally only on the objects whose `BUCKET/KEY` matches `key`.
+    Object {
+        action: String,
+        key: Option<KeyPattern>,
     },
     /// HTTP: a method and a path pattern.
     Request {
@@ -47,7 +52,7 @@ pub enum Pattern {
         command: String,
         key: Option<KeyPattern>,
     },
-    /// PostgreSQL: a change to a row in a table that serves as a queue. The change may be made by a
+    /// SQL: a change to a row in a table that serves as a queue. The change may be made by a
     /// statement, a function or a trigger.
     Row {
         change: RowChange,
@@ -113,12 +118,12 @@ keys! {
 
     /// The dependency that receives the call.
     DEPENDENCY("dependency") { shape: Text, default: Required, example: "database" }
-    /// PostgreSQL: matches a statement that contains this text.
+    /// SQL: matches a statement that contains this text.
     STATEMENT("statement") { shape: Text, default: Unset, example: "from outbox" }
-    /// PostgreSQL: matches a transaction with a statement that contains this text. `before` means
+    /// SQL: matches a transaction with a statement that contains this text. `before` means
     /// just before its COMMIT, and `after` means once it is durable.
     TRANSACTION("transaction") { shape: Text, default: Unset, example: "insert into orders" }
-    /// PostgreSQL: matches when a row of a table queue is `added`, `claimed`, `released` or
+    /// SQL: matches when a row of a table queue is `added`, `claimed`, `released` or
     /// `finished`. It cannot be used with `before`.
     ROW("row") { shape: Words(RowChange::KEYS), default: Unset, example: "finished" }
     /// With `row`: a `COLUMN = VALUE` condition that the row must meet after the change.
@@ -127,7 +132,7 @@ keys! {
         default: Described("any value"),
         example: "status = succeeded",
     }
-    /// SQS: matches an action, including its batch form. AMQP: matches a method such as
+    /// S3 and SQS: matches an action, including its batch form. AMQP: matches a method such as
     /// `basic.publish`, `basic.deliver` or `basic.ack`, even inside a transaction.
     ACTION("action") { shape: Text, default: Unset, example: "DeleteMessage" }
     /// With `action` or `row`: matches only this queue.
@@ -141,7 +146,8 @@ keys! {
     /// Redis: matches a command, even inside a transaction. With `after`, the command must have had
     /// an effect. For example, `LPOP` on an empty list does not match.
     COMMAND("command") { shape: AnyOf(&[Text, List(&Scalar)]), default: Unset, example: "LPUSH" }
-    /// With `command`: matches only this Redis key. `*` matches any text, and `{job}` or
+    /// With `command`: matches only this Redis key. With an S3 `action`: matches only this
+    /// `BUCKET/KEY`. `*` matches any text, and `{job}` or
     /// `{message}` matches the ID.
     KEY("key") { shape: Text, default: Described("any key"), example: "result:{job}" }
 }
@@ -172,7 +178,7 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
         };
         return cx.fail(node.anchor(), kind);
     }
-    reject_unrelated_keys(cx, table, key);
+    reject_unrelated_keys(cx, table, key, protocol);
     let pattern = match key {
         CallKeys::COMMAND => {
             let written = text(cx, node, &table.key_path(key))?;
@@ -195,6 +201,7 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
                 )?;
                 Some(action.to_owned())
             });
+            let key = table.if_set(cx, CallKeys::KEY, read_key)?;
             let queue = match table.text(cx, CallKeys::QUEUE)? {
                 None => None,
                 Some((queue, span)) => {
@@ -202,9 +209,11 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
                     Some(queue.to_owned())
                 }
             };
-            Pattern::Action {
-                action: action?,
-                queue,
+            let action = action?;
+            if protocol.has_objects() {
+                Pattern::Object { action, key }
+            } else {
+                Pattern::Action { action, queue }
             }
         }
         _ => {
@@ -222,15 +231,20 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
 }
 
 /// Rejects keys that do not apply to this kind of pattern. For example, `becomes` requires `row`.
-fn reject_unrelated_keys<'n>(cx: &mut Context<'n>, table: &Table<'n>, key: &str) {
+fn reject_unrelated_keys<'n>(
+    cx: &mut Context<'n>,
+    table: &Table<'n>,
+    key: &str,
+    protocol: &dyn Protocol,
+) {
     if !matches!(key, CallKeys::ACTION | CallKeys::ROW) {
         table.reject(cx, &[CallKeys::QUEUE], "an `action` or a `row`");
     }
     if key != CallKeys::ROW {
         table.reject(cx, &[CallKeys::BECOMES], "a `row`");
     }
-    if key != CallKeys::COMMAND {
-        table.reject(cx, &[CallKeys::KEY], "a `command`");
+    if key != CallKeys::COMMAND && !protocol.has_objects() {
+        table.reject(cx, &[CallKeys::KEY], "a `command` or an S3 `action`");
     }
 }
 
@@ -318,6 +332,7 @@ impl Pattern {
             Self::Statement(text) | Self::Transaction(text) => text.to_lowercase(),
             Self::Action { action, queue } => join(action, queue.clone()),
             Self::Command { command, key } => join(command, key.as_ref().map(ToString::to_string)),
+            Self::Object { action, .. } => action.clone(),
             Self::Row { change, queue, .. } => format!("{} {queue}", change.key()),
             Self::Request { method, path } if method == "*" => format!("GET {path}"),
             Self::Request { method, path } => format!("{method} {path}"),
@@ -337,9 +352,17 @@ impl Pattern {
                 action,
                 queue: Some(queue),
             } => format!("{action} on queue `{queue}`"),
-            Self::Command { command, key: None } => command.clone(),
+            Self::Command { command, key: None }
+            | Self::Object {
+                action: command,
+                key: None,
+            } => command.clone(),
             Self::Command {
                 command,
+                key: Some(key),
+            }
+            | Self::Object {
+                action: command,
                 key: Some(key),
             } => format!("{command} {key}"),
             Self::Row {

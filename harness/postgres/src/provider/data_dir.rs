@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use nix::sys::statvfs::statvfs;
 use rehearsal_core::private_dir::PrivateDir;
 use rehearsal_process::{Account, Registry};
 
@@ -15,35 +14,6 @@ use super::error::DatabaseError;
 use super::installation::Installation;
 use super::server::blocking;
 use super::template::PASSWORD_FILE;
-
-/// The free space that a run may need for all its servers and databases, in bytes.
-const REQUIRED_SPACE: u64 = 1 << 30;
-/// A file system that is backed by memory.
-const SHM_DIR: &str = "/dev/shm";
-
-/// Returns the default parent directory for temporary data. Prefers `/dev/shm` if it has enough
-/// free space. In a container, it has only 64 MiB by default.
-pub(super) fn default_base() -> PathBuf {
-    if free_space(Path::new(SHM_DIR)).is_some_and(|bytes| bytes >= REQUIRED_SPACE) {
-        PathBuf::from(SHM_DIR)
-    } else {
-        std::env::temp_dir()
-    }
-}
-
-/// Returns every directory that [`default_base`] can choose.
-pub fn default_bases() -> [PathBuf; 2] {
-    [PathBuf::from(SHM_DIR), std::env::temp_dir()]
-}
-
-/// Returns the free space in a directory's file system, in bytes.
-fn free_space(directory: &Path) -> Option<u64> {
-    let stats = statvfs(directory).ok()?;
-    // Convert to `u128`, because these two values have different integer types on different
-    // platforms.
-    let bytes = u128::from(stats.blocks_available()) * u128::from(stats.fragment_size());
-    u64::try_from(bytes).ok()
-}
 
 /// The data directory of one server.
 #[derive(Clone, Debug)]

@@ -1,25 +1,23 @@
 //! The database of one rehearsal.
 
-use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use indexmap::IndexMap;
-use rehearsal_core::ids::{DependencyName, RoleName};
+use rehearsal_core::ids::DependencyName;
 use rehearsal_core::state::Store;
-use rehearsal_manifest::protocol::postgres::TableQueue;
+use rehearsal_manifest::protocol::sql::TableQueue;
 use rehearsal_process::Logs;
-use rehearsal_proxy::dependency::Expiry;
 use rehearsal_proxy::dependency::ProtocolRuntime;
 use rehearsal_proxy::dependency::server::read_log;
 use rehearsal_proxy::dependency::{
-    ClientPorts, ConnectionLog, Lease, LeaseRequest, ProvideError, QueryFailure, QueueCounts,
-    QueueFailure, Queues, Server, ServerContext, SqlDatabase,
+    ClientPorts, ConnectionLog, Lease, LeaseRequest, ProvideError, QueryFailure, Queues, Server,
+    ServerContext, SqlDatabase,
 };
 use rehearsal_proxy::intercept::{Proxy, ProxyContext};
+use rehearsal_sql::table::TableWatcher;
 use sqlx::postgres::{PgConnection, PgPool, PgPoolOptions};
 use sqlx::{Connection as _, Executor as _};
 
@@ -27,9 +25,9 @@ use super::account;
 use super::connection_log::LoggedConnection;
 use super::error::describe_error;
 use super::queries::wrap_as_json;
+use super::queue_tables::{LIMIT_LOCK_WAITS, PgTables};
 use super::state::{Baseline, StateReader};
 use super::template_database::{TemplateDatabase, application_name, quote_identifier};
-use crate::proxy::table::{LIMIT_LOCK_WAITS, TableWatcher};
 use crate::proxy::{DatabaseState, PreparedTransactions, open_for_database};
 
 /// How long to wait for the container engine, such as Docker, to copy the server's output to the
@@ -75,8 +73,8 @@ impl Database {
         template: TemplateDatabase,
         baseline: Arc<Baseline>,
         request: &LeaseRequest<'_>,
-        queues: IndexMap<String, TableQueue>,
-        consumers: HashMap<String, BTreeSet<RoleName>>,
+        queues: Vec<TableQueue>,
+        context: &ServerContext<'_>,
     ) -> Result<Self, ProvideError> {
         let name = format!("{}-{}", request.tag, template.dependency);
         let statement = format!(
@@ -97,12 +95,16 @@ impl Database {
                 Box::pin(async move { connection.execute(LIMIT_LOCK_WAITS).await.map(drop) })
             })
             .connect_lazy_with(template.options(&name));
+        let tables = PgTables {
+            pool: watcher_pool.clone(),
+            queues,
+        };
         Ok(Self {
             state: StateReader::new(template.options(&name), baseline),
             template,
             name,
             on_shared_server: request.shared,
-            watcher: Arc::new(TableWatcher::new(queues, consumers, watcher_pool.clone())),
+            watcher: Arc::new(TableWatcher::new(context, Box::new(tables))),
             pool,
             watcher_pool,
             prepared: PreparedTransactions::default(),
@@ -240,7 +242,7 @@ impl Lease for Database {
     }
 
     fn queues(&self) -> Option<&dyn Queues> {
-        Some(self)
+        Some(&*self.watcher)
     }
 
     fn database(&self) -> Option<&dyn SqlDatabase> {
@@ -304,39 +306,6 @@ impl SqlDatabase for Database {
                 query,
                 reason: describe_error(&error),
             })
-        })
-    }
-}
-
-impl Queues for Database {
-    fn counts<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<QueueCounts, QueueFailure>> {
-        Box::pin(async {
-            let counted = self.watcher.counts(queue).await;
-            counted
-                .map(Into::into)
-                .map_err(QueueFailure::during("a count query"))
-        })
-    }
-
-    fn put<'a>(
-        &'a self,
-        queue: &'a str,
-        body: &'a str,
-    ) -> BoxFuture<'a, Result<String, QueueFailure>> {
-        Box::pin(async {
-            let put = self.watcher.put(queue, body).await;
-            put.map_err(QueueFailure::during("the manifest's `insert` statement"))
-        })
-    }
-
-    fn expire<'a>(
-        &'a self,
-        queue: &'a str,
-        receipt: &'a str,
-    ) -> BoxFuture<'a, Result<Expiry, QueueFailure>> {
-        Box::pin(async {
-            let expired = self.watcher.expire(queue, receipt).await;
-            expired.map_err(QueueFailure::during("a request to expire a delivery"))
         })
     }
 }

@@ -1,7 +1,6 @@
 //! The PostgreSQL provider. It runs one server and copies a template database for each rehearsal.
 
 use std::any::Any;
-use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -10,9 +9,8 @@ use futures::future::BoxFuture;
 use indexmap::IndexMap;
 use nix::unistd::Pid;
 use rehearsal_clock::Library;
-use rehearsal_core::ids::RoleName;
 use rehearsal_manifest::Provide;
-use rehearsal_manifest::protocol::postgres::TableQueue;
+use rehearsal_manifest::protocol::sql::TableQueue;
 use rehearsal_proxy::dependency::server::running_pid;
 use rehearsal_proxy::dependency::{
     BuiltinImage, ClockScope, ConnectionLog, ContainerSpec, DatabaseTemplate, Lease, LeaseRequest,
@@ -155,17 +153,6 @@ impl Provider for PgProvider {
         context: &'a ServerContext<'a>,
         request: LeaseRequest<'a>,
     ) -> BoxFuture<'a, Result<Box<dyn Lease>, ProvideError>> {
-        let mut consumers: HashMap<String, BTreeSet<RoleName>> = HashMap::new();
-        for (role, process) in &context.resources.manifest.processes {
-            for (_, queue) in process
-                .consumes
-                .iter()
-                .filter(|(dependency, _)| dependency == context.name)
-            {
-                let consumers = consumers.entry(queue.clone()).or_default();
-                consumers.insert(role.clone());
-            }
-        }
         Box::pin(async move {
             let template = TemplateDatabase::new(context, request.server);
             let read = || async {
@@ -180,8 +167,8 @@ impl Provider for PgProvider {
             };
             let baseline =
                 baseline.map_err(|cause| template.error("read the template database", &cause))?;
-            let queues = self.queues.clone();
-            let copied = Database::from_template(template, baseline, &request, queues, consumers);
+            let queues = self.queues.values().cloned().collect();
+            let copied = Database::from_template(template, baseline, &request, queues, context);
             let database = copied.await?;
             database.follow_clock(context).await?;
             Ok(Box::new(database) as _)

@@ -20,6 +20,7 @@ mod error;
 mod fetch;
 mod installation;
 mod queries;
+mod queue_tables;
 mod search;
 mod server;
 mod settings;
@@ -28,7 +29,6 @@ mod template;
 mod template_database;
 
 pub use connection_log::LoggedConnection;
-pub use data_dir::default_bases;
 pub(crate) use databases::PgProvider;
 pub use error::DatabaseError;
 pub use installation::{Installation, Origin, Version};

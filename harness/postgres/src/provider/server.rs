@@ -12,7 +12,7 @@ use rehearsal_core::redact::redactor;
 use rehearsal_process::readiness::{Condition, max_timeout, wait_until_ready};
 use rehearsal_process::{
     Account, Child, ExitOutcome, Leftover, Logs, Pid, ProcessSpec, ProcessState, Registry, Signal,
-    Variables, kill_server, procfs,
+    Variables, default_base, kill_server, procfs,
 };
 use rehearsal_proxy::dependency::ProgressFn;
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgSslMode};
@@ -20,7 +20,7 @@ use sqlx::{Connection, Executor};
 
 use super::account;
 use super::copy;
-use super::data_dir::{DataDir, create_server_directory, default_base};
+use super::data_dir::{DataDir, create_server_directory};
 use super::error::DatabaseError;
 use super::installation::{Installation, Version};
 use super::search::Search;

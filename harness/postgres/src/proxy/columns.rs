@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::Bind;
-use super::call::ReturnedRow;
 use super::frame::{Body, MalformedPg, lossy};
 use super::message::{Format, Value};
 use super::value;
+use rehearsal_sql::ReturnedRow;
 
 /// The columns of a result set.
 #[derive(Clone, Debug, PartialEq)]

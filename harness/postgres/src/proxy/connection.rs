@@ -54,7 +54,6 @@ use postgres_protocol::authentication::md5_hash;
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
 use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::sql::StatementKind;
-use rehearsal_proxy::call::QueueEffect;
 use rehearsal_proxy::intercept::socket::{self, BufferedSocket, Interrupted, close_reason};
 use rehearsal_proxy::intercept::{
     Call, CloseMode, ConnectionContext, Reply, ReplyAction, Request, RequestAction,
@@ -66,8 +65,8 @@ use super::frame::{self, HEADER_LEN, MalformedPg, lossy};
 use super::round_trip::{PgSession, Progress, RoundTrip};
 use super::segment::{Segment, SegmentEnd, Segmenter};
 use super::startup::{CancelKeyGuard, CancelKeys};
-use super::{PgError, PgReply, TransactionStatus};
-use crate::proxy::table::TableWatcher;
+use super::{SqlError, SqlReply, TransactionStatus};
+use rehearsal_sql::table::TableWatcher;
 
 /// The maximum number of reply bytes to buffer. The rows of a larger reply are streamed to the
 /// client. The proxy still withholds the last command tag and `ReadyForQuery` until the interceptor
@@ -255,7 +254,7 @@ impl PgConnection {
                 }
                 RequestAction::Corrupt => return self.corrupt(segment, round_trip, call).await,
                 RequestAction::Disconnect(mode) => return Err(CloseReason::Discarded(mode)),
-                RequestAction::Respond(ref reply) if let Some(reply) = reply.get::<PgReply>() => {
+                RequestAction::Respond(ref reply) if let Some(reply) = reply.get::<SqlReply>() => {
                     self.session.names.undo_from(0);
                     return self.respond(round_trip, reply).await;
                 }
@@ -296,13 +295,15 @@ impl PgConnection {
         };
         if let Some(call) = call {
             let mut reply = round_trip.reply();
-            reply.effects =
-                table_effects(&self.watcher, &self.context, &call, &mut round_trip).await;
+            reply.effects = self
+                .watcher
+                .effects_of(&call, round_trip.take_summary(), &self.context)
+                .await;
             let reply = Reply::new(reply);
             match self.intercept_reply(&call, reply).await? {
                 ReplyAction::Deliver => {}
                 ReplyAction::Disconnect(mode) => return Err(CloseReason::Discarded(mode)),
-                ReplyAction::Replace(ref reply) if let Some(reply) = reply.get::<PgReply>() => {
+                ReplyAction::Replace(ref reply) if let Some(reply) = reply.get::<SqlReply>() => {
                     return self.replace(&round_trip, reply).await;
                 }
                 ReplyAction::Replace(_) => return Err(CloseReason::Discarded(CloseMode::Close)),
@@ -322,16 +323,14 @@ impl PgConnection {
         call: &Arc<Call>,
         reply: Reply,
     ) -> Result<ReplyAction, CloseReason> {
-        let interceptor = &self.context.proxy.interceptor;
-        let decision = interceptor.after(Arc::clone(call), Arc::new(reply), true);
-        let end = tokio::select! {
-            biased;
-            decision = decision => return Ok(decision),
-            reason = self.client.wait_closed(MAX_READ_AHEAD) => CloseReason::Client(reason),
-            () = self.context.closing.cancelled() => CloseReason::Closing,
-        };
-        interceptor.on_abandoned(call, Side::After);
-        Err(end)
+        let decision = socket::await_reply_decision(
+            call,
+            reply,
+            &self.context,
+            &mut self.client,
+            MAX_READ_AHEAD,
+        );
+        decision.await.map_err(CloseReason::from)
     }
 
     /// Forwards a round trip and stores it in `self.outstanding`.
@@ -668,7 +667,7 @@ impl PgConnection {
     pub(super) async fn respond(
         &mut self,
         round_trip: RoundTrip,
-        reply: &PgReply,
+        reply: &SqlReply,
     ) -> Result<(), CloseReason> {
         if reply.error.is_none() {
             return self
@@ -694,7 +693,7 @@ impl PgConnection {
     pub(super) async fn replace(
         &mut self,
         round_trip: &RoundTrip,
-        reply: &PgReply,
+        reply: &SqlReply,
     ) -> Result<(), CloseReason> {
         if reply.error.is_none() {
             return self
@@ -717,7 +716,7 @@ impl PgConnection {
     async fn deliver_error(
         &mut self,
         round_trip: &RoundTrip,
-        reply: &PgReply,
+        reply: &SqlReply,
     ) -> Result<(), CloseReason> {
         let mut response = BytesMut::new();
         if let Some(error) = &reply.error {
@@ -820,7 +819,7 @@ impl PgConnection {
                 Ok("was acknowledged but rolled back")
             },
         );
-        let reply = PgReply {
+        let reply = SqlReply {
             status,
             durable: Vec::new(),
             ..round_trip.reply()
@@ -828,7 +827,7 @@ impl PgConnection {
         match self.intercept_reply(call, Reply::new(reply)).await? {
             ReplyAction::Deliver => {}
             ReplyAction::Disconnect(mode) => return Err(CloseReason::Discarded(mode)),
-            ReplyAction::Replace(ref reply) if let Some(reply) = reply.get::<PgReply>() => {
+            ReplyAction::Replace(ref reply) if let Some(reply) = reply.get::<SqlReply>() => {
                 return self.replace(&round_trip, reply).await;
             }
             ReplyAction::Replace(_) => return Err(CloseReason::Discarded(CloseMode::Close)),
@@ -856,12 +855,13 @@ impl PgConnection {
                 .forward_and_deliver(segment, bytes, round_trip, Some(call))
                 .await;
         }
-        let done = PgReply {
+        let done = SqlReply {
             tags: vec!["COMMIT".to_owned()],
             error: None,
             status: TransactionStatus::Idle,
             durable: Vec::new(),
             effects: Vec::new(),
+            is_in_doubt: false,
         };
         self.report_mutation(call, Ok("was acknowledged before it was committed"));
         self.deliver_instead(&round_trip.success_response(&done))
@@ -1050,7 +1050,9 @@ impl PgConnection {
             {
                 let (call, mut round_trip) = completed;
                 let mut reply = round_trip.reply();
-                reply.effects = table_effects(&watcher, &context, &call, &mut round_trip).await;
+                reply.effects = watcher
+                    .effects_of(&call, round_trip.take_summary(), &context)
+                    .await;
                 decision = interceptor.after(call, Arc::new(Reply::new(reply)), false);
                 is_deciding = true;
             }
@@ -1065,10 +1067,7 @@ impl PgConnection {
                 () = drain_client(&mut client) => client = None,
             }
         }
-        let changes = watcher.on_close(context.id, last.as_ref(), interceptor);
-        for (call, effects) in changes.await {
-            interceptor.on_queue_effects(&call, &effects);
-        }
+        watcher.on_close(last.as_ref(), &context).await;
         reason(&end)
     }
 
@@ -1099,7 +1098,7 @@ impl PgConnection {
                 Ok(ReplyAction::Disconnect(mode)) => return CloseReason::Discarded(mode),
                 Ok(ReplyAction::Replace(reply)) => {
                     self.upstream.buffer.clear();
-                    if let Some(PgReply {
+                    if let Some(SqlReply {
                         error: Some(error), ..
                     }) = reply.get()
                     {
@@ -1111,30 +1110,6 @@ impl PgConnection {
         }
         self.handle_upstream_close(reason).await
     }
-}
-
-/// Returns the changes that `call` made to queue tables. Changes by other calls go directly to the
-/// interceptor.
-pub(super) async fn table_effects(
-    watcher: &TableWatcher,
-    context: &ConnectionContext,
-    call: &Arc<Call>,
-    round_trip: &mut RoundTrip,
-) -> Vec<QueueEffect> {
-    if !watcher.has_queues() {
-        return Vec::new();
-    }
-    let mut call_effects = Vec::new();
-    let (summary, interceptor) = (round_trip.take_summary(), &context.proxy.interceptor);
-    for (other_call, effects) in watcher.on_reply(call, summary, interceptor).await {
-        if other_call.id == call.id {
-            call_effects.extend(effects);
-        } else {
-            interceptor.on_queue_effects(&other_call, &effects);
-        }
-    }
-    watcher.report_unrelated_rows(interceptor.as_ref());
-    call_effects
 }
 
 /// Waits until the client disconnects and returns the reason. If `copying` is set, returns `None`
@@ -1296,7 +1271,7 @@ async fn drain_client(client: &mut Option<BufferedSocket>) {
 /// Sends the client a fatal protocol error.
 pub(super) async fn reject(client: &mut BufferedSocket, malformed: &MalformedPg) {
     let mut response = BytesMut::new();
-    let error = PgError {
+    let error = SqlError {
         code: malformed.code().to_owned(),
         message: malformed.to_string(),
     };

@@ -3,7 +3,7 @@
 
 use bytes::{BufMut, BytesMut};
 
-use super::{PgError, TransactionStatus};
+use super::{SqlError, TransactionStatus};
 
 /// The server's own limit on message length.
 const MAX_FRAME_LEN: usize = 0x3fff_ffff;
@@ -115,12 +115,12 @@ pub(super) fn put_text(out: &mut BytesMut, text: &str) {
 }
 
 /// Appends an `ErrorResponse`.
-pub(super) fn put_error(out: &mut BytesMut, severity: &str, error: &PgError) {
+pub(super) fn put_error(out: &mut BytesMut, severity: &str, error: &SqlError) {
     put(out, b'E', |body| {
         for (field, text) in [
             (b'S', severity),
             (b'V', severity),
-            (b'C', &error.code),
+            (b'C', &format!("{:0>5}", error.code)),
             (b'M', &error.message),
         ] {
             body.put_u8(field);
@@ -204,8 +204,8 @@ pub(super) fn lossy(text: &[u8]) -> String {
 }
 
 /// Parses the code and the message of an `ErrorResponse`.
-pub(super) fn read_error(body: &[u8]) -> PgError {
-    let mut error = PgError {
+pub(super) fn read_error(body: &[u8]) -> SqlError {
+    let mut error = SqlError {
         code: String::new(),
         message: String::new(),
     };

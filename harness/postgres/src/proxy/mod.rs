@@ -74,40 +74,29 @@
 //! `I` (idle) instead. The proxy also aborts an open transaction when it replaces a reply with an
 //! error.
 
-mod call;
 mod columns;
 mod connection;
 mod copy;
 mod copy_rows;
 mod frame;
-mod idempotent;
-mod ids;
-mod input_rows;
 mod message;
 mod names;
-mod net_writes;
-mod normalize;
 mod round_trip;
-mod row_stages;
 mod segment;
-mod sensitive;
 mod shared;
 mod startup;
-mod statements;
-pub(crate) mod subject;
-pub(crate) mod table;
-mod table_names;
-mod transaction;
 mod value;
 
 use std::io;
 
-pub use self::call::{Bind, CopiedRows, PgError, PgReply, PgRequest, Statement, TransactionStatus};
 pub(crate) use self::shared::Login;
 pub use self::shared::{DatabaseState, PreparedTransactions};
-pub use self::statements::Statements;
-pub use rehearsal_manifest::protocol::postgres::{POSTGRES, PgConfig};
+pub use rehearsal_manifest::protocol::postgres::POSTGRES;
 use rehearsal_proxy::intercept::{Proxy, ProxyContext};
+pub use rehearsal_sql::Statements;
+pub use rehearsal_sql::{
+    Bind, CopiedRows, SqlError, SqlReply, SqlRequest, Statement, TransactionStatus,
+};
 
 /// Opens a proxy in front of a whole server. Calls to every database on that server are treated as
 /// calls to the database that the manifest declares.

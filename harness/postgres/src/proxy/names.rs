@@ -11,6 +11,8 @@ use std::sync::{Arc, OnceLock};
 
 use rehearsal_core::sql::{Cell, Sql, StatementKind, prepared_text};
 
+use rehearsal_sql::Execution;
+
 use super::columns::Columns;
 use super::frame::lossy;
 use super::message::{Format, Target, Value};
@@ -38,20 +40,6 @@ struct Portal {
     formats: Vec<Format>,
 }
 
-/// One execution of a statement.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) struct Execution {
-    pub(super) statement: Statement,
-    pub(super) kind: StatementKind,
-    /// The name of the portal. A client may execute a portal several times to fetch its rows in
-    /// batches.
-    pub(super) portal: Option<Vec<u8>>,
-    /// The number of rows returned so far. The server's command tag counts only the last batch.
-    pub(super) returned: u64,
-    /// The result columns, if known.
-    pub(super) columns: Option<Columns>,
-}
-
 impl Prepared {
     fn new(text: &str, oids: Vec<u32>) -> Self {
         Self {
@@ -71,45 +59,27 @@ impl Prepared {
     }
 }
 
-impl Execution {
-    pub(super) fn new(statement: Statement, kind: StatementKind) -> Self {
-        Self {
-            statement,
-            kind,
-            portal: None,
-            returned: 0,
-            columns: None,
-        }
-    }
-
-    /// Creates a placeholder for a statement whose SQL the proxy does not know.
-    pub(super) fn unknown(label: String, binds: Vec<Bind>) -> Self {
-        Self::new(Statement::new(label, binds), StatementKind::Plain)
-    }
-
-    /// Resolves an SQL statement such as `EXECUTE name(1, 2)`. Returns an execution of `prepared`
-    /// that has `arguments` as its bind values.
-    fn resolve_execute(&self, prepared: &Prepared, arguments: &[Cell]) -> Self {
-        let binds = arguments
-            .iter()
-            .map(|argument| match argument {
-                Cell::Literal(text) => Bind::Text(text.clone()),
-                Cell::Parameter(number) => {
-                    let bind = number
-                        .checked_sub(1)
-                        .and_then(|at| self.statement.binds.get(at));
-                    bind.cloned().unwrap_or(Bind::Null)
-                }
-                Cell::Other => Bind::Null,
-            })
-            .collect();
-        Self {
-            statement: Statement::new(prepared.sql.clone(), binds),
-            kind: prepared.kind.clone(),
-            portal: self.portal.clone(),
-            returned: 0,
-            columns: None,
-        }
+/// Resolves an SQL statement such as `EXECUTE name(1, 2)`. Returns an execution of `prepared`
+/// that has `arguments` as its bind values.
+fn resolve_execute(execution: &Execution, prepared: &Prepared, arguments: &[Cell]) -> Execution {
+    let binds = arguments
+        .iter()
+        .map(|argument| match argument {
+            Cell::Literal(text) => Bind::Text(text.clone()),
+            Cell::Parameter(number) => {
+                let bind = number
+                    .checked_sub(1)
+                    .and_then(|at| execution.statement.binds.get(at));
+                bind.cloned().unwrap_or(Bind::Null)
+            }
+            Cell::Other => Bind::Null,
+        })
+        .collect();
+    Execution {
+        statement: Statement::new(prepared.sql.clone(), binds),
+        kind: prepared.kind.clone(),
+        portal: execution.portal.clone(),
+        returned: 0,
     }
 }
 
@@ -214,9 +184,7 @@ impl SessionNames {
     /// `portal`.
     pub(super) fn resolve_portal(&self, portal: &[u8]) -> Execution {
         let Some(Portal {
-            prepared,
-            binds,
-            formats,
+            prepared, binds, ..
         }) = self.portals.get(portal).map(Arc::as_ref)
         else {
             // The proxy has not seen this portal. Either it is a cursor that was opened with SQL,
@@ -228,12 +196,16 @@ impl SessionNames {
             kind: prepared.kind.clone(),
             portal: Some(portal.to_vec()),
             returned: 0,
-            columns: prepared
-                .columns
-                .get()
-                .map(|columns| columns.with_formats(formats)),
         };
         self.resolve(execution, &HashMap::new())
+    }
+
+    /// Returns the result columns of `portal`, if the server has described its statement.
+    pub(super) fn columns_of(&self, portal: &[u8]) -> Option<Columns> {
+        let Portal {
+            prepared, formats, ..
+        } = &**self.portals.get(portal)?;
+        Some(prepared.columns.get()?.with_formats(formats))
     }
 
     /// Returns the executions in a simple query. An `EXECUTE` may refer to a `PREPARE` earlier in
@@ -264,7 +236,7 @@ impl SessionNames {
         };
         let known = self.statements.get(name.as_bytes()).map(Arc::as_ref);
         match local.get(name).or(known) {
-            Some(prepared) => execution.resolve_execute(prepared, arguments),
+            Some(prepared) => resolve_execute(&execution, prepared, arguments),
             None => execution,
         }
     }

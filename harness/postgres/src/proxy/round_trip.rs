@@ -4,23 +4,23 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
 use rehearsal_core::sql::{CopyFormat, StatementKind, split};
 
-use super::call::ReturnedRow;
 use super::columns::Columns;
 use super::copy_rows::RowReader;
 use super::frame::{self, Body, MalformedPg, lossy};
 use super::message::{Message, Target};
-use super::names::{Execution, SessionNames};
+use super::names::SessionNames;
 use super::segment::{Segment, SegmentEnd};
 use super::shared::PreparedTransactions;
-use super::transaction::Transaction;
-use super::{PgError, PgReply, PgRequest, Statement, Statements, TransactionStatus, value};
-use crate::proxy::table::{ReplySummary, ReturnedValues};
+use super::{SqlError, SqlReply, SqlRequest, Statement, Statements, TransactionStatus, value};
+use rehearsal_sql::ReturnedRow;
+use rehearsal_sql::table::{ReplySummary, ReturnedValues};
+use rehearsal_sql::{Execution, Transaction};
 
 /// The state that a connection keeps between round trips.
 #[derive(Debug, Default)]
@@ -114,13 +114,15 @@ pub(super) struct RoundTrip {
     /// The type byte of each step's response, for building a fake success reply.
     response_tags: Vec<u8>,
     tags: Vec<String>,
-    error: Option<PgError>,
+    error: Option<SqlError>,
     durable: Vec<Statement>,
     status: Option<TransactionStatus>,
     /// The parser for the current `COPY`.
     rows: Option<RowReader>,
     /// The columns of the current result set.
     columns: Option<Columns>,
+    /// The columns that earlier round trips have described, by the index of their step.
+    described: HashMap<usize, Columns>,
     returned: ReturnedValues,
     /// The result rows of the current statement.
     kept_rows: Vec<ReturnedRow>,
@@ -133,7 +135,7 @@ impl RoundTrip {
         let earlier = session.transaction.statements();
         let names = &mut session.names;
         names.begin_segment();
-        let mut steps = VecDeque::new();
+        let (mut steps, mut described) = (VecDeque::new(), HashMap::new());
         let mut response_tags = Vec::with_capacity(8);
         for message in segment.messages() {
             let message = message?;
@@ -167,7 +169,10 @@ impl RoundTrip {
                     target: Target::Portal,
                     ..
                 } => Step::DescribePortal,
-                Message::Execute { portal } => Step::Execute(names.resolve_portal(portal)),
+                Message::Execute { portal } => {
+                    described.extend(names.columns_of(portal).map(|it| (step, it)));
+                    Step::Execute(names.resolve_portal(portal))
+                }
                 Message::Query { sql } => {
                     let text = String::from_utf8_lossy(sql);
                     let statements = split(&text, !session.has_backslash_escapes);
@@ -197,6 +202,7 @@ impl RoundTrip {
             status: None,
             rows: None,
             columns: None,
+            described,
             returned: ReturnedValues::default(),
             kept_rows: Vec::new(),
             is_complete,
@@ -204,7 +210,7 @@ impl RoundTrip {
     }
 
     /// Builds a success reply with the given command tags and no rows.
-    pub(super) fn success_response(&self, reply: &PgReply) -> BytesMut {
+    pub(super) fn success_response(&self, reply: &SqlReply) -> BytesMut {
         let mut response = BytesMut::new();
         let mut tags = reply.tags.iter().map(String::as_str);
         let put_tag = |response: &mut BytesMut, tag: &str| {
@@ -230,7 +236,7 @@ impl RoundTrip {
     }
 
     /// Returns the request for the interceptor, or `None` if the round trip executes nothing.
-    pub(super) fn request(&self, session: &PgSession) -> Option<PgRequest> {
+    pub(super) fn request(&self, session: &PgSession) -> Option<SqlRequest> {
         let transaction = &session.transaction;
         let ends = self.end != SegmentEnd::Flush;
         let statements: Vec<_> = self.executions().map(|it| it.statement.clone()).collect();
@@ -245,7 +251,7 @@ impl RoundTrip {
         });
         let mut earlier = self.earlier.clone();
         earlier.extend(second_phase.flatten());
-        Some(PgRequest {
+        Some(SqlRequest {
             statements,
             transaction: earlier,
             commits: transaction.commits(self.executions().map(|it| &it.kind), ends),
@@ -304,24 +310,25 @@ impl RoundTrip {
         }
     }
 
-    pub(super) fn error(&self) -> Option<&PgError> {
+    pub(super) fn error(&self) -> Option<&SqlError> {
         self.error.as_ref()
     }
 
     /// Returns the completed reply. After a `Flush`, the server sends no transaction status. The
     /// transaction then counts as open, or as failed if there was an error.
-    pub(super) fn reply(&self) -> PgReply {
+    pub(super) fn reply(&self) -> SqlReply {
         let unreported = if self.error.is_some() {
             TransactionStatus::Failed
         } else {
             TransactionStatus::Open
         };
-        PgReply {
+        SqlReply {
             tags: self.tags.clone(),
             error: self.error.clone(),
             status: self.status.unwrap_or(unreported),
             durable: self.durable.clone(),
             effects: Vec::new(),
+            is_in_doubt: false,
         }
     }
 
@@ -450,11 +457,8 @@ impl RoundTrip {
                 session.names.set_columns(name, Columns::parse(body)?);
             }
             (b'T', _) => self.columns = Some(Columns::parse(body)?),
-            (b'D', step) => {
-                let described = match step {
-                    Some(Step::Execute(execution)) => execution.columns.as_ref(),
-                    _ => None,
-                };
+            (b'D', _) => {
+                let described = self.described.get(&self.answered);
                 if let Some(columns) = self.columns.as_ref().or(described) {
                     let row = columns.values(body)?;
                     if session.rows == RowHandling::Kept || self.is_inserting() {
@@ -508,7 +512,7 @@ impl RoundTrip {
             .on_completed(execution, tag, &mut self.durable);
     }
 
-    fn on_error(&mut self, error: PgError, session: &mut PgSession) -> Progress {
+    fn on_error(&mut self, error: SqlError, session: &mut PgSession) -> Progress {
         session.names.undo_from(self.answered);
         self.error.get_or_insert(error);
         // After an error, the extended protocol skips all messages up to the next `Sync`.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::Statement;
-use crate::proxy::table::TableWatcher;
+use rehearsal_sql::table::TableWatcher;
 
 /// The shared state of the database that the manifest declares.
 #[derive(Clone, Debug, Default)]

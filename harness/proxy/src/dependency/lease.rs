@@ -83,6 +83,12 @@ pub trait Lease: Send + Sync {
         None
     }
 
+    /// Makes later leases start with what the `prepare` commands have written to this one. Returns
+    /// whether that is anything. Databases have templates instead, and other leases keep nothing.
+    fn keep_prepared(&self) -> bool {
+        false
+    }
+
     /// Removes the resources created for this lease, and nothing else. Returns an error message for
     /// each failure.
     fn release<'a>(&'a self, _dependency: &'a DependencyName) -> BoxFuture<'a, Vec<String>> {

@@ -27,6 +27,11 @@ pub trait Provider: Send + Sync {
     /// rehearsal gets its own server. An external server is always shared.
     fn is_shared(&self, provide: &Provide) -> bool;
 
+    /// Returns whether each rehearsal gets its own embedded server, although `prepare` has a shared one.
+    fn is_always_dedicated(&self) -> bool {
+        false
+    }
+
     /// Returns how the embedded server follows the clock of a rehearsal, if it can.
     fn clock_scope(&self) -> Option<ClockScope> {
         None

@@ -203,21 +203,21 @@ pub enum RequestAction {
     /// Forward the request unchanged.
     Forward,
     /// Forward the request twice and deliver the second reply. This is supported for HTTP requests,
-    /// Redis commands and AMQP publishes. The PostgreSQL proxy forwards the request only once.
+    /// Redis commands and AMQP publishes. The SQL proxies forward the request only once.
     ForwardTwice,
     /// Forward an HTTP request with this body instead of its own.
     ForwardWithBody(bytes::Bytes),
     /// Run the call, roll it back and report success to the client. For a commit, this rolls back
     /// the whole transaction.
     ///
-    /// Only the PostgreSQL proxy supports this. A call that cannot be rolled back is forwarded
+    /// Only the SQL proxies support this. A call that cannot be rolled back is forwarded
     /// unchanged. The proxy reports whether it succeeded with [`Interceptor::on_mutation_result`].
     RollBack,
     /// Tell the client immediately that its commit succeeded, but perform the commit only after
-    /// this delay. Only the PostgreSQL proxy supports this. The result is reported to
+    /// this delay. Only the SQL proxies support this. The result is reported to
     /// [`Interceptor::on_mutation_result`].
     AcknowledgeEarly(std::time::Duration),
-    /// Change one letter in the request's longest value. Only the PostgreSQL proxy supports this.
+    /// Change one letter in the request's longest value. Only the SQL proxies support this.
     /// The result is reported to [`Interceptor::on_mutation_result`].
     Corrupt,
     /// Forward an HTTP request, and send it again on a new connection after the delay. If the delay

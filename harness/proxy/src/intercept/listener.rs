@@ -53,8 +53,20 @@ impl ProxyContext {
             io::Result::Ok(stream)
         });
         let mut stream = Stream::from(connecting.await.map_err(io::Error::other)??);
+        if self.tls.remote.as_ref().is_some_and(|it| !it.is_mysql) {
+            self.start_tls(&mut stream).await?;
+        }
+        Ok(stream)
+    }
+
+    /// Starts TLS on a connection to the dependency, if that requires TLS. [`Self::connect`] does this
+    /// for every protocol except MySQL.
+    ///
+    /// # Errors
+    /// Fails if the handshake fails.
+    pub async fn start_tls(&self, stream: &mut Stream) -> io::Result<()> {
         if let Some(remote) = &self.tls.remote {
-            let secured = Box::pin(remote.start_tls(&mut stream)).await;
+            let secured = Box::pin(remote.start_tls(stream)).await;
             if let Some(error) = secured.as_ref().err().filter(|error| is_tls_error(error)) {
                 let (name, hint) = (&self.dependency, Remote::hint(error));
                 let reason = format!("cannot connect to `{name}` over TLS: {error}; {hint}");
@@ -62,7 +74,7 @@ impl ProxyContext {
             }
             secured?;
         }
-        Ok(stream)
+        Ok(())
     }
 
     /// See [`Interceptor::hold_traffic`].

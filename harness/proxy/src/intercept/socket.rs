@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use rehearsal_core::call::{Extent, Side};
 
-use super::{Call, ConnectionContext, RequestAction};
+use super::{Call, ConnectionContext, Reply, ReplyAction, RequestAction};
 use crate::tls::Stream;
 
 /// A socket with a read buffer. The fields can be borrowed separately, so that a read and a write
@@ -112,6 +112,26 @@ pub async fn await_decision(
         }
     };
     interceptor.on_abandoned(call, Side::Before);
+    Err(interrupted)
+}
+
+/// Like [`await_decision`], for the reply to a call.
+pub async fn await_reply_decision(
+    call: &Arc<Call>,
+    reply: Reply,
+    context: &ConnectionContext,
+    client: &mut BufferedSocket,
+    read_ahead: usize,
+) -> Result<ReplyAction, Interrupted> {
+    let interceptor = &context.proxy.interceptor;
+    let decision = interceptor.after(Arc::clone(call), Arc::new(reply), true);
+    let interrupted = tokio::select! {
+        biased;
+        decision = decision => return Ok(decision),
+        reason = client.wait_closed(read_ahead) => Interrupted::Client(reason),
+        () = context.closing.cancelled() => Interrupted::Closing,
+    };
+    interceptor.on_abandoned(call, Side::After);
     Err(interrupted)
 }
 

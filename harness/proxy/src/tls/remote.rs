@@ -21,6 +21,9 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// PostgreSQL's `SSLRequest`.
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
 
+/// MySQL's `SSLRequest` without its padding: a header, capabilities, a size limit and a collation.
+const MYSQL_SSL_REQUEST: [u8; 13] = [32, 0, 0, 1, 0, 0x8a, 0, 0, 0, 0, 0, 1, 45];
+
 /// The address and TLS client configuration of a dependency.
 pub struct Remote {
     pub address: SocketAddr,
@@ -31,6 +34,8 @@ pub struct Remote {
     /// Whether the dependency is PostgreSQL, which needs a plaintext `SSLRequest` before the
     /// handshake.
     is_postgres: bool,
+    /// Whether the dependency is MySQL, which starts TLS in the middle of its login.
+    pub(crate) is_mysql: bool,
 }
 
 impl Remote {
@@ -51,6 +56,7 @@ impl Remote {
             name: ServerName::try_from(name.to_owned()).map_err(io::Error::other)?,
             config: Arc::new(config),
             is_postgres: url.scheme().starts_with("postgres"),
+            is_mysql: ["mysql", "mariadb"].contains(&url.scheme()),
         })
     }
 
@@ -80,6 +86,13 @@ impl Remote {
     pub async fn probe(&self) -> io::Result<()> {
         let connecting = async {
             let mut stream = Stream::from(TcpStream::connect(self.address).await?);
+            if self.is_mysql {
+                // The content of the greeting does not matter here.
+                stream.read(&mut BytesMut::new()).await?;
+                stream
+                    .write(&[&MYSQL_SSL_REQUEST[..], &[0; 23]].concat())
+                    .await?;
+            }
             self.start_tls(&mut stream).await.map(|()| stream)
         };
         let timed_out = |_| {

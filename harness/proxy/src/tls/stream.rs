@@ -97,6 +97,19 @@ impl Stream {
         }
     }
 
+    /// Appends unencrypted data to `buffer` until it has `length` bytes, and leaves the rest in the
+    /// socket. A MySQL client sends its TLS handshake right after the packet that announces it.
+    ///
+    /// # Errors
+    /// Fails if the connection ends first.
+    pub async fn read_up_to(&mut self, buffer: &mut BytesMut, length: usize) -> io::Result<()> {
+        let mut rest = vec![0; length.saturating_sub(buffer.len())];
+        self.received
+            .add_wire(tokio::io::AsyncReadExt::read_exact(&mut self.socket, &mut rest).await?);
+        buffer.extend_from_slice(&rest);
+        Ok(())
+    }
+
     /// The capacity to reserve for each read.
     pub(crate) const READ_SIZE: usize = 32 * 1024;
 

@@ -68,12 +68,13 @@ pub(super) fn counted_dependencies(
     };
     let stages = match expression {
         COUNT | RATE => {
-            let protocol = parse_pattern(manifest, &arguments.get::<CallText>(2).0)
-                .ok()
-                .map(|call| call.protocol());
+            let call = parse_pattern(manifest, &arguments.get::<CallText>(2).0);
             let all = manifest.dependencies.keys();
             return all
-                .filter(|name| Some(manifest.protocol_of(name)) == protocol)
+                .filter(|name| {
+                    call.as_ref()
+                        .is_ok_and(|it| it.applies_to(manifest.protocol_of(name)))
+                })
                 .cloned()
                 .collect();
         }

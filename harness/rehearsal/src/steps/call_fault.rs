@@ -227,7 +227,7 @@ fn check_supported(manifest: &Manifest, pattern: &CallPattern) -> StepResult {
     let is_supported = manifest
         .dependencies
         .keys()
-        .any(|dependency| manifest.protocol_of(dependency) == protocol);
+        .any(|dependency| pattern.applies_to(manifest.protocol_of(dependency)));
     if !is_supported {
         let call_kind = protocol.terms().call;
         return Err(StepError::invalid(format!(
@@ -252,7 +252,8 @@ fn check_supported(manifest: &Manifest, pattern: &CallPattern) -> StepResult {
         });
     }
     let known: Vec<String> = manifest.queues().map(|(_, name)| name.clone()).collect();
-    match queue.filter(|queue| !known.iter().any(|name| name == queue)) {
+    // Any bucket can be created at run time.
+    match queue.filter(|queue| !protocol.has_objects() && !known.iter().any(|name| name == queue)) {
         Some(queue) => Err(StepError::invalid(format!(
             "unknown queue `{queue}`; the manifest defines: {}",
             known.join(", ")
@@ -266,7 +267,14 @@ pub(super) fn check(manifest: &Manifest, pattern: &CallPattern, effect: &Effect)
     check_supported(manifest, pattern)?;
     let protocol = pattern.protocol();
     match effect {
-        Effect::ErrorReply(code) => check_code(protocol, code),
+        Effect::ErrorReply(code) => {
+            // PostgreSQL and MySQL have the same patterns, but different codes.
+            let used = manifest.dependencies.values().map(|it| it.protocol);
+            let checks = used
+                .filter(|it| pattern.applies_to(*it))
+                .map(|it| check_code(it, code));
+            checks.reduce(Result::or).unwrap_or(Ok(()))
+        }
         Effect::Duplicate => pattern
             .check_duplication()
             .map_err(super::fault::to_step_error),

@@ -71,7 +71,7 @@ pub(super) fn proxy_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
         ),
         definition(
             "is/becomes read-only",
-            "Rejects writes with SQLSTATE 25006. Reads still succeed.",
+            "Rejects writes with SQLSTATE 25006, or error 1290 in MySQL. Reads still succeed.",
         )
         .with_synonyms("readonly failover replica")
         .example("When the database is read-only")

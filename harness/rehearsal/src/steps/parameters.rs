@@ -127,6 +127,8 @@ fn keywords(manifest: &Manifest) -> Vec<(&'static str, String, String)> {
         let mut routes = dependency.routes().iter();
         let words = if dependency.protocol.is_database() {
             "database db sql"
+        } else if dependency.protocol.has_objects() {
+            "storage bucket files"
         } else if routes.any(|it| it.is_write(&it.method)) {
             "external service provider api third party"
         } else if dependency.protocol.is_service() {
@@ -154,7 +156,7 @@ fn calls_of_stages(manifest: &Manifest) -> BTreeMap<String, String> {
         let call = match pattern {
             Pattern::Statement(sql) => sql.to_lowercase(),
             Pattern::Transaction(sql) => format!("commit of {}", sql.to_lowercase()),
-            Pattern::Action { action, .. } => action.clone(),
+            Pattern::Action { action, .. } | Pattern::Object { action, .. } => action.clone(),
             Pattern::Request { method, path } => format!("{method} {path}"),
             Pattern::Command { command, .. } => command.clone(),
             Pattern::Row { .. } => continue,

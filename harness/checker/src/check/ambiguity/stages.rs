@@ -321,7 +321,9 @@ const TYPO_SIMILARITY: f64 = 0.85;
 fn is_similar(pattern: &Pattern, actions: &[String]) -> bool {
     let expected = match pattern {
         Pattern::Statement(text) | Pattern::Transaction(text) => text.to_lowercase(),
-        Pattern::Action { action, .. } => return actions.contains(action),
+        Pattern::Action { action, .. } | Pattern::Object { action, .. } => {
+            return actions.contains(action);
+        }
         Pattern::Request { method, .. } => return actions.contains(method),
         // A row pattern contains no statement or command that could be misspelled.
         Pattern::Row { .. } => return false,

@@ -228,7 +228,9 @@ fn is_change(binding: Option<&StageTrigger>) -> bool {
                     Pattern::Transaction(_) | Pattern::Command { .. } => true,
                     Pattern::Request { method, .. } => method != "*" && !http::is_read_only(method),
                     Pattern::Row { change, .. } => *change == RowChange::Finished,
-                    Pattern::Statement(_) | Pattern::Action { .. } => false,
+                    Pattern::Statement(_) | Pattern::Action { .. } | Pattern::Object { .. } => {
+                        false
+                    }
                 }
         }
         None => false,

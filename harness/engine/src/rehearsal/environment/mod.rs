@@ -212,9 +212,11 @@ impl Environment {
         if restored.is_ok() {
             return Ok(self.servers.save_prepared().await?);
         }
-        self.preparation().run(None, "prepare.log").await?;
+        // The cache has only databases, whose rows could then refer to objects that are gone.
+        let has_objects = self.preparation().run(None, "prepare.log").await?;
         self.servers.save_prepared().await?;
         if let (Ok(cache), Some(data)) = (cache, self.servers.prepared_data())
+            && !has_objects
             && let Err(error) = cache.store(data, self.registry().run())
         {
             report(&format!("cannot cache the database: {error}"));

@@ -1,7 +1,7 @@
 //! Runs the `prepare` commands.
 //!
 //! They write to the template databases. Every other dependency that they can reach is provided as
-//! for a rehearsal, and discarded afterwards.
+//! for a rehearsal, and discarded afterwards unless its lease keeps the data.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -77,12 +77,13 @@ impl Preparation<'_> {
         values
     }
 
-    /// Runs the commands. `replacement` overrides the shared template of its dependency.
+    /// Runs the commands. `replacement` overrides the shared template of its dependency. Returns
+    /// whether they have left data outside the templates.
     pub(super) async fn run(
         &self,
         replacement: Option<&dyn DatabaseTemplate>,
         log: &str,
-    ) -> Result<(), EnvironmentError> {
+    ) -> Result<bool, EnvironmentError> {
         let redirects = Redirects::new(self.network, false)?;
         let mut provided = Provided::default();
         let mut result = self.provide(replacement, &mut provided).await;
@@ -94,13 +95,15 @@ impl Preparation<'_> {
             }
         }
         futures::future::join_all(provided.proxies.iter().map(|(it, _)| it.close())).await;
+        let mut has_kept = false;
         for (name, lease) in &provided.leases {
+            has_kept |= replacement.is_none() && lease.lease.keep_prepared();
             // The run's final cleanup removes and reports any leftovers.
             lease.release(name).await;
         }
         let refusals = redirects.refusals().join("\n");
         if refusals.is_empty() {
-            return result;
+            return result.map(|()| has_kept);
         }
         let error = result.err().map(Box::new);
         Err(EnvironmentError::Refused { refusals, error })

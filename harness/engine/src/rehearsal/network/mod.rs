@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::{CallId, DependencyName, RoleName};
+use rehearsal_manifest::protocol::mysql::MYSQL;
 use rehearsal_manifest::protocol::postgres::POSTGRES;
 use rehearsal_manifest::{Command, Endpoint, Manifest};
 use rehearsal_preload::routes::{Event, Routes, Tables};
@@ -257,6 +258,11 @@ impl Redirects {
             let dependency = &network.manifest.dependencies[name];
             for Endpoint { host, port } in &dependency.addresses {
                 routes.redirect(host, *port, *proxy)?;
+                // MySQL's C client takes `localhost` to mean the default socket.
+                if dependency.protocol == MYSQL && host == "localhost" {
+                    routes.redirect("/mysqld.sock", None, *proxy)?;
+                    routes.redirect("/mysql.sock", None, *proxy)?;
+                }
                 // libpq reaches the same server through this socket if it is given no host.
                 if let Some(port) =
                     port.filter(|_| dependency.protocol == POSTGRES && host == "localhost")

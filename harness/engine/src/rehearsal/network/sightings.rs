@@ -139,6 +139,7 @@ fn classify(start: &[u8]) -> Opening {
         _ if text.contains("x-amz-target: amazonsqs") || text.contains("/sqs/aws4_request") => {
             "sqs"
         }
+        _ if text.contains("/s3/aws4_request") || text.contains("%2fs3%2faws4_request") => "s3",
         _ if first_line.contains(" http/1.") => "http",
         _ => return Opening::Other,
     })
@@ -147,6 +148,9 @@ fn classify(start: &[u8]) -> Opening {
 fn guess_protocol(address: &Endpoint, opening: Opening) -> Option<&'static str> {
     let by_address = match address.port {
         _ if address.host.starts_with("sqs.") => Some("sqs"),
+        _ if address.host.split(['.', '-']).any(|it| it == "s3") => Some("s3"),
+        None if address.host.contains("mysql") => Some("mysql"),
+        Some(3306) => Some("mysql"),
         None if address.host.contains(".s.PGSQL.") => Some("postgres"),
         None if address.host.contains("redis") || address.host.contains("valkey") => Some("redis"),
         Some(5432) => Some("postgres"),
@@ -160,7 +164,8 @@ fn guess_protocol(address: &Endpoint, opening: Opening) -> Option<&'static str> 
         Opening::Known(protocol) => Some(protocol),
         Opening::Tls => by_address.or(Some("http")),
         Opening::Nothing => by_address,
-        Opening::Other => None,
+        // A MySQL client waits for the server, and may answer our wrong greeting with anything.
+        Opening::Other => by_address.filter(|it| *it == "mysql"),
     }
 }
 
@@ -290,7 +295,9 @@ mod tests {
             ("pay:8443", b"\x16\x03\x01", Some("http")),
             ("cache:6380", b"\x16\x03\x01", Some("redis")),
             ("db:5432", b"", Some("postgres")),
-            ("db:3306", b"", None),
+            ("db:3306", b"", Some("mysql")),
+            ("db:27017", b"", None),
+            ("files.s3.amazonaws.com:443", b"\x16\x03\x01", Some("s3")),
         ] {
             let endpoint = Endpoint::parse(address).unwrap();
             assert_eq!(

@@ -2,8 +2,9 @@
 
 pub(crate) mod amqp;
 pub(crate) mod http;
-pub(crate) mod postgres;
 pub(crate) mod redis;
+pub(crate) mod s3;
+pub(crate) mod sql;
 pub(crate) mod sqs;
 pub(crate) mod tls;
 
@@ -16,8 +17,9 @@ use rehearsal_core::ids::{DependencyName, RoleName};
 
 use self::amqp::{AmqpQueueKeys, EXTERNAL_BROKER, read_amqp};
 use self::http::{RouteKeys, read_http};
-use self::postgres::{TableQueueKeys, read_postgres};
 use self::redis::{RedisQueueKeys, read_redis};
+use self::s3::{BucketKeys, read_s3};
+use self::sql::{TableQueueKeys, read_sql_config};
 use self::sqs::{QueueKeys, read_sqs};
 use self::tls::{TlsOptions, read_tls};
 use super::container::read_plain_environment;
@@ -27,8 +29,8 @@ use crate::keys::keys;
 use crate::presets::Library;
 use crate::protocol::amqp::AMQP;
 use crate::protocol::http::{HTTP, HttpConfig, Route};
-use crate::protocol::postgres::POSTGRES;
 use crate::protocol::redis::REDIS;
+use crate::protocol::s3::S3;
 use crate::protocol::sqs::SQS;
 use crate::protocol::{self, Config, Protocol};
 use crate::reader::context::Context;
@@ -140,8 +142,8 @@ pub(crate) fn read_dependencies<'n>(
 keys! {
     DependencyKeys: "dependency", "Dependencies";
 
-    /// The protocol: `postgres`, `sqs`, `http`, `redis` (also for Valkey), `amqp` (RabbitMQ) or
-    /// `smtp`.
+    /// The protocol: `postgres`, `mysql` (also for MariaDB), `sqs`, `s3`, `http`, `redis` (also for
+    /// Valkey), `amqp` (RabbitMQ) or `smtp`.
     PROTOCOL("protocol") { shape: Protocol, default: Required, example: "postgres" }
     /// The source of the dependency. `embedded` starts a local server (all protocols except HTTP
     /// and SMTP). `container` starts one in a container. `stub` simulates an HTTP service or a mail
@@ -177,7 +179,7 @@ keys! {
     /// With `provide: container`: the port that the server listens on.
     PORT("port") {
         shape: Integer,
-        default: Described("`5432` (PostgreSQL), `9324` (SQS), `6379` (Redis), `5672` (AMQP); required for HTTP"),
+        default: Described("`5432` (PostgreSQL), `3306` (MySQL), `9324` (SQS), `6379` (Redis), `5672` (AMQP); required for HTTP"),
         example: "4566",
     }
     /// The address that your application has for this dependency, or a list of them. Connections to
@@ -196,7 +198,7 @@ keys! {
         example: "443",
     }
     /// With `provide: container`: the container's environment variables. PostgreSQL also gets
-    /// `POSTGRES_PASSWORD`.
+    /// `POSTGRES_PASSWORD`, and MySQL gets `MYSQL_ROOT_PASSWORD`.
     ENVIRONMENT("environment") {
         shape: Map(&Scalar),
         default: Described("none"),
@@ -243,7 +245,7 @@ keys! {
         example: "at-least-once",
     }
     /// The dependency's queues, by name. SQS queues are created for each rehearsal. See `SQS
-    /// queue`, `Redis queue`, `RabbitMQ queue` or `PostgreSQL queue`.
+    /// queue`, `Redis queue`, `RabbitMQ queue` or `table queue`.
     QUEUES("queues") {
         shape: Map(&AnyOf(&[
             Table(QueueKeys::ALL),
@@ -254,6 +256,12 @@ keys! {
         ])),
         default: Described("the preset's default queue; otherwise required for SQS"),
         example: "{ orders: {} }",
+    }
+    /// For S3: the buckets, by name. See `bucket`.
+    BUCKETS("buckets") {
+        shape: Map(&Table(BucketKeys::ALL)),
+        default: Described("any bucket exists, and is empty"),
+        example: "{ invoices: {} }",
     }
     /// For HTTP: the expected requests and their replies. If a request matches no route, a stub
     /// returns 404 and the verdict is `error`. A real service is treated more leniently: an
@@ -358,7 +366,7 @@ fn reject_other_protocol_keys<'n>(
         table.reject(
             cx,
             &[DependencyKeys::QUEUES, DependencyKeys::RECOVERY],
-            "a dependency with `protocol: sqs`, `redis`, `amqp` or `postgres`",
+            "a dependency with `protocol: sqs`, `redis`, `amqp`, `postgres` or `mysql`",
         );
     }
     if protocol != HTTP {
@@ -371,6 +379,13 @@ fn reject_other_protocol_keys<'n>(
     if !protocol.is_service() {
         let applies_to = "a dependency with `protocol: http` or `smtp`";
         table.reject(cx, &[DependencyKeys::DELIVERY], applies_to);
+    }
+    if protocol != S3 {
+        table.reject(
+            cx,
+            &[DependencyKeys::BUCKETS],
+            "a dependency with `protocol: s3`",
+        );
     }
     if protocol != AMQP {
         table.reject(cx, &[DependencyKeys::MANAGEMENT_PORT], EXTERNAL_BROKER);
@@ -387,7 +402,8 @@ fn read_config<'n>(
     Some(match protocol {
         _ if protocol == AMQP => Arc::new(read_amqp(cx, table, provide)?),
         _ if protocol == HTTP => Arc::new(read_http(cx, table, provide)?),
-        _ if protocol == POSTGRES => Arc::new(read_postgres(cx, table)?),
+        _ if protocol == S3 => Arc::new(read_s3(cx, table)?),
+        _ if protocol.is_database() => Arc::new(read_sql_config(cx, table)?),
         _ if protocol == REDIS => Arc::new(read_redis(cx, table)?),
         _ if protocol == SQS => Arc::new(read_sqs(cx, table)?),
         _ => protocol.fixed_config(),

@@ -96,7 +96,9 @@ fn read_verification<'n>(
                 return report_tls_error(cx, span, option, TlsOptionError::EndToEnd);
             }
             Some(TlsRequest::TrustFile) => file = Some(read_file(cx, span, &value)?),
-            Some(TlsRequest::Tls) => any_name |= value == "verify-ca",
+            Some(TlsRequest::Tls) => {
+                any_name |= value.to_lowercase().replace('_', "-") == "verify-ca"
+            }
             None => {}
         }
     }

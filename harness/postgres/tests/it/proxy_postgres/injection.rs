@@ -1,7 +1,7 @@
 //! Tests how the proxy injects errors, fakes replies and discards calls.
 
 use futures::FutureExt;
-use rehearsal_postgres::proxy::{PgError, PgReply, TransactionStatus};
+use rehearsal_postgres::proxy::{SqlError, SqlReply, TransactionStatus};
 use rehearsal_proxy::intercept::{CloseMode, Reply, ReplyAction, RequestAction};
 use sqlx::{Connection, Executor};
 
@@ -9,25 +9,27 @@ use super::fixture::Fixture;
 use super::raw;
 
 fn error() -> Reply {
-    Reply::new(PgReply {
+    Reply::new(SqlReply {
         tags: Vec::new(),
-        error: Some(PgError {
+        error: Some(SqlError {
             code: "40001".into(),
             message: "injected".into(),
         }),
         status: TransactionStatus::Failed,
         durable: Vec::new(),
         effects: Vec::new(),
+        is_in_doubt: false,
     })
 }
 
 fn success(tag: &str) -> Reply {
-    Reply::new(PgReply {
+    Reply::new(SqlReply {
         tags: vec![tag.into()],
         error: None,
         status: TransactionStatus::Idle,
         durable: Vec::new(),
         effects: Vec::new(),
+        is_in_doubt: false,
     })
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use rehearsal_core::call::{Extent, Side};
-use rehearsal_postgres::proxy::PgReply;
+use rehearsal_postgres::proxy::SqlReply;
 use rehearsal_proxy::intercept::{Gate, ProxyEvent, ReplyAction, RequestAction};
 use test_support::wording::assert_wording;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -190,7 +190,7 @@ async fn reply_after_disconnect_is_undeliverable() {
             })
         })
         .await;
-    let Some(reply) = reply.get::<PgReply>() else {
+    let Some(reply) = reply.get::<SqlReply>() else {
         panic!("{reply:?}")
     };
     assert_eq!((reply.tags.len(), reply.durable.len()), (2, 2));

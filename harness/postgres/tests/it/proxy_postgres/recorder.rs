@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use rehearsal_core::call::{Extent, Side};
-use rehearsal_postgres::proxy::{PgReply, PgRequest};
+use rehearsal_postgres::proxy::{SqlReply, SqlRequest};
 use rehearsal_proxy::intercept::{Interceptor, ProxyEvent, Recorder, ReplyAction, RequestAction};
 
 /// Timeout for a single wait. It only guards against hangs.
@@ -38,7 +38,7 @@ impl PgRecorder {
         decide: impl Fn() -> BoxFuture<'static, RequestAction> + Send + Sync + 'static,
     ) {
         self.rule_before(move |call| {
-            let mut statements = call.request.get::<PgRequest>().unwrap().statements.iter();
+            let mut statements = call.request.get::<SqlRequest>().unwrap().statements.iter();
             statements
                 .any(|statement| statement.sql.contains(text))
                 .then(&decide)
@@ -52,7 +52,7 @@ impl PgRecorder {
         decide: impl Fn() -> BoxFuture<'static, ReplyAction> + Send + Sync + 'static,
     ) {
         self.rule_after(move |reply| {
-            let mut tags = reply.get::<PgReply>()?.tags.iter();
+            let mut tags = reply.get::<SqlReply>()?.tags.iter();
             tags.any(|actual| actual == tag).then(&decide)
         });
     }
@@ -65,7 +65,7 @@ impl PgRecorder {
         })
     }
 
-    pub fn requests(&self) -> Vec<PgRequest> {
+    pub fn requests(&self) -> Vec<SqlRequest> {
         let events = self.events();
         events
             .iter()
@@ -87,7 +87,7 @@ impl PgRecorder {
             .collect()
     }
 
-    pub fn replies(&self) -> Vec<PgReply> {
+    pub fn replies(&self) -> Vec<SqlReply> {
         let events = self.events();
         events
             .iter()
@@ -142,7 +142,7 @@ impl PgRecorder {
             events.iter().find_map(|event| match event {
                 ProxyEvent::Before(call) => call
                     .request
-                    .get::<PgRequest>()?
+                    .get::<SqlRequest>()?
                     .statements
                     .iter()
                     .any(|statement| statement.sql.contains(text))

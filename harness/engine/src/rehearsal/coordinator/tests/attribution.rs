@@ -91,12 +91,13 @@ async fn statement_inherits_message_from_transaction() {
     ];
     let call = fixture.insert("tries", "unrelated-id");
     let _ = fixture.before(&call).await;
-    let reply = Arc::new(Reply::new(PgReply {
+    let reply = Arc::new(Reply::new(SqlReply {
         tags: vec!["COMMIT".to_owned()],
         error: None,
         status: TransactionStatus::Idle,
         durable,
         effects: Vec::new(),
+        is_in_doubt: false,
     }));
     let _ = fixture.coordinator.after(call, reply, true).await;
     assert_eq!(fixture.stage_hits(), [hit("tried", Some("M1"))]);

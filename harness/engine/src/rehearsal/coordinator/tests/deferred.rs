@@ -206,7 +206,7 @@ async fn correlates_each_row_separately() {
         .with_pending(&["M2", "M3"]);
     let call = fixture.statement("insert into tries values ($1), ($2)", &["job-M1", "job-M3"]);
     let _ = fixture.before(&call).await;
-    let mut durable = call.request.get::<PgRequest>().unwrap().clone();
+    let mut durable = call.request.get::<SqlRequest>().unwrap().clone();
     durable.statements[0].row_count = Some(2);
     let call = fixture.call(&fixture.packer, "database", Request::new(durable));
     let _ = fixture.complete_call(&call).await;
@@ -286,7 +286,7 @@ async fn second_id_of_same_message_is_not_a_new_hit() {
         &["job-M1", "another-of-M1"],
     );
     one.row_count = Some(2);
-    let request = Request::new(PgRequest {
+    let request = Request::new(SqlRequest {
         statements: vec![one],
         transaction: rehearsal_postgres::proxy::Statements::default(),
         commits: true,

@@ -202,7 +202,7 @@ async fn timer_must_tick_twice_after_last_effect() {
         .processes()
         .register(&shop, &Arc::default());
     let tick = || {
-        let request = Request::new(PgRequest {
+        let request = Request::new(SqlRequest {
             statements: vec![statement("select id from unsent", &[])],
             transaction: rehearsal_postgres::proxy::Statements::default(),
             commits: true,

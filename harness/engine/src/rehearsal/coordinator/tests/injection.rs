@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rehearsal_core::call::Extent;
-use rehearsal_postgres::proxy::PgError;
+use rehearsal_postgres::proxy::SqlError;
 use rehearsal_proxy::intercept::CloseMode;
 
 use super::*;
@@ -160,8 +160,8 @@ async fn error_reply_uses_protocol_of_call() {
     let fixture = armed(Effect::ErrorReply("40001".to_owned()), "shipped");
     match fixture.before(&fixture.insert("shipments", "job-M1")).await {
         RequestAction::Respond(ref reply)
-            if let Some(PgReply {
-                error: Some(PgError { code, .. }),
+            if let Some(SqlReply {
+                error: Some(SqlError { code, .. }),
                 status: TransactionStatus::Failed,
                 durable,
                 ..

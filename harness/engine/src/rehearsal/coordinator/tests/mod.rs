@@ -28,7 +28,7 @@ use rehearsal_checker::model::Delivery;
 use rehearsal_core::ids::{Caller, ConnectionId, FaultId, Incarnation};
 use rehearsal_core::message_filter::MessageFilter;
 use rehearsal_manifest::Manifest;
-use rehearsal_postgres::proxy::{Bind, PgReply, PgRequest, Statement, TransactionStatus};
+use rehearsal_postgres::proxy::{Bind, SqlReply, SqlRequest, Statement, TransactionStatus};
 use rehearsal_proxy::checkpoint;
 use rehearsal_proxy::http::{HttpReply, HttpRequest};
 use rehearsal_proxy::intercept::{
@@ -219,7 +219,7 @@ impl Fixture {
     /// Builds a statement that runs in its own transaction.
     fn statement(&self, sql: &str, binds: &[&str]) -> Arc<Call> {
         let statement = statement(sql, binds);
-        let request = Request::new(PgRequest {
+        let request = Request::new(SqlRequest {
             statements: vec![statement],
             transaction: rehearsal_postgres::proxy::Statements::default(),
             commits: true,
@@ -378,13 +378,14 @@ fn statement(sql: &str, binds: &[&str]) -> Statement {
 
 /// Builds a successful reply to a call.
 fn success_reply(call: &Call) -> Arc<Reply> {
-    Arc::new(if let Some(request) = call.request.get::<PgRequest>() {
-        Reply::new(PgReply {
+    Arc::new(if let Some(request) = call.request.get::<SqlRequest>() {
+        Reply::new(SqlReply {
             tags: vec!["INSERT 0 1".to_owned()],
             error: None,
             status: TransactionStatus::Idle,
             durable: request.statements.clone(),
             effects: Vec::new(),
+            is_in_doubt: false,
         })
     } else if call.request.get::<SqsRequest>().is_some() {
         sqs(json!({}))

@@ -99,12 +99,13 @@ async fn rollback_reaches_no_stage() {
         .arm(fault(Signal::SIGKILL, "tried", None, Times::Every));
     let call = fixture.insert("tries", "job-M1");
     let _ = fixture.before(&call).await;
-    let rolled_back = Arc::new(Reply::new(PgReply {
+    let rolled_back = Arc::new(Reply::new(SqlReply {
         tags: vec!["ROLLBACK".to_owned()],
         error: None,
         status: TransactionStatus::Idle,
         durable: Vec::new(),
         effects: Vec::new(),
+        is_in_doubt: false,
     }));
     let after = fixture.coordinator.after(call, rolled_back, true).await;
     assert!(matches!(after, ReplyAction::Deliver));

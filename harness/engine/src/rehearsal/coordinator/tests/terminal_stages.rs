@@ -7,7 +7,7 @@ use super::*;
 async fn commit(fixture: &Fixture, sql: &str, binds: &[&str], wrote: Option<u64>) {
     let mut statement = statement(sql, binds);
     statement.row_count = wrote;
-    let request = Request::new(PgRequest {
+    let request = Request::new(SqlRequest {
         statements: vec![statement],
         transaction: rehearsal_postgres::proxy::Statements::default(),
         commits: true,

@@ -1,0 +1,547 @@
+//! Serves one connection, one command at a time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf as _, BytesMut};
+use mysql_common::constants::StatusFlags;
+use rehearsal_core::call::{Extent, Side};
+use rehearsal_core::sql::StatementKind;
+use rehearsal_proxy::call::DurableStatement as _;
+use rehearsal_proxy::intercept::socket::{self, BufferedSocket, Interrupted, close_reason};
+use rehearsal_proxy::intercept::{
+    Call, CloseMode, ConnectionContext, Reply, ReplyAction, Request, RequestAction,
+};
+use rehearsal_proxy::protocol::corrupt;
+use rehearsal_proxy::tls::{Authority, Stream};
+use rehearsal_sql::table::TableWatcher;
+use rehearsal_sql::{SqlReply, SqlRequest};
+
+use super::Shared;
+use super::greeting::log_both_in;
+use super::session::{Exchange, Session};
+use crate::packet::{self, Malformed, command};
+use crate::response::Response;
+
+/// The start of a longer response is delivered before the interceptor has seen its end.
+const MAX_BUFFERED_REPLY: usize = 8 << 20;
+/// At this limit the proxy stops reading from a client, and so cannot notice a disconnect.
+const MAX_READ_AHEAD: usize = 16 << 20;
+const DEADLOCK: u16 = 1213;
+const READ_ONLY: u16 = 1290;
+const UNKNOWN_COMMAND: u16 = 1047;
+
+/// The reason that a connection ends.
+#[derive(Debug, thiserror::Error)]
+enum End {
+    #[error("the client {0}")]
+    Client(String),
+    #[error("the dependency {0}")]
+    Server(String),
+    #[error("the proxy was closed")]
+    Closing,
+    #[error("a fault closed the connection")]
+    Fault(CloseMode),
+    #[error("the proxy was blocking traffic")]
+    GateClosed,
+    #[error("the proxy rejected the client: {0}")]
+    Malformed(#[from] Malformed),
+}
+
+impl From<Interrupted> for End {
+    fn from(interrupted: Interrupted) -> Self {
+        match interrupted {
+            Interrupted::GateClosed => Self::GateClosed,
+            Interrupted::Client(reason) => Self::Client(reason),
+            Interrupted::Closing => Self::Closing,
+        }
+    }
+}
+
+struct Connection {
+    context: ConnectionContext,
+    client: BufferedSocket,
+    server: BufferedSocket,
+    session: Session,
+    watcher: Arc<TableWatcher>,
+    /// The part of a response that the client has not got yet.
+    output: BytesMut,
+    /// The sequence number with which the client expects its response to start.
+    sequence: u8,
+    /// A command that the server has got, at least in part, but has not answered.
+    outstanding: Option<Exchange>,
+    /// The call whose command that is, or during which the server has closed the connection.
+    last_call: Option<Arc<Call>>,
+}
+
+/// Returns why the connection has ended.
+pub(super) async fn serve(
+    client: Stream,
+    context: ConnectionContext,
+    authority: Option<Arc<Authority>>,
+    shared: Shared,
+) -> String {
+    let mut client = BufferedSocket::new(client);
+    if let Err(interrupted) =
+        socket::wait_while_hanging(&context, &mut client, MAX_READ_AHEAD).await
+    {
+        return End::from(interrupted).to_string();
+    }
+    let starting = async {
+        // The server's limit for a login would pass in skipped time.
+        let _hold = context.proxy.interceptor.hold_clock();
+        let connected = context.proxy.connect().await;
+        // It is too late to refuse the client, so a server that is down shows as a reset.
+        let mut server =
+            BufferedSocket::new(connected.inspect_err(|_| drop(client.stream.reset_on_close()))?);
+        let session = log_both_in(
+            (&mut client, &mut server),
+            &context,
+            authority.as_deref(),
+            &shared,
+        )
+        .await?;
+        std::io::Result::Ok((server, session))
+    };
+    let (server, mut session) = match context
+        .closing
+        .run_until_cancelled(Box::pin(starting))
+        .await
+    {
+        Some(Ok(started)) => started,
+        Some(Err(error)) => return format!("the login failed: {error}"),
+        None => return End::Closing.to_string(),
+    };
+    session.reads_rows |= context
+        .proxy
+        .interceptor
+        .needs_reply_bodies(&context.proxy.dependency);
+    let (watcher, output) = (shared.watcher, BytesMut::new());
+    let mut connection = Box::new(Connection {
+        context,
+        client,
+        server,
+        session,
+        watcher,
+        output,
+        sequence: 1,
+        outstanding: None,
+        last_call: None,
+    });
+    let Err(end) = connection.run().await;
+    connection.close(end).await
+}
+
+impl Connection {
+    async fn run(&mut self) -> Result<std::convert::Infallible, End> {
+        loop {
+            while let Some(message) = packet::first(&self.client.buffer)? {
+                let (length, payload) = (message.wire_len, message.payload.into_owned());
+                self.sequence = message.next_sequence;
+                self.client.buffer.advance(length);
+                if payload == [command::QUIT] {
+                    return Err(End::Client("quit".to_owned()));
+                }
+                let exchange = self.session.begin(payload)?;
+                self.exchange(exchange).await?;
+                self.deliver().await?;
+            }
+            tokio::select! {
+                biased;
+                read = self.client.fill() => if let Some(reason) = close_reason(read) {
+                    return Err(End::Client(reason));
+                },
+                // An idle server sends only the error with which it closes the connection.
+                read = self.server.fill() => if let Some(reason) = close_reason(read) {
+                    self.output = self.server.buffer.split();
+                    return Err(End::Server(reason));
+                },
+                () = self.context.closing.cancelled() => return Err(End::Closing),
+            }
+        }
+    }
+
+    /// Handles one command, and leaves its response in `output`.
+    async fn exchange(&mut self, mut exchange: Exchange) -> Result<(), End> {
+        let Some(request) = self.session.request(&exchange) else {
+            socket::wait_while_hanging(&self.context, &mut self.client, MAX_READ_AHEAD).await?;
+            return self.perform(exchange, None).await.map(drop);
+        };
+        let call = self
+            .context
+            .new_call(Request::new(request), self.client.buffer.len());
+        let interceptor = Arc::clone(&self.context.proxy.interceptor);
+        let is_commit = matches!(
+            exchange.kinds().collect::<Vec<_>>()[..],
+            [StatementKind::Commit { .. }]
+        );
+        let mut undo = None;
+        match socket::await_decision(&call, &self.context, &mut self.client, MAX_READ_AHEAD).await?
+        {
+            RequestAction::Forward
+            | RequestAction::ForwardTwice
+            | RequestAction::ForwardWithBody(_) => {}
+            RequestAction::ForwardAndReplay(_) => {
+                interceptor.on_mutation_result(&call, Err("database calls cannot be replayed"))
+            }
+            RequestAction::Disconnect(mode) => return Err(End::Fault(mode)),
+            RequestAction::Respond(reply) => {
+                self.session.withhold(&exchange);
+                if let Some((id, true)) = exchange.executed {
+                    let reset = self
+                        .session
+                        .begin([&[command::RESET][..], &id.to_le_bytes()].concat())?;
+                    self.perform_silently(reset).await?;
+                }
+                return self.respond(&reply, is_commit).await;
+            }
+            RequestAction::Corrupt => {
+                let changed = call
+                    .request
+                    .get()
+                    .and_then(|it| change_letter(it, &mut exchange.payload));
+                let outcome = changed.map(|()| "was forwarded with one letter changed");
+                interceptor.on_mutation_result(
+                    &call,
+                    outcome.ok_or("the call has no text value that is long enough to corrupt"),
+                );
+            }
+            RequestAction::RollBack | RequestAction::AcknowledgeEarly(_)
+                if self.watcher.has_queues() =>
+            {
+                interceptor.on_mutation_result(
+                    &call,
+                    Err("this fault is not supported for a database with queue tables"),
+                );
+            }
+            RequestAction::RollBack if is_commit || exchange.is_reversible() => {
+                let before;
+                (before, undo) = match (is_commit, self.session.commits_by_itself()) {
+                    (true, _) => ("rollback", None),
+                    (_, true) => ("begin", Some("rollback")),
+                    _ => (
+                        "savepoint rehearsal_rollback",
+                        Some("rollback to savepoint rehearsal_rollback"),
+                    ),
+                };
+                self.run_own(before).await?;
+                interceptor.on_mutation_result(&call, Ok("was acknowledged but rolled back"));
+            }
+            RequestAction::AcknowledgeEarly(delay) if is_commit => {
+                return self.acknowledge_early(exchange, call, delay).await;
+            }
+            RequestAction::RollBack | RequestAction::AcknowledgeEarly(_) => {
+                interceptor.on_mutation_result(
+                    &call,
+                    Err("this fault is not supported for such a statement"),
+                );
+            }
+        }
+        let (reply, end) = match self.perform(exchange, Some(&call)).await {
+            Ok(reply) => (Reply::new(reply), Ok(())),
+            Err(End::Server(reason)) => (
+                Reply::Broken {
+                    reason: reason.clone(),
+                },
+                Err(End::Server(reason)),
+            ),
+            Err(end) => return Err(end),
+        };
+        if let Some(statement) = undo.filter(|_| end.is_ok()) {
+            self.run_own(statement).await?;
+        }
+        match socket::await_reply_decision(
+            &call,
+            reply,
+            &self.context,
+            &mut self.client,
+            MAX_READ_AHEAD,
+        )
+        .await?
+        {
+            ReplyAction::Deliver => end,
+            ReplyAction::Disconnect(mode) => Err(End::Fault(mode)),
+            ReplyAction::Replace(reply) => {
+                end?;
+                self.respond(&reply, false).await
+            }
+        }
+    }
+
+    /// Puts an injected reply in `output`, and does to the transaction what that error would have done.
+    async fn respond(&mut self, reply: &Reply, is_commit: bool) -> Result<(), End> {
+        let reply = reply
+            .get::<SqlReply>()
+            .ok_or(End::Fault(CloseMode::Close))?;
+        let payload = match &reply.error {
+            None => packet::ok(self.session.status),
+            Some(error) => {
+                // The engine names a read-only server by its SQLSTATE, which is not an error number.
+                let number = error
+                    .code
+                    .parse()
+                    .ok()
+                    .filter(|it| *it < 10_000)
+                    .unwrap_or(READ_ONLY);
+                // Other errors undo only their own statement, and a later commit keeps the rest.
+                if number == DEADLOCK || is_commit {
+                    self.run_own("rollback").await?;
+                }
+                packet::error(number, &describe(number, &error.message))
+            }
+        };
+        self.output = packet::encode(self.sequence, &payload)[..].into();
+        Ok(())
+    }
+
+    async fn acknowledge_early(
+        &mut self,
+        exchange: Exchange,
+        call: Arc<Call>,
+        delay: Duration,
+    ) -> Result<(), End> {
+        let interceptor = Arc::clone(&self.context.proxy.interceptor);
+        interceptor.on_mutation_result(&call, Ok("was acknowledged before it was committed"));
+        let done = packet::ok(self.session.status - StatusFlags::SERVER_STATUS_IN_TRANS);
+        self.output = packet::encode(self.sequence, &done)[..].into();
+        self.deliver().await?;
+        let waited = self
+            .context
+            .closing
+            .run_until_cancelled(tokio::time::sleep(delay));
+        waited.await.ok_or(End::Closing)?;
+        let reply = self.perform(exchange, Some(&call)).await?;
+        self.output.clear();
+        interceptor
+            .after(call, Arc::new(Reply::new(reply)), false)
+            .await;
+        Ok(())
+    }
+
+    async fn run_own(&mut self, sql: &str) -> Result<(), End> {
+        let exchange = self.session.own(sql);
+        self.perform_silently(exchange).await
+    }
+
+    async fn perform_silently(&mut self, exchange: Exchange) -> Result<(), End> {
+        let kept = self.output.split();
+        let performed = self.perform(exchange, None).await;
+        self.output = kept;
+        performed.map(drop)
+    }
+
+    /// Forwards a command and reads its response.
+    async fn perform(
+        &mut self,
+        exchange: Exchange,
+        call: Option<&Arc<Call>>,
+    ) -> Result<SqlReply, End> {
+        call.inspect(|it| self.watcher.on_forward(it));
+        let bytes = packet::encode(0, &exchange.payload);
+        let (extent, interrupted) = socket::forward(
+            &bytes,
+            &self.context,
+            &mut self.server,
+            &mut self.client,
+            MAX_READ_AHEAD,
+        )
+        .await;
+        call.inspect(|it| self.context.proxy.interceptor.on_forwarded(it, extent));
+        if extent == Extent::Nothing {
+            call.inspect(|it| self.watcher.forget(it.id));
+        } else {
+            (self.outstanding, self.last_call) = (Some(exchange), call.cloned());
+        }
+        if let Some(interrupted) =
+            interrupted.or(self.client.close_reason.take().map(Interrupted::Client))
+        {
+            return Err(interrupted.into());
+        }
+        while !self.read_response()? {
+            if self.output.len() > MAX_BUFFERED_REPLY {
+                self.deliver().await?;
+            }
+            tokio::select! {
+                biased;
+                read = self.server.fill() => if let Some(reason) = close_reason(read) {
+                    self.outstanding = None;
+                    return Err(End::Server(reason));
+                },
+                reason = self.client.wait_closed(MAX_READ_AHEAD) => return Err(End::Client(reason)),
+                () = self.context.closing.cancelled() => return Err(End::Closing),
+            }
+        }
+        Ok(self.finish().await)
+    }
+
+    /// Moves the packets that have arrived to `output`. Returns whether the response is complete.
+    fn read_response(&mut self) -> Result<bool, End> {
+        let Some(Exchange { response, .. }) = &mut self.outstanding else {
+            return Ok(false);
+        };
+        let not_mysql = |malformed| End::Server(format!("sent a {malformed}"));
+        while !response.is_complete()
+            && let Some(message) = packet::first(&self.server.buffer).map_err(not_mysql)?
+        {
+            response.push(&message.payload).map_err(not_mysql)?;
+            let length = message.wire_len;
+            self.output.extend_from_slice(&self.server.buffer[..length]);
+            self.server.buffer.advance(length);
+        }
+        Ok(response.is_complete())
+    }
+
+    /// Processes the complete response to the outstanding command.
+    async fn finish(&mut self) -> SqlReply {
+        let exchange = self
+            .outstanding
+            .take()
+            .expect("a response belongs to a command");
+        let mut status = None;
+        if exchange.response.error.is_some() && !self.session.commits_by_itself() {
+            status = self.ask(command::PING).await;
+        }
+        let (mut reply, summary) = self.session.finish(exchange, status);
+        if let Some(call) = self.last_call.take() {
+            reply.effects = self.watcher.effects_of(&call, summary, &self.context).await;
+        }
+        reply
+    }
+
+    /// Sends a command of the proxy past the gate, and returns the flags in its response.
+    async fn ask(&mut self, command: u8) -> Option<StatusFlags> {
+        self.server
+            .stream
+            .write(&packet::encode(0, &[command]))
+            .await
+            .ok()?;
+        let mut response = Response::to(command, 0);
+        response
+            .push(&packet::read(&mut self.server).await.ok()?.0)
+            .ok()?;
+        Some(response.outcomes.pop()?.status)
+    }
+
+    async fn deliver(&mut self) -> Result<(), End> {
+        let output = self.output.split();
+        let written = self
+            .context
+            .closing
+            .run_until_cancelled(self.client.stream.write(&output))
+            .await;
+        written
+            .ok_or(End::Closing)?
+            .map_err(|error| End::Client(format!("lost its connection: {error}")))
+    }
+
+    /// Returns once the server has ended the session and released its locks.
+    async fn close(&mut self, mut end: End) -> String {
+        if matches!(end, End::Server(_) | End::Fault(_)) && self.context.proxy.gate.is_closed() {
+            end = End::GateClosed;
+        }
+        match &end {
+            // The client is about to be killed, and must not react to a disconnect first.
+            End::GateClosed => drop(
+                self.context
+                    .closing
+                    .run_until_cancelled(self.client.drain())
+                    .await,
+            ),
+            End::Server(_) => drop(self.deliver().await),
+            End::Malformed(malformed) => {
+                self.context.proxy.report_refusal(malformed);
+                self.output = packet::encode(
+                    self.sequence,
+                    &packet::error(UNKNOWN_COMMAND, &malformed.to_string()),
+                )[..]
+                    .into();
+                drop(self.deliver().await);
+            }
+            _ => {}
+        }
+        if matches!(end, End::Fault(CloseMode::Reset)) || self.context.reset.is_cancelled() {
+            drop(self.client.stream.reset_on_close());
+        } else {
+            self.client.shutdown().await;
+        }
+        let (interceptor, last_call) = (
+            Arc::clone(&self.context.proxy.interceptor),
+            self.last_call.clone(),
+        );
+        if self.outstanding.is_none() {
+            // The server closes its socket before it rolls back, so that alone would end the wait too early.
+            self.ask(command::RESET_CONNECTION).await;
+            drop(
+                self.server
+                    .stream
+                    .write(&packet::encode(0, &[command::QUIT]))
+                    .await,
+            );
+        } else if let Some(call) = &last_call {
+            interceptor.on_abandoned(call, Side::After);
+        }
+        self.server.shutdown().await;
+        // A statement that waits for a lock outlives its client, and takes effect later.
+        loop {
+            if self.read_response().unwrap_or_default() {
+                let reply = Arc::new(Reply::new(self.finish().await));
+                if let Some(call) = &last_call {
+                    interceptor.after(Arc::clone(call), reply, false).await;
+                }
+            }
+            self.output.clear();
+            if close_reason(self.server.fill().await).is_some() {
+                break;
+            }
+        }
+        self.watcher
+            .on_close(last_call.as_ref(), &self.context)
+            .await;
+        end.to_string()
+    }
+}
+
+/// Adds the server's own words, because frameworks such as Laravel recognize these errors by their text.
+fn describe(number: u16, message: &str) -> String {
+    match number {
+        DEADLOCK => format!(
+            "Deadlock found when trying to get lock; try restarting transaction ({message})"
+        ),
+        1205 => format!("Lock wait timeout exceeded; try restarting transaction ({message})"),
+        READ_ONLY => format!(
+            "The MySQL server is running with the --read-only option so it cannot execute this statement ({message})"
+        ),
+        _ => message.to_owned(),
+    }
+}
+
+/// Changes one letter of the longest value that `payload` has for `request`.
+fn change_letter(request: &SqlRequest, payload: &mut [u8]) -> Option<()> {
+    let value = request
+        .statements
+        .iter()
+        .flat_map(|it| it.values())
+        .max_by_key(String::len)?
+        .into_bytes();
+    let changed = corrupt(&value).filter(|it| it.len() == value.len())?;
+    let at = value
+        .iter()
+        .zip(&changed)
+        .position(|(one, other)| one != other)?;
+    // The command may have escapes in other parts of the value, but not in a word.
+    let start = value[..at]
+        .iter()
+        .rposition(|it| !it.is_ascii_alphanumeric())
+        .map_or(0, |it| it + 1);
+    let end = at
+        + value[at..]
+            .iter()
+            .take_while(|it| it.is_ascii_alphanumeric())
+            .count()
+            .max(1);
+    let found = payload
+        .windows(end - start)
+        .rposition(|it| *it == value[start..end])?;
+    payload[found + at - start] = changed[at];
+    Some(())
+}

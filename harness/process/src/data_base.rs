@@ -1,0 +1,34 @@
+//! Chooses where the embedded servers keep their data.
+
+use std::path::{Path, PathBuf};
+
+use nix::sys::statvfs::statvfs;
+
+/// The free space that a run may need for all its servers and databases, in bytes.
+const REQUIRED_SPACE: u64 = 1 << 30;
+/// A file system that is backed by memory.
+const SHM_DIR: &str = "/dev/shm";
+
+/// Returns the default parent directory for temporary data. Prefers `/dev/shm` if it has enough
+/// free space. In a container, it has only 64 MiB by default.
+pub fn default_base() -> PathBuf {
+    if free_space(Path::new(SHM_DIR)).is_some_and(|bytes| bytes >= REQUIRED_SPACE) {
+        PathBuf::from(SHM_DIR)
+    } else {
+        std::env::temp_dir()
+    }
+}
+
+/// Returns every directory that [`default_base`] can choose.
+pub fn default_bases() -> [PathBuf; 2] {
+    [PathBuf::from(SHM_DIR), std::env::temp_dir()]
+}
+
+/// Returns the free space in a directory's file system, in bytes.
+fn free_space(directory: &Path) -> Option<u64> {
+    let stats = statvfs(directory).ok()?;
+    // Convert to `u128`, because these two values have different integer types on different
+    // platforms.
+    let bytes = u128::from(stats.blocks_available()) * u128::from(stats.fragment_size());
+    u64::try_from(bytes).ok()
+}

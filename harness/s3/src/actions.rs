@@ -1,0 +1,660 @@
+//! Carries out the actions. Each function runs on a thread that may block.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{self, Read as _, Seek as _, SeekFrom, Take};
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
+
+use md5::{Digest as _, Md5};
+use rehearsal_clock::Time;
+use rehearsal_core::text::hex;
+use rehearsal_core::url::decode;
+use time::OffsetDateTime;
+use time::format_description::well_known::{Rfc2822, Rfc3339};
+
+use crate::operation::Operation;
+use crate::store::{Bucket, Content, NewContent, Object, Store, Upload};
+use crate::xml::{self, element, leaf};
+
+/// The limits of AWS.
+const MIN_PART_LEN: u64 = 5 << 20;
+const MAX_PARTS: u32 = 10_000;
+const MAX_KEYS: usize = 1000;
+const MAX_KEY_LEN: usize = 1024;
+/// Enough for the longest list of keys or parts.
+const MAX_DOCUMENT_LEN: u64 = 8 << 20;
+/// The request headers that an object keeps, apart from its metadata and checksums.
+const STORED_HEADERS: [&str; 6] = [
+    "cache-control",
+    "content-disposition",
+    "content-encoding",
+    "content-language",
+    "content-type",
+    "expires",
+];
+
+/// An HTTP status and the code of an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Failure(pub(crate) u16, pub(crate) &'static str);
+
+const NO_KEY: Failure = Failure(404, "NoSuchKey");
+const NO_UPLOAD: Failure = Failure(404, "NoSuchUpload");
+const PRECONDITION: Failure = Failure(412, "PreconditionFailed");
+const INVALID: Failure = Failure(400, "InvalidArgument");
+const MALFORMED: Failure = Failure(400, "MalformedXML");
+
+impl From<io::Error> for Failure {
+    fn from(_: io::Error) -> Self {
+        Self(500, "InternalError")
+    }
+}
+
+pub(crate) struct Request {
+    pub(crate) operation: Operation,
+    /// The headers and trailers, with names in lower case.
+    pub(crate) headers: BTreeMap<String, String>,
+    pub(crate) body: Arc<Content>,
+}
+
+#[derive(Default)]
+pub(crate) struct Response {
+    /// `None` means 200.
+    pub(crate) status: Option<u16>,
+    pub(crate) headers: BTreeMap<String, String>,
+    pub(crate) document: String,
+    /// The part of an object that is the body instead of `document`.
+    pub(crate) data: Option<Take<File>>,
+}
+
+impl Response {
+    fn document(name: &str, children: impl IntoIterator<Item = String>) -> Self {
+        Self {
+            document: xml::document(name, children),
+            ..Self::default()
+        }
+    }
+
+    fn no_content() -> Self {
+        Self {
+            status: Some(204),
+            ..Self::default()
+        }
+    }
+}
+
+impl Request {
+    fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name).map(String::as_str)
+    }
+
+    fn document(&self) -> Result<String, Failure> {
+        io::read_to_string(self.body.open()?.take(MAX_DOCUMENT_LEN)).map_err(|_| MALFORMED)
+    }
+
+    fn checksums(&self) -> BTreeMap<String, String> {
+        let is_value = |name: &str| {
+            name.strip_prefix("x-amz-checksum-")
+                .is_some_and(|it| it.starts_with("crc") || it.starts_with("sha"))
+        };
+        self.headers
+            .clone()
+            .into_iter()
+            .filter(|(name, _)| is_value(name))
+            .collect()
+    }
+
+    fn metadata(&self) -> BTreeMap<String, String> {
+        let mut headers = self.headers.clone();
+        headers.retain(|name, value| {
+            if name == "content-encoding" {
+                *value = value
+                    .replace("aws-chunked", "")
+                    .trim_matches([',', ' '])
+                    .to_owned();
+            }
+            name.starts_with("x-amz-meta-")
+                || STORED_HEADERS.contains(&&**name) && !value.is_empty()
+        });
+        headers
+            .entry("content-type".to_owned())
+            .or_insert_with(|| "binary/octet-stream".to_owned());
+        headers
+    }
+
+    /// Returns whether the header `name` is present, and if so whether it matches `object`.
+    fn matches(&self, name: &str, object: Option<&Arc<Object>>) -> Option<bool> {
+        let mut tags = self
+            .header(name)?
+            .split(',')
+            .map(|it| it.trim().trim_matches('"'));
+        Some(
+            object.is_some_and(|object| {
+                tags.any(|it| it == "*" || it == object.etag.trim_matches('"'))
+            }),
+        )
+    }
+
+    fn check_conditions(&self, current: Option<&Arc<Object>>) -> Result<(), Failure> {
+        match (
+            self.matches("if-match", current),
+            self.matches("if-none-match", current),
+        ) {
+            (Some(false), _) if current.is_none() => Err(NO_KEY),
+            (Some(false), _) | (_, Some(true)) => Err(PRECONDITION),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// One rehearsal's S3.
+pub(crate) struct Service {
+    store: Mutex<Store>,
+    /// The directory for the contents.
+    pub(crate) directory: PathBuf,
+    time: Time,
+}
+
+impl Service {
+    pub(crate) fn new(store: Store, directory: PathBuf, time: Time) -> Self {
+        Self {
+            store: Mutex::new(store),
+            directory,
+            time,
+        }
+    }
+
+    pub(crate) fn store(&self) -> MutexGuard<'_, Store> {
+        self.store.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn perform(&self, request: &Request) -> Result<Response, Failure> {
+        let (operation, mut store) = (&request.operation, self.store());
+        let Operation {
+            action,
+            bucket: name,
+            key,
+            ..
+        } = operation;
+        if key.len() > MAX_KEY_LEN {
+            return Err(Failure(400, "KeyTooLongError"));
+        }
+        match *action {
+            "ListBuckets" => {
+                let created = leaf("CreationDate", iso_time(SystemTime::UNIX_EPOCH));
+                let buckets = store
+                    .buckets
+                    .keys()
+                    .map(|it| element("Bucket", [leaf("Name", it), created.clone()]));
+                return Ok(Response::document(
+                    "ListAllMyBucketsResult",
+                    [element("Buckets", buckets)],
+                ));
+            }
+            _ if *action == "CreateBucket" || store.has_any_bucket => {
+                store.buckets.entry(name.clone()).or_default();
+            }
+            _ => {}
+        }
+        let bucket = store
+            .buckets
+            .get_mut(name)
+            .ok_or(Failure(404, "NoSuchBucket"))?;
+        match *action {
+            "CreateBucket" | "HeadBucket" => Ok(Response::default()),
+            "GetBucketLocation" => Ok(Response::document("LocationConstraint", [])),
+            "DeleteBucket" if !bucket.is_empty() => Err(Failure(409, "BucketNotEmpty")),
+            "DeleteBucket" => {
+                store.buckets.remove(name);
+                Ok(Response::no_content())
+            }
+            "ListObjects" | "ListObjectsV2" => list_objects(bucket, operation),
+            "GetObject" | "HeadObject" => get_object(bucket.get(key).ok_or(NO_KEY)?, request),
+            "DeleteObject" => {
+                request.check_conditions(bucket.get(key))?;
+                bucket.remove(key);
+                Ok(Response::no_content())
+            }
+            "DeleteObjects" => {
+                let document = request.document()?;
+                let (keys, is_quiet) = (
+                    xml::texts(&document, "Key"),
+                    xml::texts(&document, "Quiet") == ["true"],
+                );
+                keys.first().ok_or(MALFORMED)?;
+                bucket.retain(|key, _| !keys.contains(key));
+                let deleted = keys
+                    .iter()
+                    .filter(|_| !is_quiet)
+                    .map(|it| element("Deleted", [leaf("Key", it)]));
+                Ok(Response::document("DeleteResult", deleted))
+            }
+            "PutObject" => {
+                let headers = request
+                    .metadata()
+                    .into_iter()
+                    .chain(request.checksums())
+                    .collect();
+                self.put(
+                    bucket,
+                    request,
+                    Arc::clone(&request.body),
+                    request.body.etag(),
+                    headers,
+                )?;
+                Ok(stored(request))
+            }
+            "CopyObject" => {
+                let source = find_source(&store, request)?;
+                let is_replaced = request.header("x-amz-metadata-directive") == Some("REPLACE");
+                let headers = if is_replaced {
+                    request.metadata()
+                } else {
+                    source.headers.clone()
+                };
+                let (bucket, etag) = (
+                    store.buckets.entry(name.clone()).or_default(),
+                    source.content.etag(),
+                );
+                self.put(
+                    bucket,
+                    request,
+                    Arc::clone(&source.content),
+                    etag.clone(),
+                    headers,
+                )?;
+                Ok(self.copied("CopyObjectResult", &etag))
+            }
+            _ => self.perform_multipart(store, request),
+        }
+    }
+
+    fn put(
+        &self,
+        bucket: &mut Bucket,
+        request: &Request,
+        content: Arc<Content>,
+        etag: String,
+        headers: BTreeMap<String, String>,
+    ) -> Result<(), Failure> {
+        let key = &request.operation.key;
+        request.check_conditions(bucket.get(key))?;
+        bucket.insert(
+            key.clone(),
+            Arc::new(Object {
+                content,
+                etag,
+                headers,
+                modified: self.time.wall_time(),
+            }),
+        );
+        Ok(())
+    }
+
+    fn copied(&self, name: &str, etag: &str) -> Response {
+        Response::document(
+            name,
+            [
+                leaf("ETag", etag),
+                leaf("LastModified", iso_time(self.time.wall_time())),
+            ],
+        )
+    }
+
+    /// Keeps the store locked while it copies data, so that a condition and its write are atomic.
+    fn perform_multipart(
+        &self,
+        mut store: MutexGuard<'_, Store>,
+        request: &Request,
+    ) -> Result<Response, Failure> {
+        let operation @ Operation {
+            action,
+            bucket,
+            key,
+            ..
+        } = &request.operation;
+        let (id, target) = (
+            operation.argument("uploadId"),
+            [leaf("Bucket", bucket), leaf("Key", key)],
+        );
+        if *action == "ListMultipartUploads" {
+            let is_listed = |it: &Upload| {
+                it.result.is_none()
+                    && it.bucket == *bucket
+                    && it.key.starts_with(operation.argument("prefix"))
+            };
+            let mut uploads: Vec<_> = store
+                .uploads
+                .iter()
+                .filter(|(_, it)| is_listed(it))
+                .collect();
+            uploads.sort_by_key(|(_, it)| &it.key);
+            let uploads = uploads.iter().map(|(id, it)| {
+                element(
+                    "Upload",
+                    [
+                        leaf("Key", &it.key),
+                        leaf("UploadId", id),
+                        leaf("Initiated", iso_time(it.started)),
+                    ],
+                )
+            });
+            return Ok(Response::document(
+                "ListMultipartUploadsResult",
+                uploads.chain([leaf("Bucket", bucket), leaf("IsTruncated", false)]),
+            ));
+        }
+        if *action == "CreateMultipartUpload" {
+            let id = format!(
+                "{:08x}{}",
+                store.uploads.len(),
+                uuid::Uuid::new_v4().simple()
+            );
+            let (bucket, key, started) = (bucket.clone(), key.clone(), self.time.wall_time());
+            store.uploads.insert(
+                id.clone(),
+                Upload {
+                    bucket,
+                    key,
+                    headers: request.metadata(),
+                    started,
+                    parts: BTreeMap::new(),
+                    result: None,
+                },
+            );
+            return Ok(Response::document(
+                "InitiateMultipartUploadResult",
+                target.into_iter().chain([leaf("UploadId", id)]),
+            ));
+        }
+        let source = (*action == "UploadPartCopy")
+            .then(|| find_source(&store, request))
+            .transpose()?;
+        let Store {
+            buckets, uploads, ..
+        } = &mut *store;
+        let upload = uploads
+            .get_mut(id)
+            .filter(|it| it.bucket == *bucket && it.key == *key)
+            .ok_or(NO_UPLOAD)?;
+        let number = || {
+            operation
+                .argument("partNumber")
+                .parse()
+                .ok()
+                .filter(|it| (1..=MAX_PARTS).contains(it))
+                .ok_or(INVALID)
+        };
+        match (*action, source) {
+            ("CompleteMultipartUpload", _) => {
+                if upload.result.is_none() {
+                    let (content, etag) = self.join_parts(upload, &request.document()?)?;
+                    self.put(
+                        buckets.entry(bucket.clone()).or_default(),
+                        request,
+                        content,
+                        etag.clone(),
+                        upload.headers.clone(),
+                    )?;
+                    (upload.result, upload.parts) = (Some(etag), BTreeMap::new());
+                }
+                let rest = upload
+                    .result
+                    .iter()
+                    .map(|it| leaf("ETag", it))
+                    .chain([leaf("Location", operation.path())]);
+                Ok(Response::document(
+                    "CompleteMultipartUploadResult",
+                    target.into_iter().chain(rest),
+                ))
+            }
+            _ if upload.result.is_some() => Err(NO_UPLOAD),
+            ("AbortMultipartUpload", _) => {
+                uploads.remove(id);
+                Ok(Response::no_content())
+            }
+            ("ListParts", _) => {
+                let parts = upload.parts.iter().map(|(number, it)| {
+                    element(
+                        "Part",
+                        [
+                            leaf("PartNumber", number),
+                            leaf("ETag", it.etag()),
+                            leaf("Size", it.len),
+                        ],
+                    )
+                });
+                Ok(Response::document(
+                    "ListPartsResult",
+                    parts
+                        .chain(target)
+                        .chain([leaf("UploadId", id), leaf("IsTruncated", false)]),
+                ))
+            }
+            (_, Some(source)) => {
+                let range = read_range(
+                    request.header("x-amz-copy-source-range"),
+                    source.content.len,
+                )?;
+                let mut part = NewContent::new(&self.directory)?;
+                io::copy(&mut open_range(&source.content, range)?, &mut part)?;
+                let part = part.finish()?;
+                let response = self.copied("CopyPartResult", &part.etag());
+                upload.parts.insert(number()?, part);
+                Ok(response)
+            }
+            _ => {
+                upload.parts.insert(number()?, Arc::clone(&request.body));
+                Ok(stored(request))
+            }
+        }
+    }
+
+    /// Returns the content and the ETag that the parts listed in `document` make.
+    fn join_parts(
+        &self,
+        upload: &Upload,
+        document: &str,
+    ) -> Result<(Arc<Content>, String), Failure> {
+        let numbers: Vec<u32> = xml::texts(document, "PartNumber")
+            .iter()
+            .filter_map(|it| it.parse().ok())
+            .collect();
+        let etags = xml::texts(document, "ETag");
+        let last = *numbers
+            .last()
+            .filter(|_| numbers.len() == etags.len())
+            .ok_or(MALFORMED)?;
+        if !numbers.is_sorted_by(|one, next| one < next) {
+            return Err(Failure(400, "InvalidPartOrder"));
+        }
+        let (mut content, mut digests) = (NewContent::new(&self.directory)?, Md5::new());
+        for (number, etag) in numbers.iter().zip(&etags) {
+            let part = upload
+                .parts
+                .get(number)
+                .filter(|it| hex(&it.md5) == etag.trim_matches('"'));
+            let part = part.ok_or(Failure(400, "InvalidPart"))?;
+            if part.len < MIN_PART_LEN && *number != last {
+                return Err(Failure(400, "EntityTooSmall"));
+            }
+            io::copy(&mut part.open()?, &mut content)?;
+            digests.update(part.md5);
+        }
+        Ok((
+            content.finish()?,
+            format!("\"{}-{}\"", hex(&digests.finalize()), numbers.len()),
+        ))
+    }
+}
+
+/// Returns the response to a request whose body was stored.
+fn stored(request: &Request) -> Response {
+    let headers = request
+        .checksums()
+        .into_iter()
+        .chain([("etag".to_owned(), request.body.etag())]);
+    Response {
+        headers: headers.collect(),
+        ..Response::default()
+    }
+}
+
+fn find_source(store: &Store, request: &Request) -> Result<Arc<Object>, Failure> {
+    let source = request.header("x-amz-copy-source").unwrap_or_default();
+    let source = decode(source.split('?').next().unwrap_or_default());
+    let (bucket, key) = source
+        .strip_prefix('/')
+        .unwrap_or(&source)
+        .split_once('/')
+        .ok_or(INVALID)?;
+    let object = store
+        .buckets
+        .get(bucket)
+        .and_then(|it| it.get(key))
+        .ok_or(NO_KEY)?;
+    let matches = |name| request.matches(name, Some(object));
+    if matches("x-amz-copy-source-if-match") == Some(false)
+        || matches("x-amz-copy-source-if-none-match") == Some(true)
+    {
+        return Err(PRECONDITION);
+    }
+    Ok(Arc::clone(object))
+}
+
+fn get_object(object: &Arc<Object>, request: &Request) -> Result<Response, Failure> {
+    if request.matches("if-match", Some(object)) == Some(false) {
+        return Err(PRECONDITION);
+    }
+    let (len, mut headers) = (object.content.len, object.headers.clone());
+    let range = read_range(request.header("range"), len)?;
+    // The checksum is that of the whole object, so an SDK would reject a range that has it.
+    let has_checksums = range.is_none() && request.header("x-amz-checksum-mode").is_some();
+    headers.retain(|name, _| has_checksums || !name.starts_with("x-amz-checksum-"));
+    let modified = OffsetDateTime::from(object.modified)
+        .format(&Rfc2822)
+        .unwrap_or_default()
+        .replace("+0000", "GMT");
+    let mut own = vec![
+        ("etag", object.etag.clone()),
+        ("last-modified", modified),
+        ("accept-ranges", "bytes".to_owned()),
+    ];
+    own.extend(range.as_ref().map(|it| {
+        (
+            "content-range",
+            format!("bytes {}-{}/{len}", it.start, it.end - 1),
+        )
+    }));
+    headers.extend(
+        own.into_iter()
+            .map(|(name, value)| (name.to_owned(), value)),
+    );
+    if request.matches("if-none-match", Some(object)) == Some(true) {
+        return Ok(Response {
+            status: Some(304),
+            headers,
+            ..Response::default()
+        });
+    }
+    let status = range.as_ref().map(|_| 206);
+    Ok(Response {
+        status,
+        headers,
+        data: Some(open_range(&object.content, range)?),
+        ..Response::default()
+    })
+}
+
+/// Reads a header such as `bytes=0-9`. As in HTTP, one that is not understood means the whole object.
+fn read_range(header: Option<&str>, len: u64) -> Result<Option<Range<u64>>, Failure> {
+    let Some((first, last)) = header.and_then(|it| it.strip_prefix("bytes=")?.split_once('-'))
+    else {
+        return Ok(None);
+    };
+    let range = match (first.parse::<u64>(), last.parse::<u64>()) {
+        (Ok(first), Ok(last)) if first <= last => first..len.min(last.saturating_add(1)),
+        (Ok(first), _) if last.is_empty() => first..len,
+        (_, Ok(count)) if first.is_empty() => len.saturating_sub(count)..len,
+        _ => return Ok(None),
+    };
+    (!range.is_empty())
+        .then_some(Some(range))
+        .ok_or(Failure(416, "InvalidRange"))
+}
+
+fn open_range(content: &Content, range: Option<Range<u64>>) -> io::Result<Take<File>> {
+    let (range, mut file) = (range.unwrap_or(0..content.len), content.open()?);
+    file.seek(SeekFrom::Start(range.start))?;
+    Ok(file.take(range.end - range.start))
+}
+
+fn list_objects(bucket: &Bucket, operation: &Operation) -> Result<Response, Failure> {
+    let (prefix, delimiter) = (
+        operation.argument("prefix"),
+        operation.argument("delimiter"),
+    );
+    let limit = match operation.argument("max-keys") {
+        "" => MAX_KEYS,
+        written => written.parse::<usize>().map_err(|_| INVALID)?.min(MAX_KEYS),
+    };
+    let markers = ["marker", "start-after", "continuation-token"].map(|it| operation.argument(it));
+    let after = markers.into_iter().max().unwrap_or_default();
+    // Each entry is a key, or the common prefix of several. The flag tells the two apart.
+    let entries = bucket.keys().filter_map(|key| {
+        let end = key
+            .strip_prefix(prefix)?
+            .find(delimiter)
+            .filter(|_| !delimiter.is_empty());
+        Some(end.map_or((&**key, false), |it| {
+            (&key[..prefix.len() + it + delimiter.len()], true)
+        }))
+    });
+    let entries: BTreeSet<(&str, bool)> = entries.filter(|(name, _)| *name > after).collect();
+    let page: Vec<_> = entries.iter().take(limit).collect();
+    let next = page.last().filter(|_| entries.len() > limit).map(|it| it.0);
+    let mut children = vec![
+        leaf("Name", &operation.bucket),
+        leaf("Prefix", prefix),
+        leaf("MaxKeys", limit),
+        leaf("KeyCount", page.len()),
+        leaf("IsTruncated", next.is_some()),
+    ];
+    children.extend(next.map(|it| {
+        leaf(
+            if operation.action == "ListObjects" {
+                "NextMarker"
+            } else {
+                "NextContinuationToken"
+            },
+            it,
+        )
+    }));
+    children.extend((!delimiter.is_empty()).then(|| leaf("Delimiter", delimiter)));
+    children.extend(page.into_iter().map(|(name, is_prefix)| {
+        match bucket.get(*name).filter(|_| !is_prefix) {
+            None => element("CommonPrefixes", [leaf("Prefix", name)]),
+            Some(it) => element(
+                "Contents",
+                [
+                    leaf("Key", name),
+                    leaf("LastModified", iso_time(it.modified)),
+                    leaf("ETag", &it.etag),
+                    leaf("Size", it.content.len),
+                    leaf("StorageClass", "STANDARD"),
+                ],
+            ),
+        }
+    }));
+    Ok(Response::document("ListBucketResult", children))
+}
+
+/// Formats whole seconds with three decimal places, as AWS does and some clients require.
+fn iso_time(time: SystemTime) -> String {
+    let time = OffsetDateTime::from(time).replace_nanosecond(0).ok();
+    time.and_then(|it| it.format(&Rfc3339).ok())
+        .unwrap_or_default()
+        .replace('Z', ".000Z")
+}

@@ -1,0 +1,134 @@
+//! Finds the action, the bucket and the key of a request.
+
+use std::collections::BTreeMap;
+
+use rehearsal_core::url::decode;
+
+/// The query parameters that are arguments of a supported action. Any other one without a value
+/// selects a feature, as in `?tagging`.
+const ARGUMENTS: &str = "continuation-token delete delimiter encoding-type fetch-owner key-marker list-type \
+    location marker max-keys max-parts max-uploads part-number-marker partNumber prefix start-after \
+    upload-id-marker uploadId uploads";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Operation {
+    /// One of `rehearsal_manifest::protocol::s3::ACTIONS`.
+    pub(crate) action: &'static str,
+    pub(crate) bucket: String,
+    /// Empty for an action on a bucket. This is any text, and never a path.
+    pub(crate) key: String,
+    /// The query without the signature of a presigned URL.
+    pub(crate) arguments: BTreeMap<String, String>,
+}
+
+impl Operation {
+    /// `header` looks up a request header, and `buckets` are those of the manifest.
+    ///
+    /// # Errors
+    /// Returns the name of an action that is not supported.
+    pub(crate) fn parse<'h>(
+        method: &str,
+        target: &str,
+        header: impl Fn(&'static str) -> Option<&'h str>,
+        buckets: &[String],
+    ) -> Result<Self, String> {
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let path = path.strip_prefix('/').unwrap_or(path);
+        let (bucket, key) = match bucket_in_host(header("host").unwrap_or_default(), buckets) {
+            Some(bucket) => (bucket, path),
+            None => path.split_once('/').unwrap_or((path, "")),
+        };
+        let pairs = query
+            .split('&')
+            .filter(|it| !it.is_empty())
+            .map(|it| it.split_once('=').unwrap_or((it, "")));
+        let pairs = pairs.map(|(name, value)| (decode(name), decode(&value.replace('+', " "))));
+        let (arguments, others): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            pairs.partition(|(name, _)| ARGUMENTS.split_whitespace().any(|it| it == name));
+        let is_feature = |(name, value): &(&String, &String)| {
+            value.is_empty() || *name == "versionId" && *value != "null"
+        };
+        let feature = others.iter().find(is_feature).map_or("", |(name, _)| name);
+        let (has, is_copy) = (
+            |name| arguments.contains_key(name),
+            header("x-amz-copy-source").is_some(),
+        );
+        let noun = if key.is_empty() { "Bucket" } else { "Object" };
+        let unsupported = || {
+            [&method.to_lowercase(), noun, feature]
+                .map(capitalize)
+                .concat()
+        };
+        let action = match (method, noun) {
+            _ if !feature.is_empty() => return Err(unsupported()),
+            ("GET", _) if bucket.is_empty() => "ListBuckets",
+            _ if bucket.is_empty() => return Err(unsupported()),
+            ("GET", "Bucket") if has("uploads") => "ListMultipartUploads",
+            ("GET", "Bucket") if has("location") => "GetBucketLocation",
+            ("GET", "Bucket") if has("list-type") => "ListObjectsV2",
+            ("GET", "Bucket") => "ListObjects",
+            ("HEAD", "Bucket") => "HeadBucket",
+            ("PUT", "Bucket") => "CreateBucket",
+            ("DELETE", "Bucket") => "DeleteBucket",
+            ("POST", "Bucket") if has("delete") => "DeleteObjects",
+            ("POST", "Bucket") => return Err("PostObject".to_owned()),
+            ("POST", _) if has("uploads") => "CreateMultipartUpload",
+            ("POST", _) if has("uploadId") => "CompleteMultipartUpload",
+            ("PUT", _) if has("uploadId") && is_copy => "UploadPartCopy",
+            ("PUT", _) if has("uploadId") => "UploadPart",
+            ("GET", _) if has("uploadId") => "ListParts",
+            ("DELETE", _) if has("uploadId") => "AbortMultipartUpload",
+            ("PUT", _) if is_copy => "CopyObject",
+            ("PUT", _) => "PutObject",
+            ("GET", _) => "GetObject",
+            ("HEAD", _) => "HeadObject",
+            ("DELETE", _) => "DeleteObject",
+            _ => return Err(unsupported()),
+        };
+        Ok(Self {
+            action,
+            bucket: decode(bucket),
+            key: decode(key),
+            arguments,
+        })
+    }
+
+    pub(crate) fn argument(&self, name: &str) -> &str {
+        self.arguments.get(name).map_or("", String::as_str)
+    }
+
+    /// Returns `BUCKET/KEY`.
+    pub(crate) fn path(&self) -> String {
+        format!("{}/{}", self.bucket, self.key)
+    }
+
+    /// Returns whether success changes the compared state. A part does not, so all kills among the
+    /// parts of an upload are one crash point.
+    pub(crate) fn is_write(&self) -> bool {
+        ["Put", "Copy", "Delete", "Create", "Complete", "Abort"]
+            .iter()
+            .any(|it| self.action.starts_with(it))
+    }
+}
+
+/// Returns the bucket in a host such as `invoices.s3.eu-west-1.amazonaws.com`.
+fn bucket_in_host<'h>(host: &'h str, buckets: &[String]) -> Option<&'h str> {
+    let host = host.rsplit_once(':').map_or(host, |it| it.0);
+    let known = [".s3.", ".s3-", ".localhost"]
+        .iter()
+        .find_map(|it| Some(host.rsplit_once(it)?.0));
+    known.or(host
+        .split_once('.')
+        .map(|it| it.0)
+        .filter(|first| buckets.iter().any(|it| it == first)))
+}
+
+fn capitalize(word: &str) -> String {
+    let mut letters = word.chars();
+    letters
+        .next()
+        .map(|it| it.to_ascii_uppercase())
+        .into_iter()
+        .chain(letters)
+        .collect()
+}

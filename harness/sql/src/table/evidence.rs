@@ -1,0 +1,196 @@
+//! Summarizes the statements and results of a transaction. The harness uses these summaries to
+//! decide which transaction changed a row in a queue table.
+
+use std::collections::{BTreeSet, HashSet};
+
+use rehearsal_manifest::protocol::sql::TableQueue;
+use rehearsal_proxy::call::DurableStatement as _;
+
+use crate::Statement;
+
+/// The values in a reply's rows, each with its column name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReturnedValues(Vec<(String, String)>);
+
+/// The maximum number of values to keep from one reply.
+const MAX_VALUES: usize = 20_000;
+
+impl ReturnedValues {
+    pub fn push(&mut self, column: impl Into<String>, value: String) {
+        if self.0.len() < MAX_VALUES {
+            self.0.push((column.into(), value));
+        }
+    }
+}
+
+/// Yields `value`. If `value` is a composite value such as `(1,a)`, also yields each of its fields.
+fn fields(value: &str) -> impl Iterator<Item = &str> {
+    let inner = value
+        .strip_prefix('(')
+        .and_then(|inner| inner.strip_suffix(')'));
+    let fields = inner.into_iter().flat_map(|inner| inner.split(','));
+    std::iter::once(value).chain(fields.map(|field| field.trim_matches('"')))
+}
+
+/// A summary of a transaction's statements and results so far.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Evidence {
+    /// Whether the transaction did more than plain reads (see `is_plain_read`).
+    has_side_effects: bool,
+    queues: Vec<QueueEvidence>,
+}
+
+/// The part of a transaction's summary that concerns one queue.
+#[derive(Clone, Debug, Default)]
+struct QueueEvidence {
+    queue: TableQueue,
+    /// Whether any statement mentions the queue's table or one of the queue's functions.
+    is_mentioned: bool,
+    /// Whether the queue is mentioned outside a plain `INSERT`.
+    has_non_insert: bool,
+    /// The bind values and literals in the statements that mention the queue.
+    values: HashSet<String>,
+    /// Whether any reply had a column with the same name as the queue's ID column.
+    has_id_column: bool,
+    /// Possible row IDs from the replies. If a reply had the ID column, these are the values of
+    /// that column. Otherwise they are the values of all columns.
+    ids: HashSet<String>,
+    /// The row IDs in the replies to `FOR UPDATE`.
+    locked_ids: BTreeSet<String>,
+}
+
+impl QueueEvidence {
+    /// Returns whether `queue` has the same table, ID column and functions as `self.queue`.
+    /// Statements cannot tell such queues apart, so the queues share one `QueueEvidence`.
+    fn matches(&self, queue: &TableQueue) -> bool {
+        let other = &self.queue;
+        other.table == queue.table && other.id == queue.id && other.calls == queue.calls
+    }
+
+    fn add(&mut self, statements: &[Statement], returned: &ReturnedValues) {
+        let mut locks = false;
+        for statement in statements
+            .iter()
+            .filter(|it| crate::table::is_mentioned_in(&self.queue, it))
+        {
+            self.is_mentioned = true;
+            locks |= statement.sql.to_lowercase().contains(" for update");
+            self.has_non_insert = self.has_non_insert || !is_plain_insert(statement);
+            self.values.extend(statement.values());
+        }
+        let id_column = self.queue.id_column();
+        if !self.has_id_column && returned.0.iter().any(|(column, _)| column == id_column) {
+            self.has_id_column = true;
+            self.ids.clear();
+        }
+        for (column, value) in &returned.0 {
+            if locks && column == id_column {
+                self.locked_ids.insert(value.clone());
+            }
+            if !self.has_id_column {
+                self.ids.extend(fields(value).map(str::to_owned));
+            } else if column == id_column {
+                self.ids.insert(value.clone());
+            }
+        }
+    }
+}
+
+impl Evidence {
+    /// Creates empty evidence for these queues.
+    pub(super) fn new<'q>(queues: impl IntoIterator<Item = &'q TableQueue>) -> Self {
+        let mut evidence = Self::default();
+        for queue in queues {
+            if evidence.for_queue(queue).is_none() {
+                evidence.queues.push(QueueEvidence {
+                    queue: queue.clone(),
+                    ..QueueEvidence::default()
+                });
+            }
+        }
+        evidence
+    }
+
+    pub(super) fn add(&mut self, statements: &[Statement], returned: &ReturnedValues) {
+        self.has_side_effects = self.has_side_effects || !statements.iter().all(is_plain_read);
+        for evidence in &mut self.queues {
+            evidence.add(statements, returned);
+        }
+    }
+
+    fn for_queue(&self, queue: &TableQueue) -> Option<&QueueEvidence> {
+        self.queues.iter().find(|it| it.matches(queue))
+    }
+
+    /// Returns whether any reply in the transaction contained the row ID `row`.
+    pub(super) fn returned_row(&self, queue: &TableQueue, row: &str) -> bool {
+        self.for_queue(queue).is_some_and(|it| it.ids.contains(row))
+    }
+
+    /// Returns the possible row IDs in the replies. The result is empty if no statement mentions
+    /// the queue. If `id_column_only` is set, only values from the ID column count.
+    pub(super) fn returned_ids(
+        &self,
+        queue: &TableQueue,
+        id_column_only: bool,
+    ) -> impl Iterator<Item = &str> {
+        let evidence = self
+            .for_queue(queue)
+            .filter(|it| it.is_mentioned && (it.has_id_column || !id_column_only));
+        evidence
+            .into_iter()
+            .flat_map(|it| &it.ids)
+            .map(String::as_str)
+    }
+
+    /// Returns the IDs of the rows that the transaction has selected `FOR UPDATE`, in sorted order.
+    pub(super) fn locked_ids(&self, queue: &TableQueue) -> impl Iterator<Item = &String> {
+        self.for_queue(queue)
+            .into_iter()
+            .flat_map(|it| &it.locked_ids)
+    }
+
+    /// Returns whether the transaction has only read data so far.
+    pub(super) fn only_reads(&self) -> bool {
+        !self.has_side_effects
+    }
+
+    /// Returns whether the transaction mentions the queue, and does so only in plain `INSERT`
+    /// statements.
+    pub(super) fn only_inserts(&self, queue: &TableQueue) -> bool {
+        self.for_queue(queue)
+            .is_some_and(|it| it.is_mentioned && !it.has_non_insert)
+    }
+
+    /// Returns whether any statement mentions the queue and has the row ID `row` among its values.
+    pub(super) fn mentions_row(&self, queue: &TableQueue, row: &str) -> bool {
+        self.for_queue(queue)
+            .is_some_and(|it| it.values.contains(row))
+    }
+}
+
+/// Returns whether a statement is a `BEGIN`, a `COMMIT`, or a `SELECT` that calls no function.
+fn is_plain_read(statement: &Statement) -> bool {
+    let word = statement.sql.split_whitespace().next().unwrap_or_default();
+    let word = word.trim_end_matches(';').to_lowercase();
+    matches!(word.as_str(), "select" | "begin" | "commit") && !statement.calls_function()
+}
+
+/// Returns whether a statement is an `INSERT` that has no `FOR UPDATE` clause.
+fn is_plain_insert(statement: &Statement) -> bool {
+    let text = statement.sql.trim_start().to_lowercase();
+    text.starts_with("insert ") && !text.contains(" for update")
+}
+
+/// Returns whether a statement may write or lock rows, based on its text. Any function call counts
+/// as a possible write.
+pub(super) fn may_write(statement: &Statement) -> bool {
+    let text = statement.sql.trim_start().to_lowercase();
+    let plain = [
+        "select", "show", "set ", "listen", "unlisten", "begin", "fetch", "table ",
+    ];
+    let locks = text.contains(" for update") || text.contains(" for no key update");
+    let begins = plain.iter().any(|word| text.starts_with(word));
+    let harmless = begins && !locks && !text.contains('(');
+    !harmless
+}
