@@ -174,7 +174,7 @@ impl Draft {
         match &self.submit {
             Submit::Inline(value) => _ = write!(submit, " {value}"),
             Submit::Command(command) => {
-                command.write_command(&mut submit, "\n    ", &mut environments)
+                command.write_command(&mut submit, "\n    ", &mut environments);
             }
         }
         for line in submit.lines() {

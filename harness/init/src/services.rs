@@ -317,7 +317,7 @@ impl Converter<'_> {
     /// Leaves a gap if the program exists only in the image.
     fn adapt_to_host(&self, process: &mut Process) {
         let is_missing = |it: &&String| it.contains('/') && !self.root.join(it).is_file();
-        if process.args.first().filter(is_missing).is_some() {
+        if process.args.first().as_ref().is_some_and(is_missing) {
             let line = std::mem::take(&mut process.args).join(" ");
             process.todos.push(Todo::Gap(NO_COMMAND.to_owned()));
             process.todos.push(Todo::Check(format!(

@@ -70,7 +70,7 @@ impl Client {
         loop {
             match Self::connect(address, login).await {
                 Err(QueryError::Io(_)) if started.elapsed() < limit => {
-                    tokio::time::sleep(POLL_INTERVAL).await
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
                 connected => return connected,
             }

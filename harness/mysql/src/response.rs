@@ -88,11 +88,6 @@ impl Response {
     fn read(&mut self, payload: &[u8]) -> Option<Expected> {
         let (first, mut fields) = (*payload.first()?, ParseBuf(&payload[1..]));
         let is_eof = first == EOF && payload.len() <= MAX_EOF_LEN;
-        let after =
-            |status: StatusFlags| match status.contains(StatusFlags::SERVER_MORE_RESULTS_EXISTS) {
-                true => Expected::Outcome,
-                false => Expected::Nothing,
-            };
         Some(match self.expected {
             _ if first == ERROR => {
                 self.error = Some(packet::read_error(payload));
@@ -172,6 +167,15 @@ impl Response {
     }
 }
 
+/// Returns what follows an outcome that has ended with `status`.
+fn after(status: StatusFlags) -> Expected {
+    if status.contains(StatusFlags::SERVER_MORE_RESULTS_EXISTS) {
+        Expected::Outcome
+    } else {
+        Expected::Nothing
+    }
+}
+
 /// Returns the values of a row in the response to a query.
 pub(crate) fn text_row(row: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
     let mut fields = ParseBuf(row);
@@ -188,14 +192,12 @@ pub(crate) fn binary_row(columns: &[Column], row: &[u8]) -> Option<Vec<Option<St
         .get(1..)?
         .split_at_checked((columns.len() + 2).div_ceil(8))?;
     let mut fields = ParseBuf(values);
-    let values =
-        columns
-            .iter()
-            .enumerate()
-            .map(|(index, column)| match has_bit(nulls, index + 2) {
-                true => Some(None),
-                false => binary_value(&mut fields, column.column_type(), column.flags()).map(Some),
-            });
+    let values = columns.iter().enumerate().map(|(index, column)| {
+        if has_bit(nulls, index + 2) {
+            return Some(None);
+        }
+        binary_value(&mut fields, column.column_type(), column.flags()).map(Some)
+    });
     values.collect()
 }
 

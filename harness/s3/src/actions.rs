@@ -25,7 +25,7 @@ const MAX_PARTS: u32 = 10_000;
 const MAX_KEYS: usize = 1000;
 const MAX_KEY_LEN: usize = 1024;
 /// Enough for the longest list of keys or parts.
-const MAX_DOCUMENT_LEN: u64 = 8 << 20;
+const MAX_XML_LEN: u64 = 8 << 20;
 /// The request headers that an object keeps, apart from its metadata and checksums.
 const STORED_HEADERS: [&str; 6] = [
     "cache-control",
@@ -64,15 +64,15 @@ pub(crate) struct Response {
     /// `None` means 200.
     pub(crate) status: Option<u16>,
     pub(crate) headers: BTreeMap<String, String>,
-    pub(crate) document: String,
-    /// The part of an object that is the body instead of `document`.
+    pub(crate) xml: String,
+    /// The part of an object that is the body instead of `xml`.
     pub(crate) data: Option<Take<File>>,
 }
 
 impl Response {
-    fn document(name: &str, children: impl IntoIterator<Item = String>) -> Self {
+    fn xml(name: &str, children: impl IntoIterator<Item = String>) -> Self {
         Self {
-            document: xml::document(name, children),
+            xml: xml::root(name, children),
             ..Self::default()
         }
     }
@@ -90,8 +90,8 @@ impl Request {
         self.headers.get(name).map(String::as_str)
     }
 
-    fn document(&self) -> Result<String, Failure> {
-        io::read_to_string(self.body.open()?.take(MAX_DOCUMENT_LEN)).map_err(|_| MALFORMED)
+    fn xml(&self) -> Result<String, Failure> {
+        io::read_to_string(self.body.open()?.take(MAX_XML_LEN)).map_err(|_| MALFORMED)
     }
 
     fn checksums(&self) -> BTreeMap<String, String> {
@@ -110,10 +110,8 @@ impl Request {
         let mut headers = self.headers.clone();
         headers.retain(|name, value| {
             if name == "content-encoding" {
-                *value = value
-                    .replace("aws-chunked", "")
-                    .trim_matches([',', ' '])
-                    .to_owned();
+                let rest = value.replace("aws-chunked", "");
+                rest.trim_matches([',', ' ']).clone_into(value);
             }
             name.starts_with("x-amz-meta-")
                 || STORED_HEADERS.contains(&&**name) && !value.is_empty()
@@ -188,7 +186,7 @@ impl Service {
                     .buckets
                     .keys()
                     .map(|it| element("Bucket", [leaf("Name", it), created.clone()]));
-                return Ok(Response::document(
+                return Ok(Response::xml(
                     "ListAllMyBucketsResult",
                     [element("Buckets", buckets)],
                 ));
@@ -204,7 +202,7 @@ impl Service {
             .ok_or(Failure(404, "NoSuchBucket"))?;
         match *action {
             "CreateBucket" | "HeadBucket" => Ok(Response::default()),
-            "GetBucketLocation" => Ok(Response::document("LocationConstraint", [])),
+            "GetBucketLocation" => Ok(Response::xml("LocationConstraint", [])),
             "DeleteBucket" if !bucket.is_empty() => Err(Failure(409, "BucketNotEmpty")),
             "DeleteBucket" => {
                 store.buckets.remove(name);
@@ -218,10 +216,10 @@ impl Service {
                 Ok(Response::no_content())
             }
             "DeleteObjects" => {
-                let document = request.document()?;
+                let body = request.xml()?;
                 let (keys, is_quiet) = (
-                    xml::texts(&document, "Key"),
-                    xml::texts(&document, "Quiet") == ["true"],
+                    xml::texts(&body, "Key"),
+                    xml::texts(&body, "Quiet") == ["true"],
                 );
                 keys.first().ok_or(MALFORMED)?;
                 bucket.retain(|key, _| !keys.contains(key));
@@ -229,7 +227,7 @@ impl Service {
                     .iter()
                     .filter(|_| !is_quiet)
                     .map(|it| element("Deleted", [leaf("Key", it)]));
-                Ok(Response::document("DeleteResult", deleted))
+                Ok(Response::xml("DeleteResult", deleted))
             }
             "PutObject" => {
                 let headers = request
@@ -246,29 +244,36 @@ impl Service {
                 )?;
                 Ok(stored(request))
             }
-            "CopyObject" => {
-                let source = find_source(&store, request)?;
-                let is_replaced = request.header("x-amz-metadata-directive") == Some("REPLACE");
-                let headers = if is_replaced {
-                    request.metadata()
-                } else {
-                    source.headers.clone()
-                };
-                let (bucket, etag) = (
-                    store.buckets.entry(name.clone()).or_default(),
-                    source.content.etag(),
-                );
-                self.put(
-                    bucket,
-                    request,
-                    Arc::clone(&source.content),
-                    etag.clone(),
-                    headers,
-                )?;
-                Ok(self.copied("CopyObjectResult", &etag))
-            }
+            "CopyObject" => self.copy(&mut store, request),
+            "ListMultipartUploads" => Ok(list_uploads(&store, operation)),
+            "CreateMultipartUpload" => Ok(self.create_upload(&mut store, request)),
             _ => self.perform_multipart(store, request),
         }
+    }
+
+    fn copy(&self, store: &mut Store, request: &Request) -> Result<Response, Failure> {
+        let source = find_source(store, request)?;
+        let is_replaced = request.header("x-amz-metadata-directive") == Some("REPLACE");
+        let headers = if is_replaced {
+            request.metadata()
+        } else {
+            source.headers.clone()
+        };
+        let (bucket, etag) = (
+            store
+                .buckets
+                .entry(request.operation.bucket.clone())
+                .or_default(),
+            source.content.etag(),
+        );
+        self.put(
+            bucket,
+            request,
+            Arc::clone(&source.content),
+            etag.clone(),
+            headers,
+        )?;
+        Ok(self.copied("CopyObjectResult", &etag))
     }
 
     fn put(
@@ -294,12 +299,38 @@ impl Service {
     }
 
     fn copied(&self, name: &str, etag: &str) -> Response {
-        Response::document(
+        Response::xml(
             name,
             [
                 leaf("ETag", etag),
                 leaf("LastModified", iso_time(self.time.wall_time())),
             ],
+        )
+    }
+
+    fn create_upload(&self, store: &mut Store, request: &Request) -> Response {
+        let Operation { bucket, key, .. } = &request.operation;
+        let target = [leaf("Bucket", bucket), leaf("Key", key)];
+        let id = format!(
+            "{:08x}{}",
+            store.uploads.len(),
+            uuid::Uuid::new_v4().simple()
+        );
+        let (bucket, key, started) = (bucket.clone(), key.clone(), self.time.wall_time());
+        store.uploads.insert(
+            id.clone(),
+            Upload {
+                bucket,
+                key,
+                headers: request.metadata(),
+                started,
+                parts: BTreeMap::new(),
+                result: None,
+            },
+        );
+        Response::xml(
+            "InitiateMultipartUploadResult",
+            target.into_iter().chain([leaf("UploadId", id)]),
         )
     }
 
@@ -319,56 +350,6 @@ impl Service {
             operation.argument("uploadId"),
             [leaf("Bucket", bucket), leaf("Key", key)],
         );
-        if *action == "ListMultipartUploads" {
-            let is_listed = |it: &Upload| {
-                it.result.is_none()
-                    && it.bucket == *bucket
-                    && it.key.starts_with(operation.argument("prefix"))
-            };
-            let mut uploads: Vec<_> = store
-                .uploads
-                .iter()
-                .filter(|(_, it)| is_listed(it))
-                .collect();
-            uploads.sort_by_key(|(_, it)| &it.key);
-            let uploads = uploads.iter().map(|(id, it)| {
-                element(
-                    "Upload",
-                    [
-                        leaf("Key", &it.key),
-                        leaf("UploadId", id),
-                        leaf("Initiated", iso_time(it.started)),
-                    ],
-                )
-            });
-            return Ok(Response::document(
-                "ListMultipartUploadsResult",
-                uploads.chain([leaf("Bucket", bucket), leaf("IsTruncated", false)]),
-            ));
-        }
-        if *action == "CreateMultipartUpload" {
-            let id = format!(
-                "{:08x}{}",
-                store.uploads.len(),
-                uuid::Uuid::new_v4().simple()
-            );
-            let (bucket, key, started) = (bucket.clone(), key.clone(), self.time.wall_time());
-            store.uploads.insert(
-                id.clone(),
-                Upload {
-                    bucket,
-                    key,
-                    headers: request.metadata(),
-                    started,
-                    parts: BTreeMap::new(),
-                    result: None,
-                },
-            );
-            return Ok(Response::document(
-                "InitiateMultipartUploadResult",
-                target.into_iter().chain([leaf("UploadId", id)]),
-            ));
-        }
         let source = (*action == "UploadPartCopy")
             .then(|| find_source(&store, request))
             .transpose()?;
@@ -390,7 +371,7 @@ impl Service {
         match (*action, source) {
             ("CompleteMultipartUpload", _) => {
                 if upload.result.is_none() {
-                    let (content, etag) = self.join_parts(upload, &request.document()?)?;
+                    let (content, etag) = self.join_parts(upload, &request.xml()?)?;
                     self.put(
                         buckets.entry(bucket.clone()).or_default(),
                         request,
@@ -405,7 +386,7 @@ impl Service {
                     .iter()
                     .map(|it| leaf("ETag", it))
                     .chain([leaf("Location", operation.path())]);
-                Ok(Response::document(
+                Ok(Response::xml(
                     "CompleteMultipartUploadResult",
                     target.into_iter().chain(rest),
                 ))
@@ -415,24 +396,7 @@ impl Service {
                 uploads.remove(id);
                 Ok(Response::no_content())
             }
-            ("ListParts", _) => {
-                let parts = upload.parts.iter().map(|(number, it)| {
-                    element(
-                        "Part",
-                        [
-                            leaf("PartNumber", number),
-                            leaf("ETag", it.etag()),
-                            leaf("Size", it.len),
-                        ],
-                    )
-                });
-                Ok(Response::document(
-                    "ListPartsResult",
-                    parts
-                        .chain(target)
-                        .chain([leaf("UploadId", id), leaf("IsTruncated", false)]),
-                ))
-            }
+            ("ListParts", _) => Ok(list_parts(id, upload, target)),
             (_, Some(source)) => {
                 let range = read_range(
                     request.header("x-amz-copy-source-range"),
@@ -452,17 +416,13 @@ impl Service {
         }
     }
 
-    /// Returns the content and the ETag that the parts listed in `document` make.
-    fn join_parts(
-        &self,
-        upload: &Upload,
-        document: &str,
-    ) -> Result<(Arc<Content>, String), Failure> {
-        let numbers: Vec<u32> = xml::texts(document, "PartNumber")
+    /// Returns the content and the ETag that the parts listed in `body` make.
+    fn join_parts(&self, upload: &Upload, body: &str) -> Result<(Arc<Content>, String), Failure> {
+        let numbers: Vec<u32> = xml::texts(body, "PartNumber")
             .iter()
             .filter_map(|it| it.parse().ok())
             .collect();
-        let etags = xml::texts(document, "ETag");
+        let etags = xml::texts(body, "ETag");
         let last = *numbers
             .last()
             .filter(|_| numbers.len() == etags.len())
@@ -488,6 +448,54 @@ impl Service {
             format!("\"{}-{}\"", hex(&digests.finalize()), numbers.len()),
         ))
     }
+}
+
+fn list_parts(id: &str, upload: &Upload, target: [String; 2]) -> Response {
+    let parts = upload.parts.iter().map(|(number, it)| {
+        element(
+            "Part",
+            [
+                leaf("PartNumber", number),
+                leaf("ETag", it.etag()),
+                leaf("Size", it.len),
+            ],
+        )
+    });
+    Response::xml(
+        "ListPartsResult",
+        parts
+            .chain(target)
+            .chain([leaf("UploadId", id), leaf("IsTruncated", false)]),
+    )
+}
+
+fn list_uploads(store: &Store, operation: &Operation) -> Response {
+    let bucket = &operation.bucket;
+    let is_listed = |it: &Upload| {
+        it.result.is_none()
+            && it.bucket == *bucket
+            && it.key.starts_with(operation.argument("prefix"))
+    };
+    let mut uploads: Vec<_> = store
+        .uploads
+        .iter()
+        .filter(|(_, it)| is_listed(it))
+        .collect();
+    uploads.sort_by_key(|(_, it)| &it.key);
+    let uploads = uploads.iter().map(|(id, it)| {
+        element(
+            "Upload",
+            [
+                leaf("Key", &it.key),
+                leaf("UploadId", id),
+                leaf("Initiated", iso_time(it.started)),
+            ],
+        )
+    });
+    Response::xml(
+        "ListMultipartUploadsResult",
+        uploads.chain([leaf("Bucket", bucket), leaf("IsTruncated", false)]),
+    )
 }
 
 /// Returns the response to a request whose body was stored.
@@ -648,7 +656,7 @@ fn list_objects(bucket: &Bucket, operation: &Operation) -> Result<Response, Fail
             ),
         }
     }));
-    Ok(Response::document("ListBucketResult", children))
+    Ok(Response::xml("ListBucketResult", children))
 }
 
 /// Formats whole seconds with three decimal places, as AWS does and some clients require.

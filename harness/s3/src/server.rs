@@ -115,7 +115,7 @@ async fn handle(
 fn encode(result: Result<Response, Failure>) -> hyper::Response<Body> {
     let response = result.unwrap_or_else(|Failure(status, code)| Response {
         status: Some(status),
-        document: xml::error(code, code),
+        xml: xml::error(code, code),
         ..Response::default()
     });
     let mut builder = hyper::Response::builder().status(response.status.unwrap_or(200));
@@ -138,10 +138,10 @@ fn encode(result: Result<Response, Failure>) -> hyper::Response<Body> {
             });
             builder.body(StreamBody::new(futures::stream::iter(frames)).boxed_unsync())
         }
-        None if response.document.is_empty() => builder.body(full(response.document)),
+        None if response.xml.is_empty() => builder.body(full(response.xml)),
         None => builder
             .header("content-type", "application/xml")
-            .body(full(response.document)),
+            .body(full(response.xml)),
     };
     // Only a trailer can have brought a name or a value that is not valid in a header.
     built.unwrap_or_else(|_| encode(Err(Failure(400, "InvalidArgument"))))

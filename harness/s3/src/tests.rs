@@ -134,7 +134,7 @@ fn chunks_are_decoded_however_they_arrive_and_a_short_body_is_incomplete() {
 fn an_upload_is_state_until_it_completes_and_can_be_completed_twice() {
     let s3 = Fixture::new();
     let id = xml::texts(
-        &s3.send("POST /b/k?uploads", &[], "").unwrap().document,
+        &s3.send("POST /b/k?uploads", &[], "").unwrap().xml,
         "UploadId",
     )
     .remove(0);

@@ -16,7 +16,7 @@ pub(crate) fn element(name: &str, children: impl IntoIterator<Item = String>) ->
     )
 }
 
-pub(crate) fn document(name: &str, children: impl IntoIterator<Item = String>) -> String {
+pub(crate) fn root(name: &str, children: impl IntoIterator<Item = String>) -> String {
     format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n{}",
         element(name, children)
@@ -24,13 +24,13 @@ pub(crate) fn document(name: &str, children: impl IntoIterator<Item = String>) -
 }
 
 pub(crate) fn error(code: &str, message: &str) -> String {
-    document("Error", [leaf("Code", code), leaf("Message", message)])
+    root("Error", [leaf("Code", code), leaf("Message", message)])
 }
 
 /// Returns the text of each element with this name. Clients put attributes only on the root.
-pub(crate) fn texts(document: &str, name: &str) -> Vec<String> {
+pub(crate) fn texts(xml: &str, name: &str) -> Vec<String> {
     let (start, end) = (format!("<{name}>"), format!("</{name}>"));
-    let contents = document
+    let contents = xml
         .split(&start)
         .skip(1)
         .filter_map(|it| it.split_once(&end));

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use rehearsal_core::sql::ValuePart;
 use rehearsal_core::timestamps::mask_timestamps;
 
-use super::call::{Bind, Statement};
+use super::{Bind, Statement};
 
 /// Returns the table, columns and values that the statement assigns, as one string with timestamps
 /// masked. Returns `None` if the statement is not an idempotent update, as in `set n = n + 1`.

@@ -7,8 +7,8 @@ use rehearsal_manifest::{CorrelationRule, Manifest};
 use rehearsal_proxy::call::{IdCandidate, is_distinctive};
 use rustc_hash::FxHashSet;
 
+use super::ReturnedRow;
 use super::Statement;
-use super::call::ReturnedRow;
 use super::input_rows::InputRow;
 use crate::table;
 

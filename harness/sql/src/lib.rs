@@ -13,15 +13,15 @@ mod net_writes;
 mod normalize;
 mod row_stages;
 mod sensitive;
+mod statement;
 mod statements;
 mod subject;
 pub mod table;
 mod table_names;
 mod transaction;
 
-pub use self::call::{
-    Bind, CopiedRows, ReturnedRow, SqlError, SqlReply, SqlRequest, Statement, TransactionStatus,
-};
+pub use self::call::{SqlError, SqlReply, SqlRequest, TransactionStatus};
 pub use self::execution::Execution;
+pub use self::statement::{Bind, CopiedRows, ReturnedRow, Statement};
 pub use self::statements::Statements;
 pub use self::transaction::Transaction;

@@ -1,11 +1,21 @@
 //! Matches changed rows of queue tables against stages, and finds the IDs in those rows.
 
+use std::collections::BTreeMap;
+
 use rehearsal_manifest::{Pattern, RowChange, Stage};
 use rehearsal_proxy::call::{IdCandidate, Item, QueueEffect, Reply, Subject};
 
 use super::SqlReply;
-use super::subject::captured_columns;
 use crate::table;
+
+/// Returns the values of the columns that `stage` captures. Columns without a value are skipped.
+pub(super) fn captured_columns(
+    stage: &Stage,
+    value: impl Fn(&str) -> Option<String>,
+) -> BTreeMap<String, String> {
+    let capture_column = |(name, column): (&String, &String)| Some((name.clone(), value(column)?));
+    stage.columns().filter_map(capture_column).collect()
+}
 
 /// Returns the queue row that `effect` refers to, if any.
 fn item(effect: &QueueEffect) -> Option<&Item> {

@@ -16,11 +16,11 @@ use rehearsal_proxy::call::{
 };
 use rehearsal_proxy::intercept::Reply;
 
-use super::call::ReturnedRow;
+use super::ReturnedRow;
 use super::idempotent;
 use super::ids::IdSelector;
 use super::input_rows::{self, InputRow};
-use super::row_stages::{affected_ids, matching_rows};
+use super::row_stages::{affected_ids, captured_columns, matching_rows};
 use super::{SqlRequest, Statement};
 use crate::SqlReply;
 
@@ -364,15 +364,6 @@ fn subjects_for_statement(
             ..Subject::default()
         })
         .collect()
-}
-
-/// Returns the values of the columns that `stage` captures. Columns without a value are skipped.
-pub(super) fn captured_columns(
-    stage: &Stage,
-    value: impl Fn(&str) -> Option<String>,
-) -> BTreeMap<String, String> {
-    let capture_column = |(name, column): (&String, &String)| Some((name.clone(), value(column)?));
-    stage.columns().filter_map(capture_column).collect()
 }
 
 /// Returns the name and position of each bind value that `stage` captures.

@@ -73,7 +73,7 @@ impl Wiring {
         let mut port = placement.port().map_err(failed)?;
         match process.fixed_port {
             Some(fixed) if placement.is_host() => {
-                wiring.moved_port = Some((fixed, port.listen.port()))
+                wiring.moved_port = Some((fixed, port.listen.port()));
             }
             Some(fixed) => {
                 port.listen.set_port(fixed);

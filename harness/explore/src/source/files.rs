@@ -45,7 +45,7 @@ pub(crate) struct Files {
     directories: Vec<PathBuf>,
     packages: Vec<String>,
     has_images: bool,
-    jvm_files: OnceCell<Vec<PathBuf>>,
+    jvm_sources: OnceCell<Vec<PathBuf>>,
     owners: RefCell<HashMap<String, Owner>>,
 }
 
@@ -74,7 +74,7 @@ impl Files {
             root,
             packages: Vec::new(),
             has_images: false,
-            jvm_files: OnceCell::new(),
+            jvm_sources: OnceCell::new(),
             owners: RefCell::default(),
         }
     }
@@ -99,10 +99,10 @@ impl Files {
             };
         }
         if is_jvm_file(&path) {
-            let all = self.jvm_files.get_or_init(|| {
+            let all = self.jvm_sources.get_or_init(|| {
                 self.directories
                     .iter()
-                    .flat_map(|it| list_jvm_files(it))
+                    .flat_map(|it| list_jvm_sources(it))
                     .collect()
             });
             return match all
@@ -197,7 +197,7 @@ fn is_jvm_file(path: &Path) -> bool {
         .is_some_and(|it| JVM_EXTENSIONS.iter().any(|known| it == *known))
 }
 
-fn list_jvm_files(directory: &Path) -> Vec<PathBuf> {
+fn list_jvm_sources(directory: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
@@ -207,7 +207,7 @@ fn list_jvm_files(directory: &Path) -> Vec<PathBuf> {
             && !name.starts_with('.')
             && !["target", "reports", "node_modules"].contains(&&*name)
         {
-            files.extend(list_jvm_files(&entry.path()));
+            files.extend(list_jvm_sources(&entry.path()));
         }
     }
     files

@@ -85,7 +85,7 @@ fn location(file: &str, line: Value) -> Value {
     let segments: Vec<String> = file
         .trim_start_matches("./")
         .split('/')
-        .map(|it| rehearsal_core::url::encode(it).to_string())
+        .map(rehearsal_core::url::encode)
         .collect();
     let region = Value::from_iter([("startLine", line)]);
     json!({ "physicalLocation": { "artifactLocation": { "uri": segments.join("/") }, "region": region } })

@@ -285,7 +285,7 @@ fn in_flight(waiting: &[String], changes: &[String]) -> Option<String> {
     waiting.iter().enumerate().find_map(|(index, term)| {
         let found = COLUMN.captures(term)?;
         let assignment = pattern(&format!(
-            r#"(?i)(?:\bset |, ?){} ?= ?('[^']*'|[\w$]+)"#,
+            r"(?i)(?:\bset |, ?){} ?= ?('[^']*'|[\w$]+)",
             regex::escape(&found[1])
         ));
         let values: Vec<String> = changes

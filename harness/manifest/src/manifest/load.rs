@@ -197,9 +197,7 @@ pub(super) fn read_manifest<'n>(
     let dependencies = table.required(cx, RootKeys::DEPENDENCIES, read_dependencies);
     let processes = table.required(cx, RootKeys::PROCESSES, read_processes);
     let network = table.optional(cx, RootKeys::NETWORK, read_network);
-    let source = table.if_set(cx, RootKeys::SOURCE, |cx, _, _| {
-        read_texts(cx, &table, RootKeys::SOURCE, |_, _, _| Some(()))
-    });
+    let source = read_source(cx, &table);
     let settings = table.optional(cx, RootKeys::SETTINGS, read_settings);
     let messages = table.required(cx, RootKeys::MESSAGES, read_messages);
     let stages = table.optional(cx, RootKeys::STAGES, read_stages);
@@ -269,6 +267,16 @@ pub(super) fn read_manifest<'n>(
     };
     add_warnings(cx, &table, &mut manifest);
     Some(manifest)
+}
+
+#[expect(
+    clippy::option_option,
+    reason = "the outer `None` is an error, as in all readers"
+)]
+fn read_source<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Option<Vec<String>>> {
+    table.if_set(cx, RootKeys::SOURCE, |cx, _, _| {
+        read_texts(cx, table, RootKeys::SOURCE, |_, _, _| Some(()))
+    })
 }
 
 fn read_build<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Vec<Command>> {

@@ -112,7 +112,7 @@ impl Provider for MySqlProvider {
             let saved = server.save_data().await;
             Ok(self
                 .prepared
-                .set(saved.map_err(|it| ProvideError::Database(it.into()))?)
+                .set(saved.map_err(ProvideError::Database)?)
                 .is_ok())
         })
     }

@@ -54,6 +54,19 @@ pub(super) struct MySqlServer {
     child: Mutex<Child>,
 }
 
+/// Returns the version of a server program, and whether it is MariaDB.
+async fn read_version(program: &Path) -> Result<(String, bool), Error> {
+    let mut command = tokio::process::Command::new(program);
+    let output = command
+        .args(["--no-defaults", "--version"])
+        .output()
+        .await?;
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let mut words = printed.split_whitespace().skip_while(|it| *it != "Ver");
+    let version = words.nth(1).unwrap_or_default().to_owned();
+    Ok((version, printed.contains("MariaDB")))
+}
+
 impl MySqlServer {
     /// Starts a server with a copy of `saved`, or else with new data.
     pub(super) async fn start(
@@ -61,19 +74,7 @@ impl MySqlServer {
         saved: Option<&Path>,
     ) -> Result<Self, Error> {
         let (registry, program) = (&context.resources.registry, find_program(context)?);
-        let printed = tokio::process::Command::new(&program)
-            .args(["--no-defaults", "--version"])
-            .output()
-            .await?
-            .stdout;
-        let printed = String::from_utf8_lossy(&printed);
-        let version = printed
-            .split_whitespace()
-            .skip_while(|it| *it != "Ver")
-            .nth(1)
-            .unwrap_or_default()
-            .to_owned();
-        let is_mariadb = printed.contains("MariaDB");
+        let (version, is_mariadb) = read_version(&program).await?;
         (context.progress)(if is_mariadb {
             "starting MariaDB"
         } else {

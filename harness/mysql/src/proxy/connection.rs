@@ -7,7 +7,7 @@ use bytes::{Buf as _, BytesMut};
 use mysql_common::constants::StatusFlags;
 use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::sql::StatementKind;
-use rehearsal_proxy::call::DurableStatement as _;
+use rehearsal_proxy::call::DurableStatement;
 use rehearsal_proxy::intercept::socket::{self, BufferedSocket, Interrupted, close_reason};
 use rehearsal_proxy::intercept::{
     Call, CloseMode, ConnectionContext, Reply, ReplyAction, Request, RequestAction,
@@ -182,7 +182,7 @@ impl Connection {
             | RequestAction::ForwardTwice
             | RequestAction::ForwardWithBody(_) => {}
             RequestAction::ForwardAndReplay(_) => {
-                interceptor.on_mutation_result(&call, Err("database calls cannot be replayed"))
+                interceptor.on_mutation_result(&call, Err("database calls cannot be replayed"));
             }
             RequestAction::Disconnect(mode) => return Err(End::Fault(mode)),
             RequestAction::Respond(reply) => {
@@ -215,16 +215,7 @@ impl Connection {
                 );
             }
             RequestAction::RollBack if is_commit || exchange.is_reversible() => {
-                let before;
-                (before, undo) = match (is_commit, self.session.commits_by_itself()) {
-                    (true, _) => ("rollback", None),
-                    (_, true) => ("begin", Some("rollback")),
-                    _ => (
-                        "savepoint rehearsal_rollback",
-                        Some("rollback to savepoint rehearsal_rollback"),
-                    ),
-                };
-                self.run_own(before).await?;
+                undo = self.prepare_rollback(is_commit).await?;
                 interceptor.on_mutation_result(&call, Ok("was acknowledged but rolled back"));
             }
             RequestAction::AcknowledgeEarly(delay) if is_commit => {
@@ -237,7 +228,31 @@ impl Connection {
                 );
             }
         }
-        let (reply, end) = match self.perform(exchange, Some(&call)).await {
+        self.forward(exchange, &call, undo).await
+    }
+
+    /// Makes sure that the next statement leaves no change. Returns the statement to run after it.
+    async fn prepare_rollback(&mut self, is_commit: bool) -> Result<Option<&'static str>, End> {
+        let (before, undo) = match (is_commit, self.session.commits_by_itself()) {
+            (true, _) => ("rollback", None),
+            (_, true) => ("begin", Some("rollback")),
+            _ => (
+                "savepoint rehearsal_rollback",
+                Some("rollback to savepoint rehearsal_rollback"),
+            ),
+        };
+        self.run_own(before).await?;
+        Ok(undo)
+    }
+
+    /// Sends a call to the server, runs `undo`, and applies any fault to the reply.
+    async fn forward(
+        &mut self,
+        exchange: Exchange,
+        call: &Arc<Call>,
+        undo: Option<&str>,
+    ) -> Result<(), End> {
+        let (reply, end) = match self.perform(exchange, Some(call)).await {
             Ok(reply) => (Reply::new(reply), Ok(())),
             Err(End::Server(reason)) => (
                 Reply::Broken {
@@ -251,7 +266,7 @@ impl Connection {
             self.run_own(statement).await?;
         }
         match socket::await_reply_decision(
-            &call,
+            call,
             reply,
             &self.context,
             &mut self.client,
@@ -520,7 +535,7 @@ fn change_letter(request: &SqlRequest, payload: &mut [u8]) -> Option<()> {
     let value = request
         .statements
         .iter()
-        .flat_map(|it| it.values())
+        .flat_map(DurableStatement::values)
         .max_by_key(String::len)?
         .into_bytes();
     let changed = corrupt(&value).filter(|it| it.len() == value.len())?;

@@ -84,18 +84,12 @@ fn offer(greeting: &mut [u8], has_tls: bool) -> Option<Flags> {
     Some(flags)
 }
 
-/// Returns the session once both logins have succeeded.
-pub(super) async fn log_both_in(
-    (client, server): (&mut BufferedSocket, &mut BufferedSocket),
+/// Reads the client's login packet, and starts TLS first if the client asks for it.
+async fn read_login(
+    client: &mut BufferedSocket,
     context: &ConnectionContext,
     authority: Option<&Authority>,
-    shared: &Shared,
-) -> io::Result<Session> {
-    let (mut greeting, _) = packet::read(server).await?;
-    let challenge = Challenge::of(&greeting)?;
-    let offered =
-        offer(&mut greeting, authority.is_some()).ok_or(Malformed("the greeting is too short"))?;
-    client.stream.write(&packet::encode(0, &greeting)).await?;
+) -> io::Result<(Vec<u8>, u8)> {
     client
         .stream
         .read_up_to(&mut client.buffer, HEADER_LEN)
@@ -120,6 +114,22 @@ pub(super) async fn log_both_in(
         context.proxy.accept(authority, &mut client.stream).await?;
         (payload, sequence) = packet::read(client).await?;
     }
+    Ok((payload, sequence))
+}
+
+/// Returns the session once both logins have succeeded.
+pub(super) async fn log_both_in(
+    (client, server): (&mut BufferedSocket, &mut BufferedSocket),
+    context: &ConnectionContext,
+    authority: Option<&Authority>,
+    shared: &Shared,
+) -> io::Result<Session> {
+    let (mut greeting, _) = packet::read(server).await?;
+    let challenge = Challenge::of(&greeting)?;
+    let offered =
+        offer(&mut greeting, authority.is_some()).ok_or(Malformed("the greeting is too short"))?;
+    client.stream.write(&packet::encode(0, &greeting)).await?;
+    let (payload, mut sequence) = read_login(client, context, authority).await?;
     let mut hello = Hello::parse(&payload, offered).ok_or(Malformed(
         "the login is incomplete, or older than MySQL 4.1",
     ))?;

@@ -452,9 +452,10 @@ fn read_rows(outcome: &Outcome, is_binary: bool) -> Vec<ReturnedRow> {
         return vec![vec![("id".to_owned(), outcome.insert_id.to_string())]];
     }
     let read = |row: &Vec<u8>| {
-        let values = match is_binary {
-            true => binary_row(&outcome.columns, row).unwrap_or_default(),
-            false => text_row(row).map(|it| it.map(text)).collect(),
+        let values = if is_binary {
+            binary_row(&outcome.columns, row).unwrap_or_default()
+        } else {
+            text_row(row).map(|it| it.map(text)).collect()
         };
         let named = outcome.columns.iter().zip(values);
         named

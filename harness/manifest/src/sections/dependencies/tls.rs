@@ -97,7 +97,7 @@ fn read_verification<'n>(
             }
             Some(TlsRequest::TrustFile) => file = Some(read_file(cx, span, &value)?),
             Some(TlsRequest::Tls) => {
-                any_name |= value.to_lowercase().replace('_', "-") == "verify-ca"
+                any_name |= value.to_lowercase().replace('_', "-") == "verify-ca";
             }
             None => {}
         }

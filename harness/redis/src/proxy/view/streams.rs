@@ -154,10 +154,10 @@ mod tests {
         let run = |(call, (cursor, entries, pending)): (u32, &(_, &[_], Option<_>))| {
             let entries = entries
                 .iter()
-                .map(|id| member(ENTRY, *id, "*2\r\n$1\r\nk\r\n$1\r\nv\r\n"));
+                .map(|id| member(ENTRY, id, "*2\r\n$1\r\nk\r\n$1\r\nv\r\n"));
             let pending = pending.map(|owner| member(PENDING, "1-0 g", owner));
             let after: Vec<_> = entries
-                .chain([member(CURSOR, "g", *cursor)])
+                .chain([member(CURSOR, "g", cursor)])
                 .chain(pending)
                 .collect();
             let snapshots = Snapshots {
