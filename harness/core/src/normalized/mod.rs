@@ -140,6 +140,8 @@ const READ_ONLY_WORDS: &str = "all and any array array_agg as avg bool_and bool_
     extract filter from greatest hashtext hashtextextended in join lateral least length lower \
     make_interval max min not now nullif on or over select set_config string_agg sum then \
     unnest upper using values version when where \
+    array_length array_to_string col_description current_schemas format_type generate_series \
+    generate_subscripts obj_description quote_ident row_number to_regclass to_regtype \
     concat database date_add date_sub if ifnull index json_extract json_unquote last_insert_id \
     unix_timestamp utc_timestamp";
 
@@ -180,6 +182,8 @@ mod tests {
         for sql in [
             "select count(*) from t where a in (1) and (b)",
             "select 'f()'",
+            // Rails reads the catalog in the first job that uses a table.
+            "select format_type(a, b), col_description(c, d) from pg_attribute",
         ] {
             assert!(!has_call(&tokens(sql)), "{sql}");
         }
