@@ -432,7 +432,9 @@ async fn end_all(
             Err(error) => it.end(Conclusion::Error, vec![error.to_string()]),
         });
     let ended = join_all(ending).await;
-    let mut results = results?;
+    let refusals = ended.iter().flat_map(|it| it.refusals.iter().cloned());
+    let refusals = Vec::from_iter(refusals.collect::<BTreeSet<_>>());
+    let mut results = results.map_err(|error| error.after(&refusals))?;
     for (result, ended) in results.iter_mut().zip(ended) {
         if !result.is_repeat {
             result.assessment.add_check(&ended.check, false);

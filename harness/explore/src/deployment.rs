@@ -5,6 +5,7 @@ use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant, SystemTime};
 
 use rehearsal_checker::check::CheckResult;
@@ -51,6 +52,8 @@ pub(crate) struct Context {
     pub(crate) environment: Arc<Environment>,
     pub(crate) request: Arc<Request>,
     pub(crate) routine: SharedRoutine,
+    /// Whether any test has begun to skip time towards `limits.horizon`.
+    pub(crate) awaits_recovery: Arc<AtomicBool>,
 }
 
 impl Context {
@@ -167,6 +170,8 @@ pub(crate) struct Ended {
     pub(crate) entries: Vec<Entry>,
     pub(crate) history: PathBuf,
     pub(crate) calls: Vec<AnsweredCall>,
+    /// See [`Rehearsal::refusals`].
+    pub(crate) refusals: Vec<String>,
 }
 
 impl Deployment {
@@ -485,6 +490,7 @@ impl Deployment {
             history: self.rehearsal.history().path().to_owned(),
             entries,
             calls,
+            refusals: self.rehearsal.refusals(),
         }
     }
 }

@@ -1,9 +1,11 @@
 //! Runs an exploration: first the control runs, then one rehearsal per test.
 
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fs;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant};
 
@@ -38,6 +40,9 @@ use crate::trial::{Inspection, Trial, TrialResult};
 /// equivalent point, and the third allows for bad luck with a call that depends on timing.
 const MAX_ATTEMPTS: u32 = 3;
 
+/// After this long without a result, a user starts to suspect a hang.
+const MAX_SILENCE: Duration = Duration::from_secs(40);
+
 /// A progress event.
 #[derive(Debug)]
 pub enum Progress<'a> {
@@ -55,6 +60,9 @@ pub enum Progress<'a> {
         /// The estimated duration of the tests.
         estimate: Duration,
     },
+    /// No test has finished for a while, and a test skips time to see whether the system recovers.
+    /// This is reported only once.
+    AwaitingRecovery,
     /// A test has finished.
     Tested {
         outcome: &'a Outcome,
@@ -129,6 +137,7 @@ pub fn explore(
         outcomes: Vec::new(),
         total: 0,
         tested: 0,
+        has_explained_wait: Cell::new(false),
         on_progress,
     };
     run.test_all(&singles)?;
@@ -168,6 +177,7 @@ struct Run<'a> {
     outcomes: Vec<Outcome>,
     total: usize,
     tested: usize,
+    has_explained_wait: Cell<bool>,
     on_progress: &'a mut dyn FnMut(Progress<'_>),
 }
 
@@ -196,7 +206,17 @@ impl Run<'_> {
         let priority = |it: &TestCase| priority(it, explorer.flow_of(it.kind.as_ref()));
         pending.sort_by_key(|(_, it)| it.then.is_none().then(|| priority(it)));
         let deadline = request.until.map(|until| self.started + until);
-        for (index, outcome) in explorer.run_tests(pending, deadline, None) {
+        let (on_progress, last_result) = (RefCell::new(&mut *self.on_progress), Cell::new(now()));
+        let on_tick = || {
+            if now() - last_result.get() > MAX_SILENCE
+                && explorer.context.awaits_recovery.load(Ordering::Relaxed)
+                && !self.has_explained_wait.replace(true)
+            {
+                on_progress.borrow_mut()(Progress::AwaitingRecovery);
+            }
+        };
+        for (index, outcome) in explorer.run_tests(pending, deadline, None, on_tick) {
+            last_result.set(now());
             let outcome = outcome.unwrap_or_else(|error| Outcome::error(&tests[index], &error));
             self.log.append(&outcome)?;
             self.tested += 1;
@@ -204,7 +224,7 @@ impl Run<'_> {
             let count = |tests: usize| u32::try_from(tests).unwrap_or(u32::MAX);
             let average = (now() - self.started) / count(self.tested);
             let remaining = average.saturating_mul(count(self.total.saturating_sub(done)));
-            (self.on_progress)(Progress::Tested {
+            on_progress.borrow_mut()(Progress::Tested {
                 outcome: &outcome,
                 done,
                 total: self.total,
@@ -238,6 +258,7 @@ impl Explorer {
             environment: Arc::clone(environment),
             request: Arc::new(request.clone()),
             routine,
+            awaits_recovery: Arc::default(),
         };
         let own = context.clone();
         let job = move |slot: &Slot| slot.block_on(run_controls(&own, &sender));
@@ -445,6 +466,7 @@ impl Explorer {
         tests: Vec<(usize, TestCase)>,
         deadline: Option<Instant>,
         inspect: Option<Sender<Inspection>>,
+        on_tick: impl Fn(),
     ) -> impl Iterator<Item = (usize, Result<Outcome, RehearsalError>)> {
         // The first interrupt is how the user ends an inspection, whose result is still wanted.
         let is_canceled = match inspect {
@@ -461,7 +483,10 @@ impl Explorer {
             })
         });
         let scheduler = Scheduler::new(self.context.request.jobs, 0);
-        let results = scheduler.run(jobs, move || is_canceled(&self.interrupt));
+        let results = scheduler.run(jobs, move || {
+            on_tick();
+            is_canceled(&self.interrupt)
+        });
         results.map(|(index, result)| (index, result.map_err(RehearsalError::Thread).flatten()))
     }
 
@@ -470,7 +495,7 @@ impl Explorer {
         let (sender, inspections) = channel();
         let result = std::thread::scope(|scope| {
             let run = || {
-                self.run_tests(vec![(0, test.clone())], None, Some(sender))
+                self.run_tests(vec![(0, test.clone())], None, Some(sender), || ())
                     .next()
             };
             let thread = scope.spawn(run);

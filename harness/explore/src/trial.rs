@@ -2,6 +2,7 @@
 //! compares the state.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
@@ -604,6 +605,7 @@ impl<'a> Trial<'a> {
         };
         let is_finished = |it: &Settled<'_>| it.is_idle() && it.compare().differences.is_empty();
         let awaits_recovery = age == Age::Horizon && !is_finished(settled);
+        (self.context.awaits_recovery).fetch_or(awaits_recovery, Ordering::Relaxed);
         let (before, was_idle) = (settled.state.clone(), settled.is_idle());
         settled.waits.push(Wait {
             age,

@@ -230,7 +230,7 @@ impl Client {
         Ok(match response.job {
             Some(job) => Submission::Accepted { job },
             None => Submission::Rejected {
-                reason: response.description,
+                reason: excerpt(&response.description),
                 status: response.status,
             },
         })
@@ -586,6 +586,16 @@ async fn parse_response(
     }
 }
 
+/// Shortens an HTML page, because the error page of a web framework can fill a terminal.
+fn excerpt(reply: &str) -> String {
+    const MAX_CHARS: usize = 400;
+    let line = reply.split_whitespace().collect::<Vec<_>>().join(" ");
+    match line.char_indices().nth(MAX_CHARS) {
+        Some((end, _)) if reply.contains("</") => format!("{}…", &line[..end]),
+        _ => reply.to_owned(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -618,5 +628,12 @@ mod tests {
             r#"{ "d" : "e" , "a" : { "c" : [ true , null ] , "b" : 1 } }"#
         );
         assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), value);
+    }
+
+    #[test]
+    fn only_a_long_page_is_shortened() {
+        let (page, trace) = ("<p>é</p>\n".repeat(100), "line 1\n".repeat(100));
+        assert_eq!(excerpt(&page).chars().count(), 401);
+        assert_eq!(excerpt(&trace), trace);
     }
 }

@@ -42,7 +42,7 @@ pub enum RehearsalError {
     /// A process did not become ready, and a preset contradicts its calls.
     #[error("{error}\n{mismatch}")]
     Preset { error: Box<Self>, mismatch: String },
-    /// A process did not become ready after the harness had refused one of its connections.
+    /// Something failed after the harness had refused a connection, which is the likely cause.
     #[error("{refusals}\n{error}")]
     Refused { refusals: String, error: Box<Self> },
     #[error("cannot read the scratch directory: {0}")]
@@ -91,4 +91,18 @@ pub enum BacklogError {
         path: String,
         reason: String,
     },
+}
+
+impl RehearsalError {
+    /// Puts the `refusals` of the rehearsal in front of this error, if there are any.
+    #[must_use]
+    pub fn after(self, refusals: &[String]) -> Self {
+        if refusals.is_empty() {
+            return self;
+        }
+        Self::Refused {
+            refusals: refusals.join("\n"),
+            error: Box::new(self),
+        }
+    }
 }

@@ -253,7 +253,7 @@ impl Rehearsal {
         let mut rehearsal = Self::assemble(resources, plan, injector, forwarders);
         if let Err(error) = rehearsal.begin(plan).await {
             rehearsal.end().await;
-            return Err(rehearsal.explain_start_error(error));
+            return Err(rehearsal.explain(error));
         }
         tracing::info!(scenario = %info.scenario, seed = info.seed, "rehearsal started");
         Ok(rehearsal)
@@ -501,17 +501,22 @@ impl Rehearsal {
         Ok(self.processes.heal_partition(role).await?)
     }
 
-    fn explain_start_error(&self, error: RehearsalError) -> RehearsalError {
-        let refusals = self.history().read(|entries| {
+    /// Describes each connection or client that the harness has refused. The list is complete only
+    /// after [`Rehearsal::end`].
+    pub fn refusals(&self) -> Vec<String> {
+        self.history().read(|entries| {
             let refusals = entries.iter().filter_map(|entry| match &entry.event {
-                Event::Refused { reason } => Some(reason.as_str()),
+                Event::Refused { reason } => Some(reason.clone()),
                 _ => None,
             });
-            refusals.collect::<Vec<_>>().join("\n")
-        });
+            refusals.collect()
+        })
+    }
+
+    fn explain(&self, error: RehearsalError) -> RehearsalError {
+        let refusals = self.refusals();
         if !refusals.is_empty() {
-            let error = Box::new(error);
-            return RehearsalError::Refused { refusals, error };
+            return error.after(&refusals);
         }
         match self.preset_mismatches().pop() {
             Some(mismatch) => RehearsalError::Preset {

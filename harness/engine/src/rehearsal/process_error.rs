@@ -33,7 +33,12 @@ pub enum ProcessError {
     /// call.
     #[error(
         "`{process}` is in a crash loop: it exited {times} times in a row without doing any work; \
-         the last time, it {outcome}\nlast output ({log}):{output}"
+         the last time, it {outcome}; {}\nlast output ({log}):{output}",
+        if outcome.is_success() {
+            "use a command that keeps running in the foreground"
+        } else {
+            "check its command and its `environment`"
+        }
     )]
     CrashLoop {
         process: String,

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use rehearsal_core::duration;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
 use rehearsal_core::text::plural;
@@ -73,6 +74,11 @@ impl<'a> ProgressPrinter<'a> {
                 let text = describe_plan(plan, selected, done, duration);
                 format!("{text}, which will take about {} s\n", estimate.as_secs())
             }
+            Progress::AwaitingRecovery => format!(
+                "a test has unfinished work, and skips up to {} to see whether the system recovers; \
+                 if no timer of yours is that long, a lower `limits.horizon` is faster\n",
+                duration::describe(self.manifest.limits.horizon)
+            ),
             Progress::Tested {
                 outcome,
                 done,

@@ -357,13 +357,13 @@ impl Redirects {
             return Vec::new();
         };
         let (manifest, observer) = (&self.network.manifest, self.network.observer.as_ref());
-        let sightings = sightings::collect(manifest, tables.reports(), observer, |port| {
+        let sightings = sightings::collect(manifest, &tables.reports(), observer, |port| {
             tables.is_own_port(port)
         });
         if let Some(observer) = observer {
             observer.save(&sightings);
         }
-        sightings::describe_refusals(&sightings)
+        sightings::describe_refusals(manifest, &sightings)
     }
 
     /// Waits until `role` is unlikely to become ready, because the manifest lacks an address.
@@ -386,7 +386,7 @@ impl Redirects {
             }
         };
         while !self.tables.as_ref().is_some_and(|tables| {
-            sightings::collect(manifest, tables.reports(), observer, |it| {
+            sightings::collect(manifest, &tables.reports(), observer, |it| {
                 tables.is_own_port(it)
             })
             .iter()

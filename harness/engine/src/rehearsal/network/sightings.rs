@@ -172,14 +172,14 @@ fn guess_protocol(address: &Endpoint, opening: Opening) -> Option<&'static str> 
 /// Turns the library's reports into sightings. `is_own_port` tells the ports of the rehearsal.
 pub(super) fn collect(
     manifest: &Manifest,
-    reports: Vec<Report>,
+    reports: &[Report],
     observer: Option<&Observer>,
     is_own_port: impl Fn(u16) -> bool,
 ) -> BTreeSet<Sighting> {
     // A name is `ROLE-INSTANCE#START`, or `prepare-NUMBER`.
     let role_of = |name: &str| name.rsplit_once('-').map_or(name, |it| it.0).to_owned();
     let mut sightings = BTreeSet::new();
-    for Report { process, event } in &reports {
+    for Report { process, event } in reports {
         let role = role_of(process);
         let (address, source_port) = match event {
             Event::Bind { port } => {
@@ -222,7 +222,10 @@ pub(super) fn collect(
 }
 
 /// Describes each refused address once, with the lines that would declare it.
-pub(super) fn describe_refusals(sightings: &BTreeSet<Sighting>) -> Vec<String> {
+pub(super) fn describe_refusals(
+    manifest: &Manifest,
+    sightings: &BTreeSet<Sighting>,
+) -> Vec<String> {
     let mut described = BTreeSet::new();
     let describe = |sighting: &Sighting| {
         let Sighting::Connect {
@@ -241,6 +244,21 @@ pub(super) fn describe_refusals(sightings: &BTreeSet<Sighting>) -> Vec<String> {
             }
             Sighting::Connect { .. } => None,
         });
+        let port = address
+            .strip_prefix("localhost:")
+            .and_then(|it| it.parse().ok());
+        let owners = manifest.processes.iter();
+        let owners = owners.filter(|(_, it)| port.is_some() && it.fixed_port == port);
+        let owners: Vec<String> = owners
+            .map(|(owner, _)| address.replace("localhost", owner.as_str()))
+            .collect();
+        if owners.len() > 1 {
+            return Some(format!(
+                "refused a connection from `{role}` to {address}, because several processes \
+                 listen on that port; connect to {}",
+                owners.join(" or ")
+            ));
+        }
         let allow = format!(
             "  network: {{ allow: [\"{address}\"] }}    # to reach the real server\n  network: {{ refuse: [\"{address}\"] }}   # to run without it"
         );
@@ -330,7 +348,7 @@ mod tests {
             process: name.to_owned(),
             event,
         });
-        let refusals = describe_refusals(&collect(&manifest, reports.into(), None, |_| false));
+        let refusals = describe_refusals(&manifest, &collect(&manifest, &reports, None, |_| false));
         let [database, api] = &refusals[..] else {
             panic!("{refusals:?}")
         };
@@ -341,5 +359,19 @@ mod tests {
             api.contains("`my-worker`")
                 && api.ends_with("add `listens: 8000` to the process `api`")
         );
+    }
+
+    #[test]
+    fn a_local_port_of_two_processes_needs_a_name() {
+        let text = "{ version: 1, name: s, dependencies: {}, messages: { submit: { command: sh } },
+            processes: { a: { command: sh, listens: 80 }, b: { command: sh, listens: 80 } } }";
+        let manifest = Manifest::parse(Path::new("rehearsal.yaml"), text).unwrap();
+        let sighting = Sighting::Connect {
+            role: "a".to_owned(),
+            address: "localhost:80".to_owned(),
+            protocol: None,
+        };
+        let refusals = describe_refusals(&manifest, &[sighting].into());
+        assert!(refusals[0].ends_with("connect to a:80 or b:80"));
     }
 }
