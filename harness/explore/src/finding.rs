@@ -83,7 +83,12 @@ fn findings_of(flow: &Flow, outcomes: &[Outcome]) -> Vec<(Rank, Finding)> {
     });
     let mut members: Vec<Member<'_>> = members.collect();
     // The first member of a group describes it, and a crash is the fault that is easiest to picture.
-    members.sort_by_key(|it| (it.rank == Rank::Reason, it.window.trigger, it.rank));
+    // Among the columns of a job's row, the status says best what went wrong.
+    members.sort_by_key(|it| {
+        let (window, rank) = (&it.window, it.rank);
+        let is_detail = !is_status(&window.key.state);
+        (rank == Rank::Reason, window.trigger, rank, is_detail)
+    });
     let mut groups: Vec<Vec<Member<'_>>> = Vec::new();
     for mut member in members {
         if member.rank == Rank::Reason {
@@ -106,6 +111,10 @@ fn findings_of(flow: &Flow, outcomes: &[Outcome]) -> Vec<(Rank, Finding)> {
         .iter()
         .map(|it| (it[0].rank, join(flow, it)))
         .collect()
+}
+
+fn is_status(state: &str) -> bool {
+    matches!(state.rsplit_once('.'), Some((_, "status" | "state")))
 }
 
 impl Rank {

@@ -200,13 +200,18 @@ pub(crate) fn priority(test: &TestCase, flow: &Flow) -> u8 {
         .iter()
         .flatten()
         .any(|it| it.kind == CallKind::Enqueue);
+    let is_at_read = flow
+        .target(test)
+        .is_some_and(|it| it.kind == CallKind::Read);
     match test.fault {
         // A write that follows the enqueue of its own job is nearly always a finding.
         FaultKind::Race if has_enqueued => 0,
         FaultKind::Race => 1,
         FaultKind::Rejected => 2,
+        // A process that writes files has a test at each read, but most bugs are next to a write.
+        FaultKind::Kill if is_at_read => 4,
         FaultKind::Kill => 3,
-        _ => 4,
+        _ => 5,
     }
 }
 
@@ -1052,5 +1057,12 @@ mod tests {
         let recovery = trace(&[call("SETUP", 100), call("INSERT", 200), call("REPAIR", 300)]);
         let pairs = second_faults(scope, &plan(&request).tests[0], &recovery, &traces(&job()));
         assert_eq!(sites(&order_pairs(pairs, 1)), "REPAIR INSERT");
+    }
+
+    #[test]
+    fn a_kill_at_a_write_runs_before_one_at_a_read() {
+        let flow = flow("select, INSERT");
+        let priority = |call| priority(&test(FaultKind::Kill, call), &flow);
+        assert!(priority("INSERT") < priority("select"));
     }
 }

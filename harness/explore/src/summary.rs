@@ -379,10 +379,10 @@ impl Summary<'_> {
         }
         let _ = writeln!(
             text,
-            "coverage {} · {:.2} s · {} tests per minute",
+            "coverage {} · {:.2} s · {} per minute",
             self.coverage(),
             duration.as_secs_f64(),
-            tests_per_minute(tested, duration),
+            plural(tests_per_minute(tested, duration), "test"),
         );
         for (label, fact) in self.facts(sql == SqlDetail::Full) {
             let _ = writeln!(text, "{label}: {}", sql.format_text(&fact));
@@ -495,12 +495,9 @@ fn describe_history(outcome: &Outcome, with_excerpt: bool) -> String {
     text
 }
 
-fn tests_per_minute(tested: usize, duration: Duration) -> u64 {
-    let tested = u64::try_from(tested).unwrap_or_default();
-    let millis = u64::try_from(duration.as_millis())
-        .unwrap_or(u64::MAX)
-        .max(1);
-    tested.saturating_mul(60_000) / millis
+fn tests_per_minute(tested: usize, duration: Duration) -> usize {
+    let millis = usize::try_from(duration.as_millis()).unwrap_or(usize::MAX);
+    tested.saturating_mul(60_000) / millis.max(1)
 }
 
 fn percent(part: usize, whole: usize) -> usize {
