@@ -135,9 +135,16 @@ pub(super) fn add_prepare(
     for command in &mut draft.prepare {
         // No process is running yet.
         let of_process = ["${process.", "${port}", "${listen}", "${scratch}"];
-        command
-            .environment
-            .retain(|_, value| !of_process.iter().any(|it| value.contains(it)));
+        command.environment.retain(|name, value| {
+            let placeholder = of_process.iter().find(|it| value.contains(**it));
+            draft.notes.extend(placeholder.map(|_| {
+                format!(
+                    "`prepare` does not get `{name}`, because its placeholder has a value only \
+                     during a test; if `prepare` needs it, set it under its `environment`"
+                )
+            }));
+            placeholder.is_none()
+        });
         // The inputs of all commands count together.
         command.inputs = Some(std::mem::take(&mut inputs));
     }

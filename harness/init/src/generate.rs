@@ -103,7 +103,7 @@ pub fn generate(
     flags::add_prepare(&mut draft, options, root)?;
     match &options.submit_command {
         Some(line) => draft.submit = submit::command(&draft, flags::split(line)?),
-        None => submit::add(&mut draft, options.submit.as_deref())?,
+        None => submit::add(&mut draft, options.submit.as_deref(), &options.header)?,
     }
     draft.mark_gaps();
     Ok(draft)

@@ -52,6 +52,11 @@ pub struct Options {
     /// "${message.key}"}' to send directly to the queue `orders`.
     #[arg(long, value_name = "REQUEST")]
     pub submit: Option<String>,
+    /// Add a header to the request in `--submit`, such as 'Authorization: Bearer test' (can be repeated)
+    ///
+    /// With 'Idempotency-Key: ${message.key}', a repeated request must have no further effect.
+    #[arg(long, value_name = "NAME: VALUE", requires = "submit")]
+    pub header: Vec<String>,
     /// Command that submits a job, such as 'python3 enqueue.py ${message.key}'
     ///
     /// The command gets the environment variables of the worker.

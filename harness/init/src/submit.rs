@@ -2,7 +2,7 @@
 //! {"item": "${message.name}"}`, or a queue name and a message body such as `orders {"id":
 //! "${message.key}"}`.
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::draft::{Draft, Process, Submit, Todo, manifest_name, quoted};
 use super::{InitError, listen};
@@ -14,8 +14,12 @@ const API_WORDS: &[&str] = &[
     "api", "web", "http", "server", "rails", "app", "back", "gateway",
 ];
 
-/// Sets `messages.submit` from the value of `--submit`.
-pub(super) fn add(draft: &mut Draft, spec: Option<&str>) -> Result<(), InitError> {
+/// Sets `messages.submit` from the values of `--submit` and `--header`.
+pub(super) fn add(
+    draft: &mut Draft,
+    spec: Option<&str>,
+    headers: &[String],
+) -> Result<(), InitError> {
     let Some(spec) = spec else {
         suggest(draft);
         return Ok(());
@@ -37,10 +41,17 @@ pub(super) fn add(draft: &mut Draft, spec: Option<&str>) -> Result<(), InitError
                 None => guess_api(draft),
             };
             let name = index.map_or("api", |it| &draft.processes[it].name);
-            draft.submit = request(name, &format!("{method} {path}"), body.as_ref());
+            let (line, headers) = (format!("{method} {path}"), parse_headers(headers)?);
+            draft.submit = request(name, &line, [headers.as_ref(), body.as_ref()]);
             if let Some(index) = index {
                 listen::make_entry_point(draft, index);
             }
+        }
+        [_] if !headers.is_empty() => {
+            return Err(InitError::new(
+                "`--header` needs an HTTP request, but `--submit` names a queue",
+                "remove `--header`",
+            ));
         }
         [queue] => {
             let queue = find_queue(draft, queue)?;
@@ -69,7 +80,7 @@ fn suggest(draft: &mut Draft) {
     (draft.submit, edit) = match (api, queues.first()) {
         (Some(api), _) => {
             let body = json!({ "id": "${message.key}" });
-            let submit = request(&api.name, "POST /path", Some(&body));
+            let submit = request(&api.name, "POST /path", [None, Some(&body)]);
             (submit, "the request that starts a job")
         }
         (None, Some(queue)) if !has_library => {
@@ -158,11 +169,27 @@ fn find_queue(draft: &mut Draft, name: &str) -> Result<String, InitError> {
     ))
 }
 
-fn request(process: &str, request: &str, body: Option<&Value>) -> Submit {
-    let body = body.map_or_else(String::new, |it| format!(", body: {}", to_flow_yaml(it)));
+fn parse_headers(headers: &[String]) -> Result<Option<Value>, InitError> {
+    let mut members = Map::new();
+    for header in headers {
+        let (name, value) = header.split_once(':').ok_or_else(|| {
+            InitError::new(
+                "a `--header` has no `:` after its name",
+                "use `--header 'NAME: VALUE'`",
+            )
+        })?;
+        members.insert(name.trim().to_owned(), value.trim().into());
+    }
+    Ok((!members.is_empty()).then_some(Value::Object(members)))
+}
+
+fn request(process: &str, request: &str, [headers, body]: [Option<&Value>; 2]) -> Submit {
+    let parts = [("headers", headers), ("body", body)];
+    let parts = parts.map(|(key, it)| Some(format!(", {key}: {}", to_flow_yaml(it?))));
+    let parts: String = parts.into_iter().flatten().collect();
+    let request = quoted(request);
     Submit::Inline(format!(
-        "{{ process: {process}, request: {}, headers: {{ Idempotency-Key: \"${{message.key}}\" }}{body} }}",
-        quoted(request),
+        "{{ process: {process}, request: {request}{parts} }}"
     ))
 }
 

@@ -66,7 +66,7 @@ pub(super) fn init(
         }
         output += "then ";
     } else if is_recorded && !matches!(result, Ok(Exit::Passed)) {
-        output += "fix the problem, and then ";
+        output += "the recording has failed; after you have fixed the cause, ";
     }
     if !is_recorded || !output.is_empty() {
         console.print(&(output + "run `rehearse record --write` to complete the manifest\n"));

@@ -68,8 +68,9 @@ pub(super) fn record(
     })?;
     let info = arguments.system.new_run("", arguments.seed);
     let mut recording = Recording::new(&path, &text);
-    let completed = recording.complete(&info, |round, manifest, run| {
-        console.print(&format!("recording {}, round {round}\n", manifest.name));
+    let completed = recording.complete(&info, |(round, new), manifest, run| {
+        let (name, new) = (&manifest.name, describe_additions(new));
+        console.print(&format!("recording {name}, round {round}{new}\n"));
         run_round(
             application,
             manifest,
@@ -92,7 +93,7 @@ pub(super) fn record(
     for line in recording.added() {
         let _ = writeln!(output, "+ {line}");
     }
-    for line in recording.unsupported() {
+    for line in recording.warnings() {
         let _ = writeln!(output, "? {line}");
     }
     if let Some(problems) = problems {
@@ -115,6 +116,19 @@ pub(super) fn record(
         Err(RecordError::Manifest(error)) => Err(CommandError::invalid(error)),
         Err(RecordError::Round(error)) => Err(error),
     }
+}
+
+/// Names the entries that a round tries for the first time.
+fn describe_additions(lines: &[String]) -> String {
+    let mut keys: Vec<&str> = lines
+        .iter()
+        .filter_map(|it| it.split(": ").next())
+        .collect();
+    keys.dedup();
+    if keys.is_empty() {
+        return String::new();
+    }
+    format!(", with {}", keys.join(", "))
 }
 
 /// Saves the manifest if `--write` was given, and returns a line to print.

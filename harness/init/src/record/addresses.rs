@@ -1,6 +1,6 @@
 //! Declares the addresses that the processes have connected to or listened on.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use rehearsal_engine::rehearsal::Sighting;
@@ -53,6 +53,33 @@ pub(super) fn describe_unsupported(sightings: &BTreeSet<Sighting>) -> Vec<String
         ))
     };
     sightings.iter().filter_map(describe).collect()
+}
+
+/// Explains each port that several processes ask for, unless `listens` names it for all of them.
+pub(super) fn describe_shared_ports(
+    manifest: &Manifest,
+    sightings: &BTreeSet<Sighting>,
+) -> Vec<String> {
+    let mut owners: BTreeMap<u16, BTreeSet<&str>> = BTreeMap::new();
+    for sighting in sightings {
+        if let Sighting::Bind { role, port } = sighting {
+            owners.entry(*port).or_default().insert(role);
+        }
+    }
+    let describe = |(port, mut roles): (u16, BTreeSet<&str>)| {
+        let example = *roles.first()?;
+        let declared = manifest.processes.iter();
+        let declared = declared.filter(|(_, it)| it.fixed_port == Some(port));
+        roles.extend(declared.map(|(role, _)| role.as_str()));
+        (roles.len() > 1).then(|| {
+            format!(
+                "`{}` listen on the same port, so each gets a private one; to reach `{example}`, \
+                 give it `listens: {port}` and connect to {example}:{port}",
+                Vec::from_iter(roles).join("` and `")
+            )
+        })
+    };
+    owners.into_iter().filter_map(describe).collect()
 }
 
 /// Sets `listens` if the harness or another process has to reach the port. A process that only
@@ -254,5 +281,18 @@ mod tests {
             ("localhost:8000", "http"),
         ];
         assert_eq!(added("{}", &sightings), ["processes.api.listens: 8000"]);
+    }
+
+    #[test]
+    fn a_port_of_two_processes_is_explained() {
+        let text = "{ version: 1, name: s, dependencies: {}, messages: { submit: { command: sh } },
+            processes: { api: { command: sh, listens: 80 }, admin: { command: sh } } }";
+        let manifest = Manifest::parse(Path::new("rehearsal.yaml"), text).unwrap();
+        let describe = |port| {
+            let role = "admin".to_owned();
+            describe_shared_ports(&manifest, &[Sighting::Bind { role, port }].into())
+        };
+        assert!(describe(80)[0].starts_with("`admin` and `api` listen on the same port"));
+        assert_eq!(describe(81), [""; 0]);
     }
 }

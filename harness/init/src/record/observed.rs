@@ -14,6 +14,8 @@ pub struct ObservedRun {
     pub(super) known_ids: KnownIds,
     pub(super) calls: Vec<RecordedCall>,
     pub(super) undeclared_queues: Vec<(DependencyName, String)>,
+    /// Whether the system did not accept a message.
+    pub(super) is_rejected: bool,
     /// The reasons why the rehearsal did not pass.
     pub problems: Vec<String>,
 }

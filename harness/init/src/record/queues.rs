@@ -29,13 +29,7 @@ pub(super) fn add(editor: &mut Editor, manifest: &Manifest, runs: &[ObservedRun]
             });
             queues = redis_queues(&commands.collect::<Vec<_>>());
         }
-        // A name that differs between the runs is that of a temporary queue.
-        let is_lasting = |queue: &&_| runs.iter().all(|run| run.undeclared_queues.contains(queue));
-        let undeclared = runs
-            .iter()
-            .flat_map(|run| &run.undeclared_queues)
-            .filter(is_lasting);
-        for (_, queue) in undeclared.filter(|(owner, _)| owner == name) {
+        for queue in undeclared(runs, name) {
             let (key, value) = match manifest_name(queue) {
                 key if dependency.protocol == AMQP && key != *queue => {
                     (key, format!("{{ name: {} }}", yaml_string(queue)))
@@ -51,6 +45,18 @@ pub(super) fn add(editor: &mut Editor, manifest: &Manifest, runs: &[ObservedRun]
         );
     }
     added
+}
+
+/// Returns the queues of `dependency` that the processes use, but that the manifest lacks.
+pub(super) fn undeclared<'a>(
+    runs: &'a [ObservedRun],
+    dependency: &'a DependencyName,
+) -> impl Iterator<Item = &'a String> {
+    // A name that differs between the runs is that of a temporary queue.
+    let is_lasting = |queue: &&_| runs.iter().all(|run| run.undeclared_queues.contains(queue));
+    let queues = runs.iter().flat_map(|run| &run.undeclared_queues);
+    let queues = queues.filter(is_lasting);
+    queues.filter_map(move |(owner, queue)| (owner == dependency).then_some(queue))
 }
 
 /// Adds one queue, and returns the description.

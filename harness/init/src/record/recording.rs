@@ -50,6 +50,7 @@ pub struct Recording {
     table: TableQueue,
     /// The connections that the latest round could not declare.
     unsupported: Vec<String>,
+    shared_ports: Vec<String>,
 }
 
 /// The attempt to declare a table as a queue. Its conditions are inferred, so they may be wrong.
@@ -100,14 +101,15 @@ impl Recording {
             without_terminal: None,
             table: TableQueue::Untried,
             unsupported: Vec::new(),
+            shared_ports: Vec::new(),
         }
     }
 
     /// Runs rounds and extends the manifest until there is nothing more to add. Returns the manifest
     /// and the runs of the last round.
     ///
-    /// `run_round` gets the round's number, which starts at 1, and its part of `run`. It should start the manifest's
-    /// servers and call [`record_round`].
+    /// `run_round` gets the round's number, which starts at 1, the additions that are new in it, and
+    /// its part of `run`. It should start the manifest's servers and call [`record_round`].
     ///
     /// # Errors
     /// If the manifest is invalid, or `run_round` fails. The addresses and routes that were observed
@@ -115,15 +117,23 @@ impl Recording {
     pub fn complete<E>(
         &mut self,
         run: &RunInfo,
-        mut run_round: impl FnMut(u32, &Manifest, RunInfo) -> Result<Vec<ObservedRun>, E>,
+        mut run_round: impl FnMut((u32, &[String]), &Manifest, RunInfo) -> Result<Vec<ObservedRun>, E>,
     ) -> Result<(Manifest, Vec<ObservedRun>), RecordError<E>> {
+        let mut earlier = Vec::new();
         loop {
             let manifest = self.manifest().map_err(RecordError::Manifest)?;
             self.rounds += 1;
             let round = round_info(run, self.rounds);
-            let result = run_round(self.rounds, &manifest, round.clone());
+            let mut new = self.added.clone();
+            new.retain(|it| !earlier.contains(it));
+            earlier.clone_from(&self.added);
+            let result = run_round((self.rounds, &new), &manifest, round.clone());
             let (sightings, path) = (read_sightings(&round.directory), self.path.clone());
-            self.unsupported = addresses::describe_unsupported(&sightings);
+            // A round that ends early may not have made its connections yet.
+            if result.is_ok() || !sightings.is_empty() {
+                self.unsupported = addresses::describe_unsupported(&sightings);
+                self.shared_ports = addresses::describe_shared_ports(&manifest, &sightings);
+            }
             let runs = result.as_deref().unwrap_or_default();
             let has_learned = self.add_facts(|it| addresses::add(it, &path, &sightings))
                 | self.add_facts(|it| edits::add_routes(it, &manifest, runs));
@@ -196,9 +206,9 @@ impl Recording {
         &self.rejected
     }
 
-    /// Explains the connections that no dependency can take.
-    pub fn unsupported(&self) -> &[String] {
-        &self.unsupported
+    /// Explains the connections that no dependency can take, and the ports that processes share.
+    pub fn warnings(&self) -> impl Iterator<Item = &String> {
+        self.unsupported.iter().chain(&self.shared_ports)
     }
 
     /// Applies an edit that only writes down what was seen, so that it needs no passing round.
@@ -237,11 +247,19 @@ impl Recording {
         if let Some(without_terminal) = self.without_terminal.take() {
             return self.confirm_terminal(manifest, runs, without_terminal);
         }
+        // No entry that could be added makes such a run pass, so more rounds would only take time.
+        let is_blocked = |run: &ObservedRun| {
+            run.is_rejected || !self.unsupported.is_empty() && !run.problems.is_empty()
+        };
+        let is_blocked = runs.iter().all(is_blocked);
         let last_round = self.rounds >= MAX_ROUNDS;
         if !last_round {
             // Look for missing entries in every round, not just the first. On a slow machine, the
             // first round may time out before the system has made all its calls.
             let mut added = edits::add_essentials(&mut self.editor, manifest, runs);
+            if added.is_empty() && is_blocked {
+                return Step::Done;
+            }
             if added.is_empty() && self.try_table(manifest, runs) {
                 return Step::Again;
             }
@@ -387,9 +405,11 @@ async fn record_run(
     let problem = submit_and_wait(&mut rehearsal, &messages).await;
     match &problem {
         Ok(None) => rehearsal.conclude(Conclusion::Passed, Vec::new()),
-        Ok(Some(problem)) => rehearsal.conclude(Conclusion::Failed, vec![problem.clone()]),
+        Ok(Some(problem)) => rehearsal.conclude(Conclusion::Failed, vec![problem.to_string()]),
         Err(error) => rehearsal.conclude(Conclusion::Error, vec![error.to_string()]),
     }
+    let is_rejected = matches!(&problem, Ok(Some(Problem::Rejected(..))));
+    let problem = problem.map(|it| it.as_ref().map(Problem::to_string));
     let undeclared_queues = rehearsal.undeclared_queues();
     rehearsal.end().await;
     let check = rehearsal.check();
@@ -397,21 +417,31 @@ async fn record_run(
     let mut problems: Vec<String> = findings.map(ToString::to_string).collect();
     let violations = check.violations.iter();
     problems.extend(violations.map(|it| format!("{}: {}", it.rule, it.text)));
-    problems.extend(problem?);
+    problems.extend(problem.map_err(|error| error.after(&rehearsal.refusals()))?);
     let (calls, known_ids) = rehearsal.recording();
     Ok(ObservedRun {
         known_ids,
         calls,
         undeclared_queues,
+        is_rejected,
         problems,
     })
+}
+
+/// The reason why the messages of a rehearsal were not processed.
+#[derive(Debug, thiserror::Error)]
+enum Problem {
+    #[error("the system did not accept {0}: {1}")]
+    Rejected(MessageName, String),
+    #[error("{0}")]
+    NotIdle(String),
 }
 
 /// Submits all messages and waits until the system is idle. Returns the reason if that fails.
 async fn submit_and_wait(
     rehearsal: &mut Rehearsal,
     messages: &[MessageName],
-) -> Result<Option<String>, RehearsalError> {
+) -> Result<Option<Problem>, RehearsalError> {
     let mut processes = rehearsal.manifest().processes.values();
     let is_unknown = processes.any(|it| !it.listens && it.consumes.is_empty())
         && rehearsal.manifest().background.is_empty();
@@ -419,11 +449,10 @@ async fn submit_and_wait(
     rehearsal.wait_until_quiet(limit).await;
     for message in messages {
         if let Submission::Rejected { reason, .. } = rehearsal.client().submit(message).await? {
-            return Ok(Some(format!(
-                "the system did not accept {message}: {reason}"
-            )));
+            return Ok(Some(Problem::Rejected(message.clone(), reason)));
         }
     }
     rehearsal.wait_until_quiet(limit).await;
-    Ok(rehearsal.snapshot().await?.err().map(|it| it.to_string()))
+    let error = rehearsal.snapshot().await?.err();
+    Ok(error.map(|it| Problem::NotIdle(it.to_string())))
 }

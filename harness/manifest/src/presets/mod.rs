@@ -321,6 +321,11 @@ impl Library {
         self.queues == [default.unwrap_or(&self.preset.default_queue).as_str()]
     }
 
+    /// Returns whether each of the library's queues is one queue of the server, with the same name.
+    pub fn has_plain_queues(&self) -> bool {
+        self.transport.queues.len() == 1 && self.transport.queues[QUEUE].is_empty()
+    }
+
     /// Returns whether all of the library's queues are the same rows of one table.
     pub fn has_one_queue(&self) -> bool {
         let main = &self.transport.queues[QUEUE];
