@@ -125,10 +125,13 @@ impl CheckResult {
     /// Returns whether a violation makes the verdict `Failed`. After a reply that the real service
     /// would not have sent, nothing that the system does is held against it.
     pub fn blames_system(&self, violation: &Violation) -> bool {
+        !self.is_ambiguous(violation) && self.unmatched_request().is_none() && !self.has_refusal()
+    }
+
+    /// Returns whether the harness refused something that a real server might have accepted.
+    pub fn has_refusal(&self) -> bool {
         let mut errors = self.errors.iter();
-        !self.is_ambiguous(violation)
-            && self.unmatched_request().is_none()
-            && errors.all(|it| it.kind != FindingKind::RefusedConnection)
+        errors.any(|it| it.kind == FindingKind::RefusedConnection)
     }
 }
 

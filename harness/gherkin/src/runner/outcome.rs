@@ -267,8 +267,8 @@ impl ScenarioOutcome {
 
     /// Reclassifies all failures recorded so far as harness errors.
     ///
-    /// Call this if the harness could not match some traffic to a message, because that can make a
-    /// correct system appear to fail.
+    /// Call this if the harness refused some traffic or could not match it to a message, because that
+    /// can make a correct system appear to fail.
     pub(crate) fn mark_ambiguous(&mut self) {
         for evidence in &mut self.evidence {
             if evidence.verdict == Exit::Failed {

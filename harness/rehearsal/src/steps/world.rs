@@ -543,7 +543,7 @@ impl ScenarioWorld {
         close_result
             .with_warnings(collect_warnings(&result))
             .with_excerpt(excerpt)
-            .ambiguous(!result.ambiguities.is_empty())
+            .ambiguous(!result.ambiguities.is_empty() || result.has_refusal())
     }
 }
 
