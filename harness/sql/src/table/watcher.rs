@@ -39,6 +39,10 @@ const MAX_COMMIT_SCANS: u32 = 5;
 /// How long the system may keep a queue table locked before the harness gives up.
 const MAX_LOCK_WAIT: Duration = Duration::from_secs(30);
 
+/// How long another worker's poll may keep a row locked. InnoDB locks each row that a locking read
+/// examines until the transaction ends, even if the row does not match (`mysql-faults`).
+const POLL_LOCK_WAIT: Duration = Duration::from_millis(500);
+
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(5);
 
 /// Queue effects, grouped by the call that caused them.
@@ -696,7 +700,12 @@ impl Queues for TableWatcher {
         receipt: &'a str,
     ) -> BoxFuture<'a, Result<Expiry, QueueFailure>> {
         Box::pin(async {
-            let expired = self.try_expire(queue, receipt).await;
+            let deadline = Instant::now() + POLL_LOCK_WAIT;
+            let mut expired = self.try_expire(queue, receipt).await;
+            while matches!(expired, Ok(Expiry::Locked)) && Instant::now() < deadline {
+                tokio::time::sleep(LOCK_RETRY_DELAY).await;
+                expired = self.try_expire(queue, receipt).await;
+            }
             expired.map_err(QueueFailure::during("a request to expire a delivery"))
         })
     }
