@@ -538,8 +538,10 @@ fn get_object(object: &Arc<Object>, request: &Request) -> Result<Response, Failu
     }
     let (len, mut headers) = (object.content.len, object.headers.clone());
     let range = read_range(request.header("range"), len)?;
-    // The checksum is that of the whole object, so an SDK would reject a range that has it.
-    let has_checksums = range.is_none() && request.header("x-amz-checksum-mode").is_some();
+    let is_unchanged = request.matches("if-none-match", Some(object)) == Some(true);
+    // The checksum is that of the whole object, so an SDK would reject any other body that has it.
+    let has_checksums =
+        range.is_none() && !is_unchanged && request.header("x-amz-checksum-mode").is_some();
     headers.retain(|name, _| has_checksums || !name.starts_with("x-amz-checksum-"));
     let modified = OffsetDateTime::from(object.modified)
         .format(&Rfc2822)
@@ -560,7 +562,7 @@ fn get_object(object: &Arc<Object>, request: &Request) -> Result<Response, Failu
         own.into_iter()
             .map(|(name, value)| (name.to_owned(), value)),
     );
-    if request.matches("if-none-match", Some(object)) == Some(true) {
+    if is_unchanged {
         return Ok(Response {
             status: Some(304),
             headers,

@@ -38,7 +38,7 @@ pub(super) const DURABILITY: &str = "--innodb-flush-log-at-trx-commit=2";
 /// ignores the `loose` options of the other.
 const SETTINGS: &str = "--innodb-doublewrite=0 --innodb-use-native-aio=0 --innodb-flush-method=fsync \
     --innodb-buffer-pool-size=64M --innodb-buffer-pool-load-at-startup=0 --loose-innodb-redo-log-capacity=8M \
-    --loose-innodb-log-file-size=8M --loose-innodb-temp-data-file-path=ibtmp1:3M:autoextend --skip-log-bin \
+    --loose-innodb-log-file-size=8M --skip-log-bin \
     --performance-schema=0 --loose-mysqlx=0 --loose-auto-generate-certs=0 --skip-name-resolve \
     --character-set-server=utf8mb4 --max-connections=300 --max-allowed-packet=64M";
 

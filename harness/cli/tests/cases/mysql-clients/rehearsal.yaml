@@ -13,7 +13,7 @@ dependencies:
 prepare: [[sh, -c, mariadb --no-defaults shop < schema.sql]]
 processes:
   worker:
-    command: [sh, -c, exec $CLIENT]
+    command: [sh, -c, exec $$CLIENT]
     environment: { CLIENT: python3 worker.py pymysql, GO_ADDRESS: "${database.host}:${database.port}" }
     consumes: database/jobs
     ready_within: 1m

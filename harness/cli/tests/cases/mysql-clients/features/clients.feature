@@ -5,10 +5,12 @@ Feature: Clients
     And the messages M1 to M2
     And the worker is killed at booking of M1 once
     And the worker gets error 1213 at deleting of M2 once
+    And the worker is expected to crash
     When all messages are submitted
     Then M1 to M2 finished as booked
     And M1 was received 2 times
     And M2 was received 2 times
+    And the worker crashed 2 times
     And the totals are
       | entries | 2 |
 

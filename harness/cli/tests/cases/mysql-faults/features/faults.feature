@@ -2,6 +2,7 @@ Feature: Faults
 
   Scenario Outline: no job is lost while the database <outage>
     Given the messages M1 to M2
+    And the worker is expected to crash
     When M1 is submitted
     And the system is idle
     And the database <outage>
