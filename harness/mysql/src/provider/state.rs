@@ -10,7 +10,7 @@ use mysql_common::packets::Column;
 use rehearsal_core::state::{Record, Store, StoreKind};
 
 use super::catalog;
-use crate::client::{Client, QueryError, texts, to_json};
+use crate::client::{Client, QueryError, quote_name, texts, to_json};
 use crate::response::{Outcome, text_row};
 
 const SYSTEM_DATABASES: [&str; 4] = ["information_schema", "mysql", "performance_schema", "sys"];
@@ -54,7 +54,8 @@ impl Snapshot {
                     format!("{database}.{}", object.name)
                 };
                 if object.is_table() {
-                    let _ = write!(sql, "select * from {};", object.sql_name);
+                    let columns = select_list(client, &object).await?;
+                    let _ = write!(sql, "select {columns} from {};", object.sql_name);
                     snapshot.has_other_engines |= object.engine != "InnoDB";
                     names.push(name.clone());
                 }
@@ -97,6 +98,32 @@ impl Snapshot {
             ..Store::schema("information_schema".to_owned(), objects(self, start))
         };
         tables.chain([schema]).collect()
+    }
+}
+
+/// Returns the expressions that read a whole row of `table` exactly.
+async fn select_list(client: &mut Client, table: &catalog::Object) -> Result<String, QueryError> {
+    // `*` leaves out invisible columns. Asking for the columns of each table would slow each snapshot.
+    if !["` float", " INVISIBLE"]
+        .iter()
+        .any(|it| table.definition.contains(it))
+    {
+        return Ok("*".to_owned());
+    }
+    let sql = format!("show columns from {}", table.sql_name);
+    let described = client.query(&sql).await?;
+    let columns = described.iter().flat_map(texts);
+    let columns: Vec<String> = columns.map(|it| read_exactly(&it[0], &it[1])).collect();
+    Ok(columns.join(", "))
+}
+
+/// The server prints a `FLOAT` with six digits, and a `DOUBLE` with all of them.
+fn read_exactly(column: &str, kind: &str) -> String {
+    let name = quote_name(column);
+    if kind.starts_with("float") {
+        format!("{name} + 0e0 as {name}")
+    } else {
+        name
     }
 }
 
@@ -157,5 +184,11 @@ mod tests {
             .remove(0);
         let row = |amount: i64| vec![Record::new([("amount", amount.into())])];
         assert_eq!((store.records, store.removed), (row(1), row(3)));
+    }
+
+    #[test]
+    fn only_a_float_is_widened() {
+        assert_eq!(read_exactly("a", "float unsigned"), "`a` + 0e0 as `a`");
+        assert_eq!(read_exactly("a", "enum('float')"), "`a`");
     }
 }
