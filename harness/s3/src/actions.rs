@@ -36,6 +36,23 @@ const STORED_HEADERS: [&str; 6] = [
     "expires",
 ];
 
+/// The starts of the headers that set an object's access, encryption and lifetime. They have no
+/// effect here, but a retry that drops one must show as a difference.
+const SETTINGS: [&str; 7] = [
+    "x-amz-acl",
+    "x-amz-grant-",
+    "x-amz-object-lock-",
+    "x-amz-server-side-encryption",
+    "x-amz-storage-class",
+    "x-amz-tagging",
+    "x-amz-website-redirect-location",
+];
+
+fn is_setting(name: &str) -> bool {
+    let is_excluded = name.ends_with("-customer-key") || name.ends_with("-directive");
+    SETTINGS.iter().any(|it| name.starts_with(it)) && !is_excluded
+}
+
 /// An HTTP status and the code of an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Failure(pub(crate) u16, pub(crate) &'static str);
@@ -114,6 +131,7 @@ impl Request {
                 rest.trim_matches([',', ' ']).clone_into(value);
             }
             name.starts_with("x-amz-meta-")
+                || is_setting(name)
                 || STORED_HEADERS.contains(&&**name) && !value.is_empty()
         });
         headers
@@ -253,12 +271,15 @@ impl Service {
 
     fn copy(&self, store: &mut Store, request: &Request) -> Result<Response, Failure> {
         let source = find_source(store, request)?;
-        let is_replaced = request.header("x-amz-metadata-directive") == Some("REPLACE");
-        let headers = if is_replaced {
-            request.metadata()
-        } else {
-            source.headers.clone()
+        // A copy has the request's settings, and by default the metadata and the tags of its source.
+        let is_inherited = |name: &str| match name {
+            "x-amz-tagging" => request.header("x-amz-tagging-directive") != Some("REPLACE"),
+            _ => !is_setting(name) && request.header("x-amz-metadata-directive") != Some("REPLACE"),
         };
+        let (mut headers, mut inherited) = (request.metadata(), source.headers.clone());
+        headers.retain(|name, _| !is_inherited(name));
+        inherited.retain(|name, _| is_inherited(name));
+        headers.append(&mut inherited);
         let (bucket, etag) = (
             store
                 .buckets

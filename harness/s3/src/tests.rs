@@ -205,3 +205,26 @@ fn no_input_panics() {
         }
     }
 }
+
+#[test]
+fn a_copy_keeps_the_metadata_but_not_the_settings() {
+    let s3 = Fixture::new();
+    let key = ("x-amz-server-side-encryption-customer-key", "secret");
+    let headers = [("x-amz-acl", "private"), ("x-amz-meta-job", "7"), key];
+    s3.send("PUT /b/one", &headers, "a").unwrap();
+    let headers = [
+        ("x-amz-copy-source", "b/one"),
+        ("x-amz-storage-class", "GLACIER"),
+    ];
+    s3.send("PUT /b/two", &headers, "").unwrap();
+    let names = |key: &str| {
+        let store = s3.0.store();
+        let names = store.buckets["b"][key].headers.keys();
+        names.cloned().collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(names("one"), "content-type x-amz-acl x-amz-meta-job");
+    assert_eq!(
+        names("two"),
+        "content-type x-amz-meta-job x-amz-storage-class"
+    );
+}
