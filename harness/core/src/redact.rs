@@ -2,7 +2,7 @@
 //!
 //! A [`Redactor`] replaces three things:
 //!
-//! - Registered secrets and the password of any URL become `***`.
+//! - Registered secrets, and the password or the AWS signature of any URL become `***`.
 //! - The value of a sensitive JSON member becomes a *digest*, which is a short keyed hash.
 //! - Values from sensitive members, columns and headers become digests everywhere else too.
 //!
@@ -40,6 +40,15 @@ const MIN_BARE_LEN: usize = 6;
 const MIN_BARE_WORD_LEN: usize = 12;
 /// The most bytes that `Redactor::drain` holds back for a possibly incomplete secret.
 const MAX_PENDING: usize = 64 * 1024;
+/// The parameters of a presigned URL that grant access, in versions 4 and 2 of the signature.
+const SIGNATURE_PARAMETERS: [&str; 6] = [
+    "X-Amz-Signature=",
+    "X-Amz-Credential=",
+    "X-Amz-Security-Token=",
+    "&Signature=",
+    "AWSAccessKeyId=",
+    "x-amz-security-token=",
+];
 const FILTER_BITS: usize = 1 << 16;
 const URL_RESERVED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
@@ -90,6 +99,8 @@ enum Rule {
     Digest(String),
     /// The pattern is `://`.
     Url,
+    /// The pattern is one of [`SIGNATURE_PARAMETERS`].
+    Parameter,
     /// The pattern is a quoted member name.
     Member,
 }
@@ -416,6 +427,9 @@ impl Default for State {
             names: BTreeMap::new(),
         };
         state.insert("://".to_owned(), Rule::Url);
+        for name in SIGNATURE_PARAMETERS {
+            state.insert(name.to_owned(), Rule::Parameter);
+        }
         state
     }
 }
@@ -443,7 +457,7 @@ impl State {
 
     /// Finds the pattern that matches at the start of `rest`.
     fn find(&self, rest: &[u8], end: InputEnd, digests: bool) -> Match<'_> {
-        let applies = |rule: &Rule| digests || matches!(rule, Rule::Secret(_) | Rule::Url);
+        let applies = |rule: &Rule| digests || !matches!(rule, Rule::Digest(_) | Rule::Member);
         let after = self.patterns.range::<[u8], _>((Included(rest), Unbounded));
         let after = after.take(2).find(|(pattern, _)| pattern[..] != *rest);
         if end == InputEnd::Open && after.is_some_and(|(pattern, _)| pattern.starts_with(rest)) {
@@ -473,6 +487,7 @@ impl State {
                 return match rule {
                     Rule::Secret(text) | Rule::Digest(text) => Match::Replace(0, shared, text),
                     Rule::Url => url_password(rest, end),
+                    Rule::Parameter => parameter_value(rest, shared, end),
                     Rule::Member => member_value(rest, shared, end),
                 };
             }
@@ -484,6 +499,19 @@ impl State {
     fn at_or_before(&self, bytes: &[u8]) -> Option<(&Vec<u8>, &Rule)> {
         let mut before = self.patterns.range::<[u8], _>((Unbounded, Included(bytes)));
         before.next_back()
+    }
+}
+
+/// Finds the value of a URL's parameter, which begins at `start`.
+fn parameter_value(rest: &[u8], start: usize, end: InputEnd) -> Match<'static> {
+    let is_part = |byte: &&u8| byte.is_ascii_alphanumeric() || b"%/+=-_.".contains(byte);
+    let stop = start + rest[start..].iter().take_while(is_part).count();
+    if stop == rest.len() && end == InputEnd::Open {
+        Match::Incomplete
+    } else if stop == start {
+        Match::None
+    } else {
+        Match::Replace(start, stop, MASK)
     }
 }
 
@@ -749,5 +777,20 @@ mod tests {
         redactor.add_digested("job-17");
         let line = redactor.json_except(r#"{"job":"job-17","text":"job-17"}"#, &["job"]);
         assert!(line.starts_with(r#"{"job":"job-17","text":"digest:"#));
+    }
+
+    #[test]
+    fn masks_the_signature_of_a_presigned_url() {
+        let (redactor, url) = (
+            Redactor::default(),
+            "/k?X-Amz-Credential=AK%2F1&X-Amz-Signature=5a6c",
+        );
+        let masked = "/k?X-Amz-Credential=***&X-Amz-Signature=***";
+        assert_eq!(redactor.text(url), masked);
+        let mut pending = url.as_bytes().to_vec();
+        let mut output = redactor.drain(&mut pending, false);
+        pending.extend(b"ff'");
+        output.extend(redactor.drain(&mut pending, true));
+        assert_eq!(output, format!("{masked}'").as_bytes());
     }
 }
