@@ -426,7 +426,11 @@ fn describe(finding: &Finding, example: &Outcome) -> Vec<Fact> {
     damage.splice(at..at, reasons);
     facts.push(Fact::new("result", damage.join("\n")));
     match &finding.owner {
-        Owner::Application => facts.extend(finding.shape.map(|it| Fact::new("fix", wording::fix(it)))),
+        Owner::Application => {
+            let store = finding.differences.first().map(|it| it.store_kind);
+            let fix = finding.shape.map(|it| wording::fix(it, store));
+            facts.extend(fix.map(|it| Fact::new("fix", it)));
+        }
         Owner::Library { name, behavior, fix } => facts.extend([
             Fact::new("owner", format!("the library: {name} {behavior}")),
             Fact::new("fix", fix),

@@ -259,9 +259,15 @@ pub(crate) fn cause(
     }
 }
 
-/// Returns the usual fix for a shape.
-pub(crate) fn fix(shape: Shape) -> &'static str {
+/// Returns the usual fix for a shape. `store` is the kind of state that is damaged.
+pub(crate) fn fix(shape: Shape, store: Option<StoreKind>) -> &'static str {
+    // An object store has neither transactions nor locks.
+    let is_object = store == Some(StoreKind::Objects);
     match shape {
+        Shape::TwoWrites if is_object => "let a retry finish the remaining writes",
+        Shape::LostUpdate | Shape::CheckThenAct | Shape::StaleOverwrite if is_object => {
+            "write with `If-Match` or `If-None-Match`, and start again if that fails"
+        }
         Shape::AcknowledgedTooEarly => "acknowledge the message only after the work is committed",
         Shape::MarkedTooEarly => "do the work first, and mark it as done afterwards",
         Shape::TwoWrites => "make both writes in one transaction",
