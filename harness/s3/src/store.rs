@@ -98,7 +98,7 @@ pub(crate) struct Object {
 }
 
 impl Object {
-    /// ETags, times and checksums depend on how an object was uploaded, so they are left out.
+    /// Entity tags, times and checksums depend on how an object was uploaded, so they are left out.
     fn record(&self, path: String) -> io::Result<Record> {
         let headers = self
             .headers

@@ -139,8 +139,11 @@ mod tests {
     use super::super::tests::{format_effect, queue, worker};
     use super::*;
 
-    /// Runs one script for each state, which is the group's cursor, the entries and the pending entry.
-    fn effects(states: &[(&'static str, &[&'static str], Option<&'static str>)]) -> Vec<String> {
+    /// The group's cursor, the entries and the owner of the pending entry.
+    type State = (&'static str, &'static [&'static str], Option<&'static str>);
+
+    /// Runs one script for each state.
+    fn effects(states: &[State]) -> Vec<String> {
         let (key, group) = ("s".to_owned(), "g".to_owned());
         let stream = queue(KeyKind::Stream { key, group }, &[]);
         let view = QueueView::new([(stream.name(), stream.clone())].into());
@@ -151,7 +154,7 @@ mod tests {
             value: value.into(),
         };
         let (script, mut before) = (Command::new(&[b"EVAL", b"", b"1", b"s"]), Vec::new());
-        let run = |(call, (cursor, entries, pending)): (u32, &(_, &[_], Option<_>))| {
+        let run = |(call, (cursor, entries, pending)): (u32, &State)| {
             let entries = entries
                 .iter()
                 .map(|id| member(ENTRY, id, "*2\r\n$1\r\nk\r\n$1\r\nv\r\n"));
