@@ -60,7 +60,8 @@ fn manifest_from_compose_file_passes() {
         printed
     };
     let submit = r#"POST /jobs {"document": "${message.name}"}"#;
-    rehearse(&["init", "--from", "compose.yaml", "--submit", submit]);
+    let header = "--header=Idempotency-Key: ${message.key}";
+    rehearse(&["init", "--from", "compose.yaml", "--submit", submit, header]);
     let manifest = fs::read_to_string(project.path().join("rehearsal.yaml")).unwrap();
     assert!(
         manifest.contains("provide: container, image: \"rehearsal/postgres:1\""),

@@ -212,6 +212,15 @@ fn commands_get_only_the_given_variables_and_a_cache() {
 }
 
 #[test]
+fn a_request_has_only_the_given_headers() {
+    let arguments = ["--process=api=sh", SUBMIT];
+    assert!(!complete(&[], &arguments).contains("headers"));
+    let header = ["--header=Authorization: Bearer a:b"];
+    let manifest = complete(&[], &[&arguments[..], &header].concat());
+    assert_contains(&manifest, &[r#"headers: { Authorization: "Bearer a:b" }"#]);
+}
+
+#[test]
 fn unset_variables_and_volumes_are_marked() {
     let compose = "services:
   web:
