@@ -113,6 +113,15 @@ fn races_are_found_on_mysql() {
     }
 }
 
+#[test]
+fn mysql_runs_in_a_container() {
+    if needs::docker() && needs::missing_store(&[Path::new(MARIADB)]).is_none() {
+        run_case("mysql_faults", &[], |_, _| {
+            "0 ./container $REHEARSE explore --fault kill,restart --manifest container.yaml".into()
+        });
+    }
+}
+
 macro_rules! cases {
     ($($name:ident,)*) => {
         $(#[test]
@@ -172,10 +181,12 @@ cases! {
     mysql_prepared_autocommit,
     mysql_lastrowid_as_reference,
     mysql_skip_locked_queue,
+    mysql_hidden_values,
     mysql_clients,
     mysql_faults,
     s3_random_key_orphan,
     s3_conditional_put,
     s3_multipart_cleanup,
+    s3_retry_drops_setting,
     s3_servers,
 }
