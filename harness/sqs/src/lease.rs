@@ -586,7 +586,13 @@ impl Queues for LeasedQueues {
     }
 
     fn undeclared_queues(&self, dependency: &DependencyName) -> Vec<UndeclaredQueue> {
-        let to_undeclared = |(server_name, Undeclared { received }): (String, _)| {
+        let to_undeclared = |(
+            server_name,
+            Undeclared {
+                received,
+                is_missing,
+            },
+        ): (String, _)| {
             let queue = self.names.system_name(&server_name).unwrap_or(server_name);
             let help = format!("add the queue to `dependencies.{dependency}.queues`");
             let message = if received > 0 {
@@ -595,6 +601,8 @@ impl Queues for LeasedQueues {
                      its messages were not checked; {help}",
                     rehearsal_core::text::plural(received, "message")
                 )
+            } else if is_missing {
+                format!("the system needs queue `{queue}`, which does not exist; {help}")
             } else {
                 format!(
                     "the system uses queue `{queue}`, which is not in the manifest, so its \
@@ -605,6 +613,7 @@ impl Queues for LeasedQueues {
             UndeclaredQueue {
                 name: queue,
                 was_consumed,
+                is_missing,
                 message,
             }
         };

@@ -228,6 +228,7 @@ impl Queues for Broker {
     fn undeclared_queues(&self, dependency: &DependencyName) -> Vec<UndeclaredQueue> {
         let to_undeclared = |(queue, was_consumed)| UndeclaredQueue {
             was_consumed,
+            is_missing: false,
             message: format!(
                 "the system uses queue `{queue}`, which is not in the manifest, so its messages \
                  were not checked; add the queue to `dependencies.{dependency}.queues`"

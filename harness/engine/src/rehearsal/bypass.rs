@@ -78,9 +78,19 @@ impl BypassAudit {
             for UndeclaredQueue {
                 was_consumed,
                 message: description,
-                ..
+                is_missing,
+                name: queue,
             } in queues.flat_map(|queues| queues.undeclared_queues(name))
             {
+                // A process may exit for lack of its queue, so `init` needs this from a failed start too.
+                if is_missing {
+                    self.dependencies
+                        .redirects
+                        .note(super::Sighting::MissingQueue {
+                            dependency: name.to_string(),
+                            name: queue,
+                        });
+                }
                 self.coordinator.history().append(if was_consumed {
                     Event::HarnessError {
                         reason: description,

@@ -9,7 +9,7 @@ use rehearsal_manifest::{Editor, Endpoint, Manifest, NewValue, Provide};
 use crate::draft::{manifest_name, quoted, usual_name};
 use crate::unproxied::{OTHER_BROKERS, server_at};
 
-/// Adds `listens`, dependencies and their addresses. Returns a description of each addition.
+/// Adds `listens`, dependencies, their addresses and missing queues. Returns a description of each addition.
 pub(super) fn add(editor: &mut Editor, path: &Path, sightings: &BTreeSet<Sighting>) -> Vec<String> {
     let mut added = Vec::new();
     for sighting in sightings {
@@ -26,6 +26,9 @@ pub(super) fn add(editor: &mut Editor, path: &Path, sightings: &BTreeSet<Sightin
                 address.zip(protocol).and_then(|(address, protocol)| {
                     add_address(editor, &manifest, address, protocol)
                 })
+            }
+            Sighting::MissingQueue { dependency, name } => {
+                super::queues::insert(editor, &dependency.as_str().into(), name, "{}")
             }
         });
     }
@@ -294,5 +297,22 @@ mod tests {
         };
         assert!(describe(80)[0].starts_with("`admin` and `api` listen on the same port"));
         assert_eq!(describe(81), [""; 0]);
+    }
+
+    #[test]
+    fn a_missing_queue_is_declared() {
+        let mut editor = Editor::new(
+            "version: 1\nname: s\ndependencies:\n  queue: { protocol: sqs, provide: embedded }\n\
+             processes: { worker: { command: sh } }\nmessages: { submit: { command: sh } }\n",
+        );
+        let (dependency, name) = ("queue".to_owned(), "jobs.fifo".to_owned());
+        let sightings = [Sighting::MissingQueue { dependency, name }].into();
+        let path = Path::new("rehearsal.yaml");
+        assert_eq!(
+            add(&mut editor, path, &sightings),
+            ["dependencies.queue.queues.jobs.fifo: {}"]
+        );
+        assert!(Manifest::parse(path, editor.text()).is_ok());
+        assert!(add(&mut editor, path, &sightings).is_empty());
     }
 }

@@ -314,6 +314,8 @@ pub struct UndeclaredQueue {
     pub name: String,
     /// Whether the system received messages from the queue. The checker ignores those messages.
     pub was_consumed: bool,
+    /// Whether the system expects the queue to exist, and does not create it.
+    pub is_missing: bool,
     /// The text to show to the user, including how to fix the problem.
     pub message: String,
 }

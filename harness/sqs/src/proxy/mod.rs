@@ -120,12 +120,14 @@ impl SqsDialect {
         rewriter.rewrite(action, body)
     }
 
-    /// Records that a successful call used a queue.
-    fn record_usage(&self, request: &SqsRequest, reply: &Value) {
+    /// Records that a call used a queue, or needed one that does not exist.
+    fn record_usage(&self, request: &SqsRequest, error: Option<&str>, reply: &Value) {
         let Some(queue) = &request.queue else { return };
-        let received = match request.action.as_str() {
-            "ReceiveMessage" => reply["Messages"].as_array().map_or(0, Vec::len),
-            "CreateQueue" | "SendMessage" | "SendMessageBatch" => 0,
+        let received = match (request.action.as_str(), error) {
+            ("ReceiveMessage", None) => Some(reply["Messages"].as_array().map_or(0, Vec::len)),
+            ("CreateQueue" | "SendMessage" | "SendMessageBatch", None) => Some(0),
+            // A cleanup may delete a queue twice.
+            (action, Some("QueueDoesNotExist")) if action != "DeleteQueue" => None,
             _ => return,
         };
         self.names.record_usage(queue, received);
@@ -184,9 +186,7 @@ impl Dialect for SqsDialect {
             Err(_) => String::from_utf8_lossy(&message.body).into(),
         };
         let error = error::name(message, &body);
-        if message.status < 300 {
-            self.record_usage(request, &body);
-        }
+        self.record_usage(request, error.as_deref(), &body);
         if may_name_queues(&body)
             && let Some(body) = self.to_system(&request.action, &message.body)
         {

@@ -37,6 +37,8 @@ struct SeenNames {
 pub struct Undeclared {
     /// The number of messages that the system received from the queue.
     pub received: usize,
+    /// Whether the queue did not exist at the latest use.
+    pub is_missing: bool,
 }
 
 impl QueueNames {
@@ -113,8 +115,9 @@ impl QueueNames {
         Some(name.to_owned())
     }
 
-    /// Records that the system used the queue with this server-side name.
-    pub(super) fn record_usage(&self, server_name: &str, received: usize) {
+    /// Records that the system used the queue with this server-side name. `received` is the number
+    /// of messages that it got, or `None` if the queue does not exist.
+    pub(super) fn record_usage(&self, server_name: &str, received: Option<usize>) {
         if self.prefix.is_empty() {
             return;
         }
@@ -122,8 +125,9 @@ impl QueueNames {
         if seen.declared.contains(server_name) {
             return;
         }
-        let name = server_name.to_owned();
-        seen.undeclared.entry(name).or_default().received += received;
+        let usage = seen.undeclared.entry(server_name.to_owned()).or_default();
+        usage.received += received.unwrap_or_default();
+        usage.is_missing = received.is_none();
     }
 
     /// Returns the undeclared queues that the system created or used, by server-side name.
@@ -172,7 +176,7 @@ mod tests {
         let names = QueueNames::default();
         assert_eq!(names.server_name("jobs"), "jobs");
         assert_eq!(names.system_name("jobs").as_deref(), Some("jobs"));
-        names.record_usage("jobs", 1);
+        names.record_usage("jobs", Some(1));
         assert!(names.undeclared().is_empty());
     }
 
@@ -180,10 +184,25 @@ mod tests {
     fn records_only_undeclared_queues() {
         let names = QueueNames::with_prefix("run-1");
         let jobs = names.declare("jobs");
-        names.record_usage(&jobs, 3);
-        names.record_usage("run-1-other", 0);
-        names.record_usage("run-1-other", 2);
-        let expected = BTreeMap::from([("run-1-other".to_owned(), Undeclared { received: 2 })]);
+        names.record_usage(&jobs, Some(3));
+        names.record_usage("run-1-other", Some(0));
+        names.record_usage("run-1-other", Some(2));
+        let expected = BTreeMap::from([(
+            "run-1-other".to_owned(),
+            Undeclared {
+                received: 2,
+                is_missing: false,
+            },
+        )]);
         assert_eq!(names.undeclared(), expected);
+    }
+
+    #[test]
+    fn a_queue_is_missing_until_it_is_created() {
+        let names = QueueNames::with_prefix("run-1");
+        names.record_usage("run-1-jobs", None);
+        assert!(names.undeclared()["run-1-jobs"].is_missing);
+        names.record_usage("run-1-jobs", Some(0));
+        assert!(!names.undeclared()["run-1-jobs"].is_missing);
     }
 }

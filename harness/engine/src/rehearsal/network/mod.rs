@@ -366,6 +366,13 @@ impl Redirects {
         sightings::describe_refusals(manifest, &sightings)
     }
 
+    /// Keeps `sighting` for [`read_sightings`], if the run is observing.
+    pub(super) fn note(&self, sighting: Sighting) {
+        if let Some(observer) = &self.network.observer {
+            observer.save(&[sighting].into());
+        }
+    }
+
     /// Waits until `role` is unlikely to become ready, because the manifest lacks an address.
     pub(super) async fn wait_for_obstacle(&self, role: &RoleName) {
         let (manifest, observer) = (&self.network.manifest, self.network.observer.as_ref());
@@ -384,6 +391,7 @@ impl Redirects {
                 !address.starts_with("localhost:")
                     || protocol.as_ref().is_some_and(|it| it != "http")
             }
+            Sighting::MissingQueue { .. } => false,
         };
         while !self.tables.as_ref().is_some_and(|tables| {
             sightings::collect(manifest, &tables.reports(), observer, |it| {

@@ -34,6 +34,8 @@ pub enum Sighting {
         /// The supported protocol that its first bytes or the port suggest.
         protocol: Option<String>,
     },
+    /// It used a queue that does not exist.
+    MissingQueue { dependency: String, name: String },
 }
 
 /// Returns what the processes of the run in `directory` did while it was observing.
@@ -242,7 +244,7 @@ pub(super) fn describe_refusals(
                 let names = [format!("localhost:{port}"), format!("{role}:{port}")];
                 names.contains(address).then_some((role, port))
             }
-            Sighting::Connect { .. } => None,
+            _ => None,
         });
         let port = address
             .strip_prefix("localhost:")
