@@ -28,8 +28,9 @@ const STEP_COST: u64 = 4;
 /// to get far, and its recovery is quick too. They cost [`HASTY_COST`], which ends the wait sooner.
 const FAST_HEARTBEAT: Duration = Duration::from_millis(900);
 const HASTY_COST: u64 = 64;
-/// Every call takes real time. A wait may have this many calls for each of its seconds so far, plus a
-/// reserve for the work. A system that makes more has had its timers shortened too.
+/// Every call takes real time. A wait may have this many repeats of one call for each of its seconds so
+/// far, plus a reserve. A system that makes more has had its timers shortened too. Different calls do
+/// not add up, because one round of an ordinary poll can have a dozen statements.
 const CALLS_PER_SECOND: u64 = 5;
 const SPARE_CALLS: u64 = 3000;
 
@@ -45,6 +46,8 @@ pub struct Occurrence {
 
 struct Recurrence {
     count: u32,
+    /// The number of calls since the current limited wait began.
+    in_wait: u64,
     last: Instant,
     is_write: bool,
     /// The latest gaps between two occurrences.
@@ -60,8 +63,8 @@ pub struct Pace<K> {
     latest_new: Instant,
     /// The effort that is left for the current wait.
     budget: u64,
-    /// The start of the current limited wait, and the number of calls since then.
-    limited: Option<(Instant, u64)>,
+    /// The start of the current limited wait.
+    limited: Option<Instant>,
 }
 
 impl<K: Eq + Hash> Pace<K> {
@@ -76,11 +79,9 @@ impl<K: Eq + Hash> Pace<K> {
 
     /// Records a call, and returns whether it is routine.
     pub fn record(&mut self, call: K, occurrence: Occurrence) -> bool {
-        if let Some((_, count)) = &mut self.limited {
-            *count += 1;
-        }
         let seen = self.calls.entry(call).or_insert(Recurrence {
             count: 1,
+            in_wait: 0,
             last: occurrence.at,
             is_write: occurrence.is_write,
             gaps: Default::default(),
@@ -88,6 +89,7 @@ impl<K: Eq + Hash> Pace<K> {
         });
         let gap = occurrence.at - seen.last;
         seen.last = occurrence.at;
+        seen.in_wait += 1;
         if gap >= BURST {
             seen.count += 1;
             seen.gaps.rotate_left(1);
@@ -110,7 +112,8 @@ impl<K: Eq + Hash> Pace<K> {
 
     /// Limits the number of further steps and calls to what a wait of this length usually needs.
     pub fn limit(&mut self, wait: Duration, now: Instant) {
-        self.limited = Some((now, 0));
+        self.limited = Some(now);
+        self.calls.values_mut().for_each(|it| it.in_wait = 0);
         self.budget = BUDGET * wait.as_secs();
     }
 
@@ -122,7 +125,8 @@ impl<K: Eq + Hash> Pace<K> {
         exact: Duration,
         max_step: Duration,
     ) -> Option<Duration> {
-        if let Some((start, count)) = self.limited
+        let most = self.calls.values().map(|it| it.in_wait).max();
+        if let Some((start, count)) = self.limited.zip(most)
             && count > SPARE_CALLS + CALLS_PER_SECOND * (now - start).as_secs()
         {
             return None;
@@ -190,17 +194,24 @@ mod tests {
     }
 
     #[test]
-    fn too_many_calls_end_the_wait() {
-        let (mut pace, at) = repeat(2000, false, false);
-        pace.limit(Duration::from_hours(2), at);
-        let call = Occurrence {
-            at,
-            is_write: false,
-            moves_messages: false,
+    fn too_many_repeats_of_one_call_end_the_wait() {
+        let goes_on = |kinds: u32, seconds| {
+            let at = Instant::now();
+            let mut pace = Pace::new(at);
+            pace.limit(Duration::from_hours(2), at);
+            let call = Occurrence {
+                at,
+                is_write: false,
+                moves_messages: false,
+            };
+            (0..3400).for_each(|it| _ = pace.record(it % kinds, call));
+            let now = at + Duration::from_secs(seconds);
+            pace.next_step(now, EXACT, MAX_STEP).is_some()
         };
-        (0..3400).for_each(|_| _ = pace.record((), call));
-        let mut step = |seconds| pace.next_step(at + Duration::from_secs(seconds), EXACT, MAX_STEP);
-        assert_eq!([step(60), step(90)], [None, Some(MAX_STEP)]);
+        assert_eq!(
+            [goes_on(1, 60), goes_on(1, 90), goes_on(2, 60)],
+            [false, true, true]
+        );
     }
 
     #[test]

@@ -39,6 +39,8 @@ pub(crate) struct Unfinished {
     pub(crate) is_progressing: bool,
     /// The time that was skipped after the limit, if any.
     pub(crate) waited: Option<Duration>,
+    /// Whether the harness stopped waiting before the system's timers may have fired.
+    pub(crate) is_given_up: bool,
 }
 
 impl Unfinished {
@@ -50,7 +52,8 @@ impl Unfinished {
                 slow_recovery.take_if(|_| *passed == Passed::End);
             }
         }
-        self.is_progressing &= *passed == Passed::Busy;
+        self.is_progressing &= passed.is_cut_short();
+        self.is_given_up = *passed == Passed::GivenUp;
         (self.reasons, self.waited) = (reasons, Some(waited));
     }
 }
@@ -96,7 +99,7 @@ impl TimeLimit {
             // A system that has stalled for half of the limit is treated as if it had stalled for
             // all of it, so that the result does not depend on which limit came first.
             is_progressing: stalled < self.limit / 2,
-            waited: None,
+            ..Unfinished::default()
         })
     }
 }

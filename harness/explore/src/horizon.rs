@@ -33,7 +33,7 @@ pub(crate) enum Age {
 impl Age {
     /// Explains why a wait of this length has ended early, if the system is the reason.
     pub(crate) fn shortfall(self, passed: &Passed) -> Option<&'static str> {
-        (*passed == Passed::Busy).then_some(match self {
+        passed.is_cut_short().then_some(match self {
             Self::Late => "the system is too busy to skip five minutes",
             Self::Horizon => "the system is too busy to reach `limits.horizon`",
         })

@@ -29,6 +29,9 @@ const LOGIN_TIME: Duration = Duration::from_secs(1);
 const STATEMENT_TIME: Duration = Duration::from_millis(250);
 /// A wait that has taken this much real time is given up, however far it has come.
 const MAX_REAL_TIME: Duration = Duration::from_mins(10);
+/// A system whose timers were shortened for testing uses up a wait before this much time is skipped.
+/// If it gets further, it may have production timers that are longer than the wait.
+const LONG_TIMERS: Duration = Duration::from_mins(10);
 /// A start takes real time, so a crash loop would need minutes to reach the horizon.
 const MAX_RESTARTS: usize = 12;
 
@@ -78,7 +81,25 @@ pub enum Passed {
     End,
     /// The system is too busy for the time to pass.
     Busy,
+    /// The wait has become too costly, although the system may have a timer that is still running.
+    GivenUp,
     Blocked(Obstacle),
+}
+
+impl Passed {
+    /// Returns the result of a wait that takes too much real time after skipping `waited`.
+    fn too_costly(waited: Duration) -> Self {
+        if waited < LONG_TIMERS {
+            Self::Busy
+        } else {
+            Self::GivenUp
+        }
+    }
+
+    /// Returns whether the system's load has ended the wait early.
+    pub fn is_cut_short(&self) -> bool {
+        matches!(self, Self::Busy | Self::GivenUp)
+    }
 }
 
 impl Timekeeper {
@@ -296,7 +317,7 @@ impl LongWait<'_> {
         let end = self.started + options.length + options.pause.unwrap_or_default();
         let passed = tokio::select! {
             skipped = clock.skip(end, self) => skipped.err().map(Passed::Blocked),
-            () = stalled => Some(Passed::Busy),
+            () = stalled => Some(Passed::too_costly(self.waited())),
         };
         let (mut state, now) = (keeper.state(), clock.now());
         let since = state.pace.latest_new().max(self.reported);
@@ -367,7 +388,9 @@ impl System for LongWait<'_> {
             MAX_STEP
         };
         let step = state.pace.next_step(now, self.options.exact, max_step);
-        self.result = step.is_none().then_some(Passed::Busy);
+        self.result = step
+            .is_none()
+            .then(|| Passed::too_costly(now - self.started));
         step
     }
 }
