@@ -207,11 +207,11 @@ pub(crate) async fn run_with_stacks(
         .await
         .ok()?
         .pop()?;
-    let submitted = crate::clock::within(2 * limits.idle, async {
+    let submitted = async {
         deployment.watch(async |_, _| Ok(true)).await?;
         run.submit(&deployment).await
-    });
-    let work = submitted.await.and_then(Result::ok).map(|it| it.calls);
+    };
+    let work = submitted.await.ok().map(|it| it.calls);
     let traced = work.map(|work| trace(&deployment, &work));
     deployment.end(Conclusion::Passed, Vec::new()).await;
     traced
