@@ -273,7 +273,18 @@ impl<'a, 'w> Suspects<'a, 'w> {
             } else {
                 Shape::AcknowledgedTooEarly
             };
-            return Some((shape, removal));
+            // If the window goes on past the acknowledgement, that call has the larger part of it.
+            let length = self.window.positions.clone().map_or(0, |it| it.count() - 1);
+            let mut inside = self.rest.iter().copied().take(length);
+            let later = inside.find(|it| {
+                it.kind == CallKind::Acknowledge && it.call.dependency == removal.call.dependency
+            });
+            return Some((
+                shape,
+                later
+                    .filter(|_| removal.kind.is_delivery())
+                    .unwrap_or(removal),
+            ));
         }
         let opening = self.done.last().copied();
         let opening = opening.filter(|it| matches!(it.kind, CallKind::Write | CallKind::Lock));
@@ -549,5 +560,13 @@ mod tests {
             diagnose(&calls, failed(test(Rejected, "ack"), &[(Missing, "a")])),
             "acknowledged-too-early receive (library)"
         );
+    }
+
+    #[test]
+    fn a_window_that_covers_the_acknowledgement_blames_it() {
+        let calls = flow("receive, ack, insert a");
+        let outcomes = ["receive", "ack"].map(|it| failed(after(Kill, it), &[(Missing, "a")]));
+        let diagnosis = Diagnosis::new(&calls, &windows(&calls, &outcomes)[0]);
+        assert_eq!(diagnosis.cause.unwrap().1.kind, CallKind::Acknowledge);
     }
 }
