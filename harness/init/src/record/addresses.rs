@@ -302,7 +302,7 @@ mod tests {
     #[test]
     fn a_missing_queue_is_declared() {
         let mut editor = Editor::new(
-            "version: 1\nname: s\ndependencies:\n  queue: { protocol: sqs, provide: embedded }\n\
+            "version: 1\nname: s\ndependencies:\n  queue: { protocol: sqs, provide: embedded, queues: {} }\n\
              processes: { worker: { command: sh } }\nmessages: { submit: { command: sh } }\n",
         );
         let (dependency, name) = ("queue".to_owned(), "jobs.fifo".to_owned());

@@ -8,8 +8,8 @@
 //! ```
 //!
 //! Each pass through this loop is a *round*. Dependencies, queues, routes and consumers come first, because
-//! the system cannot pass without them. Stages and the terminal state are added next. An addition
-//! is kept only if a later round passes with it.
+//! the system cannot pass without them. Stages and the terminal state are added next. A guess, such
+//! as a stage or a queue table, is kept only if a later round passes with it.
 
 mod addresses;
 mod call_table;

@@ -1,6 +1,6 @@
 //! The calls and IDs observed in one rehearsal without faults.
 
-use rehearsal_core::ids::{DependencyName, RoleName};
+use rehearsal_core::ids::{CallId, DependencyName, RoleName};
 use rehearsal_engine::rehearsal::RecordedCall;
 use rehearsal_engine::rehearsal::search::KnownIds;
 use rehearsal_manifest::Manifest;
@@ -13,9 +13,13 @@ pub struct ObservedRun {
     /// The message that each ID belongs to.
     pub(super) known_ids: KnownIds,
     pub(super) calls: Vec<RecordedCall>,
+    /// The latest call that was answered before the first submission.
+    pub(super) last_idle_call: Option<CallId>,
     pub(super) undeclared_queues: Vec<(DependencyName, String)>,
     /// Whether the system did not accept a message.
     pub(super) is_rejected: bool,
+    /// Whether the system accepted all messages and then became idle.
+    pub(super) is_idle: bool,
     /// The reasons why the rehearsal did not pass.
     pub problems: Vec<String>,
 }

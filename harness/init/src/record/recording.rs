@@ -9,9 +9,11 @@ use std::time::Duration;
 use std::{fs, io};
 
 use rehearsal_checker::history::Conclusion;
+use rehearsal_core::call::ReplyKind;
 use rehearsal_core::ids::MessageName;
 use rehearsal_engine::rehearsal::{
-    Environment, Plan, Rehearsal, RehearsalError, RehearsalInfo, Submission, read_sightings,
+    AnsweredCall, Environment, Plan, Rehearsal, RehearsalError, RehearsalInfo, Submission,
+    read_sightings,
 };
 use rehearsal_gherkin::{RunInfo, new_run_id};
 use rehearsal_manifest::{Editor, Manifest, ManifestError};
@@ -24,11 +26,15 @@ use super::{addresses, edits, tables};
 const MAX_ROUNDS: u32 = 16;
 /// How long to wait for a process that keeps the CPU busy.
 const MAX_BUSY: Duration = Duration::from_secs(20);
+/// Most libraries poll a table every one to five seconds.
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// The idle timeout for the early rounds, when the manifest is still too incomplete to track all
 /// messages.
 const INITIAL_IDLE_TIMEOUT: Duration = Duration::from_secs(6);
 /// The value at which database sequences start in each of the two rehearsals of a round.
 const SEQUENCE_OFFSETS: [i64; 2] = [700_000, 810_000];
+const EMPTY_REPLIES: &str = "the new routes reply with `{}`; if a job reads a reply, give its route \
+    a `reply` like the real one, or the job fails before it does its work";
 
 /// A recording in progress.
 pub struct Recording {
@@ -51,6 +57,7 @@ pub struct Recording {
     /// The connections that the latest round could not declare.
     unsupported: Vec<String>,
     shared_ports: Vec<String>,
+    has_new_routes: bool,
 }
 
 /// The attempt to declare a table as a queue. Its conditions are inferred, so they may be wrong.
@@ -102,6 +109,7 @@ impl Recording {
             table: TableQueue::Untried,
             unsupported: Vec::new(),
             shared_ports: Vec::new(),
+            has_new_routes: false,
         }
     }
 
@@ -135,9 +143,10 @@ impl Recording {
                 self.shared_ports = addresses::describe_shared_ports(&manifest, &sightings);
             }
             let runs = result.as_deref().unwrap_or_default();
-            let has_learned = self.add_facts(|it| addresses::add(it, &path, &sightings))
-                | self.add_facts(|it| edits::add_routes(it, &manifest, runs));
-            if has_learned && self.rounds < MAX_ROUNDS {
+            let has_addresses = self.add_facts(|it| addresses::add(it, &path, &sightings));
+            let has_routes = self.add_facts(|it| edits::add_routes(it, &manifest, runs));
+            self.has_new_routes |= has_routes;
+            if (has_addresses || has_routes) && self.rounds < MAX_ROUNDS {
                 continue;
             }
             let runs = result.map_err(|error| {
@@ -206,9 +215,13 @@ impl Recording {
         &self.rejected
     }
 
-    /// Explains the connections that no dependency can take, and the ports that processes share.
-    pub fn warnings(&self) -> impl Iterator<Item = &String> {
-        self.unsupported.iter().chain(&self.shared_ports)
+    /// Explains the connections that no dependency can take, the ports that processes share, and
+    /// the replies that are made up.
+    pub fn warnings(&self) -> impl Iterator<Item = &str> {
+        let network = self.unsupported.iter().chain(&self.shared_ports);
+        network
+            .map(String::as_str)
+            .chain(self.has_new_routes.then_some(EMPTY_REPLIES))
     }
 
     /// Applies an edit that only writes down what was seen, so that it needs no passing round.
@@ -220,6 +233,19 @@ impl Recording {
         }
         self.added.extend_from_slice(&added);
         !added.is_empty()
+    }
+
+    /// Adds the presets, queues and consumers, and returns their descriptions. They stay even if no
+    /// round passes, because without them the harness would only overlook the failure.
+    fn add_essentials(&mut self, manifest: &Manifest, runs: &[ObservedRun]) -> Vec<String> {
+        let mut kept = self.verified.0.clone();
+        let lines = edits::add_essentials(&mut kept, manifest, runs);
+        // A consumer may refer to a queue table that no round has confirmed yet.
+        if Manifest::parse(&self.path, kept.text()).is_ok() {
+            self.verified.0 = kept;
+            self.verified.1.extend(lines);
+        }
+        edits::add_essentials(&mut self.editor, manifest, runs)
     }
 
     /// Extends the manifest, based on the calls that were observed in one round.
@@ -256,7 +282,7 @@ impl Recording {
         if !last_round {
             // Look for missing entries in every round, not just the first. On a slow machine, the
             // first round may time out before the system has made all its calls.
-            let mut added = edits::add_essentials(&mut self.editor, manifest, runs);
+            let mut added = self.add_essentials(manifest, runs);
             if added.is_empty() && is_blocked {
                 return Step::Done;
             }
@@ -274,6 +300,10 @@ impl Recording {
             let has_failure = runs.iter().any(|run| !run.problems.is_empty());
             if first && has_failure && self.has_reduced_timeout(manifest) {
                 return Step::Again;
+            }
+            // Stages can explain a process's checkpoints, but they cannot make it finish its work.
+            if runs.iter().all(|run| !run.is_idle) {
+                return Step::Done;
             }
         }
         let before = self.editor.clone();
@@ -298,9 +328,12 @@ impl Recording {
                 let messages = Self::submitted(manifest).len();
                 self.added
                     .extend(tables::add(&mut self.editor, manifest, runs, messages));
-                if self.added.len() > count {
-                    self.table = TableQueue::Added(before, count);
-                }
+                // A slow worker may not have touched the table yet, so the next round looks again.
+                self.table = if self.added.len() > count {
+                    TableQueue::Added(before, count)
+                } else {
+                    TableQueue::Untried
+                };
                 self.added.len() > count
             }
             TableQueue::Added(before, count) if runs.iter().any(|it| !it.problems.is_empty()) => {
@@ -402,12 +435,23 @@ async fn record_run(
     };
     let directory = run.directory.join(format!("recording-{}", number + 1));
     let mut rehearsal = Rehearsal::start(environment, &plan, &info, directory).await?;
-    let problem = submit_and_wait(&mut rehearsal, &messages).await;
+    let mut processes = manifest.processes.values();
+    let is_unknown =
+        processes.any(|it| !it.listens && it.consumes.is_empty()) && manifest.background.is_empty();
+    let limit = if is_unknown { MAX_BUSY } else { Duration::ZERO };
+    rehearsal.wait_until_quiet(limit).await;
+    let last_idle_call = rehearsal
+        .answered_calls(0)
+        .iter()
+        .map(|it| it.call.id)
+        .max();
+    let problem = submit_and_wait(&mut rehearsal, &messages, limit).await;
     match &problem {
         Ok(None) => rehearsal.conclude(Conclusion::Passed, Vec::new()),
         Ok(Some(problem)) => rehearsal.conclude(Conclusion::Failed, vec![problem.to_string()]),
         Err(error) => rehearsal.conclude(Conclusion::Error, vec![error.to_string()]),
     }
+    let is_idle = matches!(&problem, Ok(None));
     let is_rejected = matches!(&problem, Ok(Some(Problem::Rejected(..))));
     let problem = problem.map(|it| it.as_ref().map(Problem::to_string));
     let undeclared_queues = rehearsal.undeclared_queues();
@@ -417,13 +461,19 @@ async fn record_run(
     let mut problems: Vec<String> = findings.map(ToString::to_string).collect();
     let violations = check.violations.iter();
     problems.extend(violations.map(|it| format!("{}: {}", it.rule, it.text)));
-    problems.extend(problem.map_err(|error| error.after(&rehearsal.refusals()))?);
+    // The checker's findings mostly follow from this problem.
+    problems.splice(
+        ..0,
+        problem.map_err(|error| error.after(&rehearsal.refusals()))?,
+    );
     let (calls, known_ids) = rehearsal.recording();
     Ok(ObservedRun {
         known_ids,
         calls,
+        last_idle_call,
         undeclared_queues,
         is_rejected,
+        is_idle,
         problems,
     })
 }
@@ -438,21 +488,40 @@ enum Problem {
 }
 
 /// Submits all messages and waits until the system is idle. Returns the reason if that fails.
+/// `limit` is how long to wait for processes that keep the CPU busy.
 async fn submit_and_wait(
     rehearsal: &mut Rehearsal,
     messages: &[MessageName],
+    limit: Duration,
 ) -> Result<Option<Problem>, RehearsalError> {
-    let mut processes = rehearsal.manifest().processes.values();
-    let is_unknown = processes.any(|it| !it.listens && it.consumes.is_empty())
-        && rehearsal.manifest().background.is_empty();
-    let limit = if is_unknown { MAX_BUSY } else { Duration::ZERO };
-    rehearsal.wait_until_quiet(limit).await;
+    let earlier = rehearsal.answered_calls(0).len();
     for message in messages {
         if let Submission::Rejected { reason, .. } = rehearsal.client().submit(message).await? {
             return Ok(Some(Problem::Rejected(message.clone(), reason)));
         }
     }
+    if !messages.is_empty() && !limit.is_zero() {
+        wait_for_a_worker(rehearsal, earlier).await;
+    }
     rehearsal.wait_until_quiet(limit).await;
     let error = rehearsal.snapshot().await?.err();
     Ok(error.map(|it| Problem::NotIdle(it.to_string())))
+}
+
+/// Lets time pass until a worker has changed something after the first `earlier` calls. A worker that
+/// polls a table can sleep for seconds, and nothing shows that work is waiting for it.
+async fn wait_for_a_worker(rehearsal: &Rehearsal, earlier: usize) {
+    let is_work = |it: &AnsweredCall| {
+        let process = rehearsal
+            .manifest()
+            .processes
+            .get(&it.call.incarnation.role);
+        it.is_durable && it.kind != ReplyKind::Empty && process.is_some_and(|it| !it.listens)
+    };
+    for _ in 0..MAX_POLL_INTERVAL.as_secs() {
+        if rehearsal.answered_calls(earlier).iter().any(is_work) {
+            return;
+        }
+        rehearsal.timekeeper().pass(Duration::from_secs(1)).await;
+    }
 }

@@ -36,7 +36,8 @@ static DUE: LazyLock<Regex> = LazyLock::new(|| {
     pattern(r#"(?i)^("?\w+"?) ?<=? ?(now\(\)|\w*_timestamp(\(\))?|'[^']*'|\$\d+)(::[\w ]+)?$"#)
 });
 static COLUMN: LazyLock<Regex> = LazyLock::new(|| pattern(r#"(?i)^("?\w+"?) ?(=|in\b|is null)"#));
-static KEY: LazyLock<Regex> = LazyLock::new(|| pattern(r#"(?i)\bwhere \(?("?\w+"?) ?(=|in\b)"#));
+static KEY: LazyLock<Regex> =
+    LazyLock::new(|| pattern(r#"(?i)\b(?:where|and) \(?("?\w+"?) ?(=|in\b)"#));
 
 /// Adds the first queue table and its consumer. Returns a description of each addition.
 pub(super) fn add(
@@ -106,7 +107,7 @@ fn find_queue(own: &[&Statement], all: &[&Statement], messages: usize) -> Option
             .filter(is_match)
             .collect()
     };
-    own.iter().find_map(|poll| {
+    let queues = own.iter().filter_map(|poll| {
         let (sql, normalized) = (with_values(poll), poll.normalized());
         let locks = sql.to_lowercase().contains("skip locked");
         let repeats = || {
@@ -125,10 +126,8 @@ fn find_queue(own: &[&Statement], all: &[&Statement], messages: usize) -> Option
             return None;
         }
         let mut keys = vec![("table", table.replace('"', ""))];
-        let id = changes
-            .iter()
-            .find_map(|it| Some(KEY.captures(&unqualified(it))?[1].to_owned()));
-        let (waiting, due) = split_condition(&condition(rest));
+        let id = changes.iter().find_map(|it| key_column(it));
+        let (mut waiting, due) = split_condition(&condition(rest));
         // A poll that names one row is a lookup within a job.
         if waiting.iter().any(|it| {
             COLUMN
@@ -137,6 +136,9 @@ fn find_queue(own: &[&Statement], all: &[&Statement], messages: usize) -> Option
         }) {
             return None;
         }
+        let polls = own.iter().filter(|it| it.normalized() == normalized);
+        let polls: Vec<String> = polls.map(|it| unqualified(&with_values(it))).collect();
+        waiting.retain(|term| !selects_kind(term, &polls, &changes));
         keys.extend(id.filter(|it| plain_name(it) != "id").map(|it| ("id", it)));
         keys.push((
             "waiting",
@@ -146,17 +148,45 @@ fn find_queue(own: &[&Statement], all: &[&Statement], messages: usize) -> Option
                 waiting.join(" and ")
             },
         ));
-        keys.extend(in_flight(&waiting, &changes).map(|it| ("in_flight", it)));
+        let claimed = in_flight(&waiting, &changes);
+        let is_claim = claimed.is_some();
+        keys.extend(claimed.map(|it| ("in_flight", it)));
         keys.extend(due.map(|it| ("due", it)));
         let keys: Vec<String> = keys
             .iter()
             .map(|(key, value)| format!("{key}: {}", yaml_string(value)))
             .collect();
-        Some((
-            manifest_name(&plain_name(table)),
-            format!("{{ {} }}", keys.join(", ")),
-        ))
+        let name = manifest_name(&plain_name(table));
+        Some((is_claim, (name, format!("{{ {} }}", keys.join(", ")))))
+    });
+    // A worker may first ask whether there is any work. The poll that its claim undoes says more.
+    let best = queues.min_by_key(|(is_claim, _)| !is_claim);
+    best.map(|(_, queue)| queue)
+}
+
+/// Returns whether `term` only chooses one kind of job, for a worker that polls once for each kind.
+fn selects_kind(term: &str, polls: &[String], changes: &[String]) -> bool {
+    COLUMN.captures(term).is_some_and(|found| {
+        let assignment = assignment(&found[1]);
+        !polls.iter().all(|it| it.contains(term))
+            && !changes.iter().any(|it| assignment.is_match(it))
     })
+}
+
+/// Returns a pattern that captures the value to which an `update` sets `column`.
+fn assignment(column: &str) -> Regex {
+    pattern(&format!(
+        r"(?i)(?:\bset |, ?){} ?= ?('[^']*'|[\w$]+)",
+        regex::escape(column)
+    ))
+}
+
+/// Returns the column by which `change` finds its row.
+fn key_column(change: &str) -> Option<String> {
+    let sql = unqualified(change);
+    let columns: Vec<String> = KEY.captures_iter(&sql).map(|it| it[1].to_owned()).collect();
+    let is_id = |it: &&String| plain_name(it).rsplit('_').next() == Some("id");
+    columns.iter().find(is_id).or(columns.first()).cloned()
 }
 
 fn plain_name(name: &str) -> String {
@@ -171,7 +201,7 @@ fn unqualified(sql: &str) -> String {
     QUALIFIER.replace_all(sql, "$1").into_owned()
 }
 
-/// Returns the SQL with each known bind value in the place of its parameter.
+/// Returns the SQL on one line, with each known bind value in the place of its parameter.
 fn with_values(statement: &Statement) -> String {
     let replace = |found: &regex::Captures<'_>| {
         let index = found[1]
@@ -184,8 +214,9 @@ fn with_values(statement: &Statement) -> String {
             _ => found[0].to_owned(),
         }
     };
+    let words: Vec<&str> = statement.sql.original().split_whitespace().collect();
     PARAMETER
-        .replace_all(statement.sql.original(), replace)
+        .replace_all(&words.join(" "), replace)
         .into_owned()
 }
 
@@ -284,10 +315,7 @@ fn in_flight(waiting: &[String], changes: &[String]) -> Option<String> {
         .collect();
     waiting.iter().enumerate().find_map(|(index, term)| {
         let found = COLUMN.captures(term)?;
-        let assignment = pattern(&format!(
-            r"(?i)(?:\bset |, ?){} ?= ?('[^']*'|[\w$]+)",
-            regex::escape(&found[1])
-        ));
+        let assignment = assignment(&found[1]);
         let values: Vec<String> = changes
             .iter()
             .filter_map(|it| Some(assignment.captures(it)?[1].to_owned()))
@@ -300,6 +328,8 @@ fn in_flight(waiting: &[String], changes: &[String]) -> Option<String> {
         let mut terms = waiting.to_vec();
         terms[index] = match (is_null, is_changed_again) {
             (_, false) => return None,
+            // Each claim writes another token in place of the empty one.
+            _ if term.ends_with("''") => format!("{} <> ''", &found[1]),
             (true, _) if is_deleted || waiting.len() > 1 => format!("{} is not null", &found[1]),
             (false, _) if is_deleted || values.iter().any(|it| it != claimed) => {
                 return Some(format!("{} = {claimed}", &found[1]));
@@ -353,5 +383,22 @@ mod tests {
             None
         );
         assert_eq!(queue(&["select count(*) from jobs"; 5]), None);
+    }
+
+    #[test]
+    fn an_empty_token_marks_the_waiting_rows_of_every_kind() {
+        let any = "select distinct kind from jobs where kind in ('a', 'b')";
+        let statements = [
+            any,
+            any,
+            "select * from jobs where kind = 'a' and token = '' limit 1",
+            "select * from jobs where kind = 'b' and token = '' limit 1",
+            "update  jobs set token = '85b3'\nwhere kind = 'a' and job_id = 7 and token = ''",
+            "delete from jobs where kind = 'a' and job_id = 7",
+        ];
+        assert_eq!(
+            queue(&statements).unwrap(),
+            r#"{ table: jobs, id: job_id, waiting: "token = ''", in_flight: "token <> ''" }"#
+        );
     }
 }

@@ -163,7 +163,9 @@ pub(super) fn polls(manifest: &Manifest, runs: &[ObservedRun]) -> Vec<String> {
     // Skip processes that consume a queue. The harness can already tell from their receive calls
     // when they are idle.
     for role in manifest.processes.keys().filter(|role| !is_receiver(role)) {
-        let Some((dependency, statement)) = polling_query(role, runs) else {
+        let Some((dependency, statement)) =
+            polling_query(role, manifest.processes[role].listens, runs)
+        else {
             continue;
         };
         let all = all_statements(runs, &dependency);
@@ -184,6 +186,7 @@ pub(super) fn polls(manifest: &Manifest, runs: &[ObservedRun]) -> Vec<String> {
 /// unless the process repeated such a query at least `MIN_POLLS` times in every run.
 fn polling_query<'s>(
     role: &RoleName,
+    is_server: bool,
     runs: &'s [ObservedRun],
 ) -> Option<(DependencyName, &'s Statement)> {
     let mut counts: BTreeMap<(&DependencyName, &str), (usize, &Statement)> = BTreeMap::new();
@@ -215,6 +218,8 @@ fn polling_query<'s>(
         };
         let before = own().take_while(|one| one.messages.is_empty());
         let idle = before.chain(own().rev().take_while(|one| one.messages.is_empty()));
+        // A request of a server can begin and end with queries that name no message.
+        let idle = idle.filter(|one| !is_server || Some(one.call.id) <= run.last_idle_call);
         let idle = idle.filter_map(|one| one.call.request.get::<SqlRequest>());
         let idle: BTreeSet<&str> = idle
             .flat_map(|it| &it.statements)
