@@ -121,6 +121,10 @@ fn external_server_data_is_untouched() {
 fn proxied_replies_match_direct_replies() {
     if needs::redis() {
         let server = Server::start();
-        assert_all_pass("conformance", &[("DIRECT_REDIS_URL", &server.url())]);
+        let (url, port) = (server.url(), server.port.to_string());
+        assert_all_pass(
+            "conformance",
+            &[("DIRECT_REDIS_URL", &url), ("DIRECT_REDIS_PORT", &port)],
+        );
     }
 }

@@ -12,6 +12,9 @@ dependencies:
     provide: stub
     routes: [{ on: POST /charges, job: { body: $.job }, reply: { status: 201 } }]
 
+# The worker compares its proxy with a server that the test has started.
+network: { allow: ["localhost:DIRECT_REDIS_PORT"] }
+
 processes:
   worker:
     command: [python3, app.py]
