@@ -199,7 +199,8 @@ impl Recording {
     fn manifest(&self) -> Result<Manifest, ManifestError> {
         let mut manifest = Manifest::parse(&self.path, self.editor.text())?;
         manifest.network.is_observing = true;
-        if !self.is_complete {
+        // A queue table gets only one attempt, and its worker may sleep for longer than the short limit.
+        if !self.is_complete && matches!(self.table, TableQueue::Untried) {
             manifest.limits.idle = manifest.limits.idle.min(INITIAL_IDLE_TIMEOUT);
         }
         Ok(manifest)
