@@ -59,7 +59,7 @@ pub(super) fn undeclared<'a>(
     queues.filter_map(move |(owner, queue)| (owner == dependency).then_some(queue))
 }
 
-/// Adds one queue, and returns the description.
+/// Adds one queue unless it is there, and returns the description.
 pub(super) fn insert(
     editor: &mut Editor,
     dependency: &DependencyName,
@@ -67,6 +67,9 @@ pub(super) fn insert(
     value: &str,
 ) -> Option<String> {
     let path = ["dependencies", dependency.as_str(), "queues"];
+    if editor.has(&[&path[..], &[key]].concat()) {
+        return None;
+    }
     let inserted = if editor.has(&path) {
         editor.insert(&path, key, &NewValue::Line(value.to_owned()), &[])
     } else {
