@@ -409,4 +409,10 @@ mod tests {
         }
         assert!(restarts.is_crash_loop(vec![Pid::from_raw(99)]));
     }
+
+    #[test]
+    fn only_a_wait_that_got_far_is_given_up() {
+        let after = |minutes| Passed::too_costly(Duration::from_mins(minutes));
+        assert_eq!([after(9), after(10)], [Passed::Busy, Passed::GivenUp]);
+    }
 }
