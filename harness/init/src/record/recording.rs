@@ -26,7 +26,8 @@ use super::{addresses, edits, tables};
 const MAX_ROUNDS: u32 = 16;
 /// How long to wait for a process that keeps the CPU busy.
 const MAX_BUSY: Duration = Duration::from_secs(20);
-/// Most libraries poll a table every one to five seconds.
+/// Most libraries poll a table every one to five seconds, and `MediaWiki` every fifteen. A longer wait
+/// would slow each round in which no worker has anything to do.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// The idle timeout for the early rounds, when the manifest is still too incomplete to track all
 /// messages.
