@@ -23,7 +23,7 @@ fn main() {
         "-fPIC",
         "-s",
         "-Wl,--entry=probe",
-        "c/addresses.c",
+        "c/trust.c",
         "c/clock.c",
         "c/stacks.c",
         "-ldl",

@@ -11,6 +11,7 @@ compile_error!(
 pub mod call;
 pub mod driver;
 pub mod duration;
+pub mod endpoint;
 pub mod escape;
 pub mod excerpt;
 pub mod ids;

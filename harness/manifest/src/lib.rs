@@ -36,6 +36,7 @@ pub use error::{InvalidManifest, ManifestError};
 pub use manifest::Manifest;
 pub use reader::query::{Query, QueryError};
 pub use reference::{reference_page, schema};
+pub use rehearsal_core::endpoint::Endpoint;
 pub use sections::attempts::{Attempts, Exhausted};
 pub use sections::background::{Background, BackgroundCall, Backlog};
 pub use sections::command::{Command, RenderedCommand};
@@ -63,7 +64,6 @@ pub use sections::totals::{
 };
 pub use suggestion::nearest;
 pub use values::command_line::{CommandLineError, split_command_line as split_command};
-pub use values::endpoint::Endpoint;
 pub use values::json_path::{JsonPathError, PathStep, format_json_path};
 pub use values::noun::Noun;
 pub use values::pipeline::{DECODERS, Pipeline, PipelineError, PipelineStep};

@@ -4,14 +4,13 @@
 //! | Part | Job | The harness's side |
 //! |---|---|---|
 //! | `c/clock.c` | Follows a clock that skips time | The `clock` crate |
-//! | `c/addresses.c` | Sends connections to the proxies | [`routes`] |
+//! | `c/trust.c` | Trusts the certificates of the proxies | [`Library::trust`] |
 //! | `c/stacks.c`, `hooks/` | Records the stack of each write to a socket | [`stacks`] |
 //!
 //! The library holds no policy. It reads what the harness has decided, and reports what it has seen.
 
 mod library;
 pub mod program;
-pub mod routes;
 pub mod stacks;
 
 pub use library::{Library, Variables};

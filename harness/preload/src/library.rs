@@ -51,6 +51,13 @@ impl Library {
         }
     }
 
+    /// Makes a process read `authorities` in place of the lists of certificate authorities that its
+    /// libraries bring.
+    pub fn trust(&self, authorities: &Path, variables: &mut Variables) {
+        self.preload(variables);
+        variables.insert("REHEARSE_AUTHORITIES".into(), authorities.into());
+    }
+
     /// Returns the variables for a PostgreSQL server. Each of its sessions follows the clock that
     /// was shared under the name of its database, if there is one.
     pub fn database_variables(&self) -> Variables {

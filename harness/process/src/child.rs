@@ -15,6 +15,7 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::sys::wait::{WaitPidFlag, WaitStatus};
 use nix::unistd::{Pid, getpgid};
+use rehearsal_containment::{Routes, contain_this_thread};
 use rehearsal_core::redact::redactor;
 use tokio::sync::{oneshot, watch};
 
@@ -54,6 +55,9 @@ pub struct ProcessSpec {
     /// Never set this for a process under test. The process would be PID 1 in its namespace, and
     /// PID 1 ignores every signal for which it has no handler.
     pub namespace: bool,
+    /// Where the process and its descendants may connect. Without routes, they keep the whole
+    /// network, which suits only a server of the harness or a `build` command.
+    pub routes: Option<Routes>,
 }
 
 impl ProcessSpec {
@@ -321,7 +325,7 @@ impl Child {
             marker: Some(marker),
             isolation,
         };
-        let child = launch_watched(launch, spec.name.clone(), spec.logs, pipes)
+        let child = launch_watched(launch, spec.routes, spec.name.clone(), spec.logs, pipes)
             .await
             .map_err(failed)?;
         let record = Leftover::Process {
@@ -504,6 +508,7 @@ fn open_pipes(logs: &Logs) -> Result<(Pipes, File, File), (PathBuf, io::Error)> 
 /// Starts a process from a dedicated thread. The thread then watches the process until it exits.
 async fn launch_watched(
     launch: Launch,
+    routes: Option<Routes>,
     name: String,
     logs: Logs,
     pipes: Pipes,
@@ -514,7 +519,9 @@ async fn launch_watched(
         .name(format!("watch {name}"))
         .stack_size(256 * 1024)
         .spawn(move || {
-            let pid = match launch.spawn() {
+            // The process inherits the filter from this thread, so it never runs without it.
+            let contained = routes.map_or(Ok(()), contain_this_thread);
+            let pid = match contained.and_then(|()| launch.spawn()) {
                 Ok(pid) => pid,
                 Err(error) => {
                     let _ = sender.send(Err(error));

@@ -140,6 +140,7 @@ impl Launcher {
             account: None,
             memory: None,
             namespace: false,
+            routes: None,
         };
         std::fs::create_dir_all(&self.directory).ok();
         let child = Child::start(spec, &self.registry).await;

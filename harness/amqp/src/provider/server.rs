@@ -287,6 +287,7 @@ impl Setup {
             account: None,
             memory: None,
             namespace: false,
+            routes: None,
         };
         let child = Child::start(spec, &self.registry).await?;
         let listening = readiness::listening(loopback(port));

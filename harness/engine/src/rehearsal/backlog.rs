@@ -20,6 +20,7 @@ use super::client::http_client;
 use super::dependencies::Dependencies;
 use super::environment::Environment;
 use super::error::{BacklogError, RehearsalError};
+use super::network::Member;
 use super::process_error::ProcessError;
 use super::processes::Processes;
 use super::resources::Resources;
@@ -81,6 +82,15 @@ impl BacklogProbe {
         let _ = fs::remove_file(&logs.stdout);
         let _ = fs::remove_file(&logs.stderr);
         let environment = rendered.environment.into_iter();
+        // Without proxies, the command reaches only the processes and the allowed servers.
+        let member = Member {
+            is_isolated: false,
+            proxies: &BTreeMap::new(),
+            ports: &[],
+            listen_port: None,
+            fixed_port: None,
+            values: &values,
+        };
         let spec = ProcessSpec {
             name: "backlog".to_owned(),
             program: PathBuf::from(words.next().expect("a command has a program")),
@@ -93,6 +103,7 @@ impl BacklogProbe {
             account: None,
             memory: None,
             namespace: false,
+            routes: self.dependencies.redirects.routes("backlog", &member),
         };
         let child = Child::start(spec, self.environment.registry())
             .await

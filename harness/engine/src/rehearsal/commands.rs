@@ -134,10 +134,9 @@ impl Commands {
             image: command.image.clone(),
             ..ContainerSettings::default()
         };
-        let member = wiring.member(&incarnation.role, command, &*placement);
+        let member = wiring.member(&*placement);
         let attached = self.dependencies.attach(&member, &mut spec, settings);
-        let (settings, warning) = attached.map_err(ProcessError::from)?;
-        self.coordinator.warn_once(warning);
+        let settings = attached.map_err(ProcessError::from)?;
         self.coordinator
             .processes()
             .register(incarnation, &wiring.gate);

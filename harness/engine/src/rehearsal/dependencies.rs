@@ -123,21 +123,21 @@ impl Dependencies {
     }
 
     /// Makes a process follow its routes. Returns `settings` with everything mounted that it shares
-    /// with the harness, and a warning if its connections cannot be redirected.
+    /// with the harness.
     pub(super) fn attach(
         &self,
         member: &Member<'_>,
         spec: &mut ProcessSpec,
         mut settings: ContainerSettings,
-    ) -> Result<(ContainerSettings, Option<String>), NetworkError> {
+    ) -> Result<ContainerSettings, NetworkError> {
         settings
             .shared
             .extend(self.scratch.as_ref().map(|it| it.path().to_owned()));
         settings
             .shared
             .extend(self.time.clock().map(|it| it.table_file().to_owned()));
-        let warning = self.redirects.attach(member, spec, &mut settings)?;
-        Ok((settings, warning))
+        self.redirects.attach(member, spec, &mut settings)?;
+        Ok(settings)
     }
 
     /// Removes everything that was created for the rehearsal. Returns the cleanup errors.

@@ -569,6 +569,9 @@ impl Rehearsal {
         for reason in self.dependencies.redirects.refusals() {
             self.coordinator.on_connection_error(&reason);
         }
+        for warning in self.dependencies.redirects.warnings() {
+            self.coordinator.warn_once(Some(warning));
+        }
         self.coordinator.messages().report_uncorrelated_traffic();
         self.coordinator.messages().report_unresolved_faults();
         self.audit.record_bypasses().await;

@@ -600,20 +600,6 @@ impl Processes {
         let ready =
             readiness::wait_until_ready_unless(child, (timeout, max_wait), condition, obstacle)
                 .await;
-        let member = (running.wiring).member(&slot.role, &process.command, &*running.placement);
-        match self
-            .0
-            .dependencies
-            .redirects
-            .check_running(&member, child.pid())
-        {
-            Ok(warning) => self.0.coordinator.warn_once(warning),
-            Err(error) => {
-                locked(cause).get_or_insert(ExitCause::Shutdown);
-                let _ = child.signal(Signal::SIGKILL);
-                return Err(error.into());
-            }
-        }
         match ready {
             Ok(()) => {
                 self.0.coordinator.processes().record_ready(incarnation);
@@ -740,11 +726,9 @@ impl Processes {
             memory: process.memory,
             ..wiring.render_command(coordinator.manifest(), &incarnation, &process.command, logs)?
         };
-        let member = wiring.member(&slot.role, &process.command, &*placement);
+        let member = wiring.member(&*placement);
         let settings = process.container.settings.clone();
-        let (container_settings, warning) =
-            self.0.dependencies.attach(&member, &mut spec, settings)?;
-        coordinator.warn_once(warning);
+        let container_settings = self.0.dependencies.attach(&member, &mut spec, settings)?;
         coordinator.processes().register(&incarnation, &wiring.gate);
         let child = match placement.start(spec, &container_settings).await {
             Ok(child) => child,

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use rehearsal_clock::Time;
-use rehearsal_core::ids::{Caller, DependencyName, Incarnation, RoleName};
+use rehearsal_core::ids::{Caller, DependencyName, Incarnation};
 use rehearsal_manifest::{Command, Manifest, Process};
 use rehearsal_process::{Logs, Pid, Placement, ProcessSpec, Variables};
 use rehearsal_proxy::checkpoint;
@@ -34,10 +34,12 @@ pub(super) struct Wiring {
     /// The routes from the stable addresses to `proxies`.
     routes: Vec<SharedRoute>,
     addresses: BTreeMap<DependencyName, SocketAddr>,
-    /// The ports of the stable addresses, the checkpoint server and the process itself.
+    /// The ports of the stable addresses and the checkpoint server.
     ports: Vec<u16>,
-    /// The fixed port that the process asks for, and the one that it gets.
-    moved_port: Option<(u16, u16)>,
+    /// The port of this machine on which the process listens.
+    listen_port: Option<u16>,
+    /// The port that the process asks for in place of `listen_port`.
+    fixed_port: Option<u16>,
     checkpoint: Checkpoint,
     /// The proxy between the client and the process.
     pub(super) client_proxy: Option<Proxy>,
@@ -71,17 +73,13 @@ impl Wiring {
             source,
         };
         let mut port = placement.port().map_err(failed)?;
-        match process.fixed_port {
-            Some(fixed) if placement.is_host() => {
-                wiring.moved_port = Some((fixed, port.listen.port()));
-            }
-            Some(fixed) => {
-                port.listen.set_port(fixed);
-                port.connect.set_port(fixed);
-            }
-            None => {}
+        if placement.is_host() {
+            wiring.listen_port = Some(port.listen.port());
+            wiring.fixed_port = process.fixed_port;
+        } else if let Some(fixed) = process.fixed_port {
+            port.listen.set_port(fixed);
+            port.connect.set_port(fixed);
         }
-        wiring.ports.push(port.listen.port());
         let context = ProxyContext {
             caller: Caller::Client,
             dependency: role_dependency.clone(),
@@ -170,7 +168,8 @@ impl Wiring {
             routes,
             addresses,
             ports,
-            moved_port: None,
+            listen_port: None,
+            fixed_port: None,
             checkpoint,
             client_proxy: None,
             values,
@@ -198,20 +197,14 @@ impl Wiring {
         }
     }
 
-    /// Describes the process of `role` that starts with this wiring.
-    pub(super) fn member<'a>(
-        &'a self,
-        role: &'a RoleName,
-        command: &'a Command,
-        placement: &dyn Placement,
-    ) -> Member<'a> {
+    /// Describes the process that starts with this wiring.
+    pub(super) fn member(&self, placement: &dyn Placement) -> Member<'_> {
         Member {
-            role: role.as_str(),
-            command,
             is_isolated: !placement.is_host(),
             proxies: &self.addresses,
             ports: &self.ports,
-            moved_port: self.moved_port,
+            listen_port: self.listen_port,
+            fixed_port: self.fixed_port,
             values: &self.values,
         }
     }
@@ -263,6 +256,7 @@ impl Wiring {
             account: None,
             memory: None,
             namespace: false,
+            routes: None,
         })
     }
 

@@ -13,10 +13,10 @@ use crate::error::problem::{ManifestErrorKind, ManifestProblem};
 use crate::presets::Library;
 use crate::protocol::Protocol;
 use crate::suggestion::nearest;
-use crate::values::endpoint::Endpoint;
 use crate::values::noun::Noun;
 use crate::values::template::{Template, TemplateError};
 use crate::yaml::source::{Source, Span};
+use rehearsal_core::endpoint::Endpoint;
 
 /// The state that is shared by the functions that read each section of a manifest.
 ///

@@ -5,8 +5,8 @@ use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::table::Table;
 use crate::reader::value::{one_or_many, read_each, scalar};
-use crate::values::endpoint::Endpoint;
 use crate::yaml::node::Node;
+use rehearsal_core::endpoint::Endpoint;
 
 /// The addresses that belong to no dependency.
 #[derive(Clone, Debug)]

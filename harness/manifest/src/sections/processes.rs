@@ -16,10 +16,10 @@ use crate::reader::table::Table;
 use crate::reader::value::{
     child_path, choice, named_entries, number, read_each, text, wrong_type,
 };
-use crate::values::endpoint::Endpoint;
 use crate::values::noun::Noun;
 use crate::values::route::RouteError;
 use crate::yaml::node::{Node, Value};
+use rehearsal_core::endpoint::Endpoint;
 
 /// One process of the system.
 #[derive(Clone, Debug)]

@@ -2,7 +2,6 @@
 //! manifest section.
 
 pub(crate) mod command_line;
-pub(crate) mod endpoint;
 pub(crate) mod json_path;
 pub(crate) mod key_pattern;
 pub(crate) mod noun;

@@ -106,6 +106,7 @@ impl MySqlServer {
             account: None,
             memory: None,
             namespace: false,
+            routes: None,
         };
         spec.arguments
             .extend(SETTINGS.split_whitespace().map(OsString::from));

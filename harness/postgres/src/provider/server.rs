@@ -326,6 +326,7 @@ impl Launcher {
             account: self.account,
             memory: None,
             namespace: true,
+            routes: None,
         };
         let child = match Child::start(spec.clone(), &self.registry).await {
             Ok(child) => child,

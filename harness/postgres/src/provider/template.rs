@@ -272,6 +272,7 @@ async fn initdb(
         account,
         memory: None,
         namespace: false,
+        routes: None,
     };
     let child = Child::start(spec, registry).await?;
     let outcome = child.exited().await;

@@ -18,6 +18,7 @@ pub(crate) fn shell(script: &str, directory: &Path) -> ProcessSpec {
         account: None,
         memory: None,
         namespace: false,
+        routes: None,
     }
 }
 

@@ -211,6 +211,7 @@ async fn launch(
         account: None,
         memory: None,
         namespace: false,
+        routes: None,
     };
     let child = Child::start(spec, registry).await?;
     let is_ready = readiness::output(&child, READY_MESSAGE);

@@ -83,6 +83,7 @@ impl Invocation {
             account: None,
             memory: None,
             namespace: false,
+            routes: None,
         };
         let invocation = Self {
             section,

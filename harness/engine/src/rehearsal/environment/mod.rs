@@ -24,7 +24,7 @@ use self::prepare::Preparation;
 use super::addresses::StableAddresses;
 use super::dependencies::Dependencies;
 use super::external_requests::ExternalRequests;
-use super::network::{Network, Redirects};
+use super::network::{Containment, Network, Redirects};
 use super::plan::Plan;
 use super::scratch::{self, Scratch};
 use crate::encryption::Encryption;
@@ -116,6 +116,7 @@ impl Environment {
         report: ProgressFn,
     ) -> Result<Self, EnvironmentError> {
         crate::protocols::check_enabled(&manifest)?;
+        let containment = Containment::check(&manifest)?;
         manifest.register_secrets(redactor());
         // Ignore errors here. If the directory is missing, writing the first log fails, and that
         // error includes the path.
@@ -158,13 +159,14 @@ impl Environment {
             engine,
         };
         let mut servers = Servers::new(context, Arc::new(encryption));
-        let (driver, network) = match start(&mut servers, kind, &options.directory, &report).await {
-            Ok(started) => started,
-            Err(error) => {
-                servers.close().await;
-                return Err(error);
-            }
-        };
+        let (driver, network) =
+            match start(&mut servers, kind, containment, &options.directory, &report).await {
+                Ok(started) => started,
+                Err(error) => {
+                    servers.close().await;
+                    return Err(error);
+                }
+            };
         versions.extend(servers.versions());
         let mut environment = Self {
             manifest,
@@ -503,6 +505,7 @@ async fn build(
 async fn start(
     servers: &mut Servers,
     kind: DriverKind,
+    containment: Containment,
     directory: &Path,
     report: &ProgressFn,
 ) -> Result<(Arc<dyn Driver>, Network), EnvironmentError> {
@@ -538,7 +541,15 @@ async fn start(
             .create_authority(driver.host_address(), registry);
         created.map_err(ProvideError::TlsSetup)?;
         let (driver, authorities) = ((&*driver, kind.needs_engine), servers.encryption.bundle());
-        Ok(Network::open(manifest, library.clone(), driver, authorities, directory).await?)
+        Ok(Network::open(
+            manifest,
+            containment,
+            library.clone(),
+            driver,
+            authorities,
+            directory,
+        )
+        .await?)
     };
     match opening.await {
         Ok(network) => Ok((driver, network)),

@@ -236,8 +236,6 @@ impl Preparation<'_> {
         };
         let proxies = provided.proxies.iter();
         let member = Member {
-            role: SECTION,
-            command,
             is_isolated,
             proxies: &proxies
                 .clone()
@@ -248,11 +246,11 @@ impl Preparation<'_> {
                 .iter()
                 .map(|(_, it)| it.address().port())
                 .collect::<Vec<_>>(),
-            moved_port: None,
+            listen_port: None,
+            fixed_port: None,
             values: &provided.values,
         };
-        // A migration tool in Go is common, and it has been given its database.
-        let _warning = redirects.attach(&member, &mut spec, &mut settings)?;
+        redirects.attach(&member, &mut spec, &mut settings)?;
         let routes = proxies.filter_map(|(proxy, context)| {
             Some(
                 self.addresses

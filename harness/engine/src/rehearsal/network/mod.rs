@@ -1,4 +1,4 @@
-//! Decides where the connections of a process go. The preloaded library carries that out.
+//! Turns the manifest into the routes of each process. The `containment` crate enforces them.
 //!
 //! | Address | Goes to |
 //! |---|---|
@@ -11,22 +11,21 @@
 mod sightings;
 
 use std::collections::BTreeMap;
-use std::ffi::OsStr;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rehearsal_containment::{Event, Machine, Routes, Scope, Table, Target, Unavailable};
 use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::{CallId, DependencyName, RoleName};
 use rehearsal_manifest::protocol::mysql::MYSQL;
 use rehearsal_manifest::protocol::postgres::POSTGRES;
-use rehearsal_manifest::{Command, Endpoint, Manifest};
-use rehearsal_preload::routes::{Event, Routes, Tables};
+use rehearsal_manifest::{Dependency, Endpoint, Manifest};
+use rehearsal_preload::Library;
 use rehearsal_preload::stacks::{Position, Recorder, Stack};
-use rehearsal_preload::{Library, program};
-use rehearsal_process::{Driver, Pid, ProcessSpec};
+use rehearsal_process::{Driver, ProcessSpec};
 
 use self::sightings::Observer;
 pub use self::sightings::{Sighting, read_sightings};
@@ -45,25 +44,93 @@ pub enum NetworkError {
     )]
     Unresolved(String),
     #[error(
-        "cannot redirect the connections of `{name}`, because {cause}; {fix} (docs/guides/applications.md)"
+        "cannot keep the system from reaching real servers, because {cause}; nothing was started, \
+         because {need}; {fix}, or pass every address and port in a placeholder \
+         (docs/guides/applications.md#without-containment)"
     )]
-    Unaffected {
-        name: String,
+    Uncontained {
         cause: String,
-        fix: String,
+        need: String,
+        fix: &'static str,
     },
+}
+
+/// Whether the kernel enforces the routes of host processes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Containment {
+    Enforced,
+    /// The manifest has `network.redirect: false`.
+    Disabled,
+    Unavailable(Unavailable),
+}
+
+impl Containment {
+    /// Fails if the manifest relies on containment and cannot have it.
+    pub(super) fn check(manifest: &Manifest) -> Result<Self, NetworkError> {
+        Self::decide(manifest, rehearsal_containment::check())
+    }
+
+    fn decide(manifest: &Manifest, machine: Result<(), Unavailable>) -> Result<Self, NetworkError> {
+        let do_without = |containment, cause, fix| match need_for_containment(manifest) {
+            Some(need) => Err(NetworkError::Uncontained { cause, need, fix }),
+            None => Ok(containment),
+        };
+        match machine {
+            _ if !manifest.network.redirects => {
+                let cause = "`network.redirect` is `false`".to_owned();
+                do_without(Self::Disabled, cause, "remove that key")
+            }
+            Err(cause) => do_without(Self::Unavailable(cause), cause.to_string(), cause.fix()),
+            Ok(()) => Ok(Self::Enforced),
+        }
+    }
+
+    /// Returns the warning for a run that goes on without containment, and has not asked for that.
+    pub(super) fn warning(self) -> Option<String> {
+        let Self::Unavailable(cause) = self else {
+            return None;
+        };
+        Some(format!(
+            "nothing keeps the system from reaching a real server, because {cause}; {}",
+            cause.fix()
+        ))
+    }
+}
+
+/// Describes the first sign that the system uses real addresses.
+fn need_for_containment(manifest: &Manifest) -> Option<String> {
+    for (name, dependency) in &manifest.dependencies {
+        if !dependency.addresses.is_empty() {
+            return Some(format!("`{name}` has an `address`"));
+        }
+    }
+    if let Some(address) = manifest.network.refuse.first() {
+        return Some(format!("`network.refuse` lists {address}"));
+    }
+    for (role, process) in &manifest.processes {
+        if process.fixed_port.is_some() {
+            return Some(format!("`{role}` listens on a fixed port"));
+        }
+        // `init` runs a system in order to find the addresses in its own settings.
+        if manifest.network.is_observing && process.command.placeholders().next().is_none() {
+            return Some(format!("`{role}` takes no placeholder"));
+        }
+    }
+    None
 }
 
 /// The parts of the redirection that all rehearsals of a run share.
 pub(super) struct Network {
     manifest: Arc<Manifest>,
+    containment: Containment,
+    machine: Arc<Machine>,
     /// The library, or the reason why it is not available.
     library: Result<Library, String>,
     /// The address at which processes reach the harness.
     host_address: IpAddr,
     has_containers: bool,
     incompatible_images: Vec<String>,
-    /// The real address of each entry of `network.allow`. A Unix socket has none.
+    /// The real address of each entry of `network.allow` that is a host name.
     allowed: Vec<(Endpoint, Option<IpAddr>)>,
     /// The list of certificate authorities that includes the run's own.
     authorities: Option<PathBuf>,
@@ -73,22 +140,20 @@ pub(super) struct Network {
 /// The redirection of one rehearsal, or of the `prepare` commands.
 pub(super) struct Redirects {
     network: Arc<Network>,
-    /// `None` if no connection is redirected.
-    tables: Option<Tables>,
+    scope: Scope,
     recorder: Option<Recorder>,
 }
 
 /// A process or command that is about to start.
 pub(super) struct Member<'a> {
-    /// The name of the process in the manifest, or the kind of command.
-    pub(super) role: &'a str,
-    pub(super) command: &'a Command,
     pub(super) is_isolated: bool,
     pub(super) proxies: &'a BTreeMap<DependencyName, SocketAddr>,
-    /// The other ports that the harness has opened or reserved for it.
+    /// The other ports that the harness has opened for it.
     pub(super) ports: &'a [u16],
-    /// The port that it asks for, and the one on this machine that it gets.
-    pub(super) moved_port: Option<(u16, u16)>,
+    /// The port of this machine that the harness has reserved for it to listen on.
+    pub(super) listen_port: Option<u16>,
+    /// The port that it asks for in place of `listen_port`.
+    pub(super) fixed_port: Option<u16>,
     /// The addresses of the forwarders, as the values of `${process.ROLE.address}`.
     pub(super) values: &'a BTreeMap<String, String>,
 }
@@ -97,6 +162,7 @@ impl Network {
     /// `directory` is where a run that observes writes its sightings.
     pub(super) async fn open(
         manifest: &Arc<Manifest>,
+        containment: Containment,
         library: Result<Library, String>,
         (driver, has_containers): (&dyn Driver, bool),
         authorities: Option<PathBuf>,
@@ -105,7 +171,8 @@ impl Network {
         let mut allowed = Vec::new();
         for endpoint in &manifest.network.allow {
             let mut ip = None;
-            if !endpoint.is_socket() {
+            let is_literal = endpoint.is_local() || endpoint.host.parse::<IpAddr>().is_ok();
+            if !endpoint.is_socket() && !is_literal {
                 let found = tokio::net::lookup_host((&*endpoint.host, 0)).await;
                 let found = found.into_iter().flatten().find(SocketAddr::is_ipv4);
                 ip = Some(
@@ -120,12 +187,15 @@ impl Network {
             Ok(library) => driver.incompatible_images(&library.file()).await,
             Err(_) => Vec::new(),
         };
-        let (host_address, mut observer) = (driver.host_address(), None);
+        let host_address = driver.host_address();
+        let mut observer = None;
         if manifest.network.is_observing {
             observer = Some(Observer::open(host_address, directory).await?);
         }
         Ok(Self {
             manifest: Arc::clone(manifest),
+            containment,
+            machine: Arc::new(Machine::read()),
             library,
             host_address,
             has_containers,
@@ -144,53 +214,123 @@ impl Network {
     pub(super) fn has_containers(&self) -> bool {
         self.has_containers
     }
+
+    fn table(&self, name: &str, member: &Member<'_>) -> Table {
+        let manifest = &self.manifest;
+        let mut table = Table {
+            harness: self.host_address,
+            harness_ports: member.ports.to_vec(),
+            listen_port: member.listen_port,
+            fixed_port: member.fixed_port,
+            is_isolated: member.is_isolated,
+            observer: self.observer.as_ref().map(Observer::address),
+            ..Table::new(name)
+        };
+        // Another entry may name an implied address, and then has to come first.
+        let mut implied = Vec::new();
+        for (name, proxy) in member.proxies {
+            let dependency = &manifest.dependencies[name];
+            let entry = |address| (address, Target::Proxy(*proxy));
+            table.harness_ports.push(proxy.port());
+            table
+                .entries
+                .extend(dependency.addresses.iter().cloned().map(entry));
+            implied.extend(implied_addresses(dependency).into_iter().map(entry));
+        }
+        for (role, process) in &manifest.processes {
+            let forwarder = member.values.get(&format!("process.{role}.address"));
+            let Some(Ok(forwarder)) = forwarder.map(|address| address.parse::<SocketAddr>()) else {
+                continue;
+            };
+            table.harness_ports.push(forwarder.port());
+            let Some(port) = process.fixed_port else {
+                continue;
+            };
+            let named = Endpoint {
+                host: role.as_str().to_ascii_lowercase(),
+                port: Some(port),
+            };
+            table.entries.push((named, Target::Proxy(forwarder)));
+            let owners = manifest
+                .processes
+                .values()
+                .filter(|other| other.fixed_port == Some(port));
+            if owners.count() == 1 {
+                table
+                    .entries
+                    .push((Endpoint::local(port), Target::Proxy(forwarder)));
+            }
+        }
+        for (address, ip) in &self.allowed {
+            table.entries.push((address.clone(), Target::Server(*ip)));
+        }
+        for address in &manifest.network.refuse {
+            table.entries.push((address.clone(), Target::Refused));
+        }
+        table.entries.extend(implied);
+        table
+    }
+}
+
+/// Returns the other ways in which a client reaches the addresses of `dependency`.
+fn implied_addresses(dependency: &Dependency) -> Vec<Endpoint> {
+    let socket = |path: &str| Endpoint {
+        host: path.to_owned(),
+        port: None,
+    };
+    let mut implied = Vec::new();
+    for address in &dependency.addresses {
+        match address.port {
+            // MySQL's C client takes `localhost` to mean the default socket.
+            Some(_) if address.is_local() && dependency.protocol == MYSQL => {
+                implied.extend(["/mysqld.sock", "/mysql.sock"].map(socket));
+            }
+            // libpq reaches the same server through this socket if it is given no host.
+            Some(port) if address.is_local() && dependency.protocol == POSTGRES => {
+                implied.push(socket(&format!("/.s.PGSQL.{port}")));
+            }
+            // With `127.0.0.1 db redis` in /etc/hosts, only the port tells two names apart.
+            None if !address.is_socket() => implied.push(Endpoint {
+                port: dependency.protocol.syntax().port,
+                ..address.clone()
+            }),
+            _ => {}
+        }
+    }
+    implied
 }
 
 impl Redirects {
     /// With `has_stacks`, the processes also record the stack of each write to a socket.
     pub(super) fn new(network: &Arc<Network>, has_stacks: bool) -> Result<Self, NetworkError> {
-        let library = network.library.as_ref().ok();
-        let name = || uuid::Uuid::new_v4().simple().to_string();
-        // An image, or a server that drops its privileges, runs as another user.
-        let is_shared = network.has_containers || nix::unistd::Uid::effective().is_root();
-        let redirecting = library.filter(|_| network.manifest.network.redirects);
-        let tables = redirecting.map(|it| Tables::create(it, &name(), is_shared));
-        let recorder = library
-            .filter(|_| has_stacks)
-            .map(|it| Recorder::create(it, &name()));
+        let library = network.library.as_ref().ok().filter(|_| has_stacks);
+        let name = uuid::Uuid::new_v4().simple().to_string();
+        let recorder = library.map(|library| Recorder::create(library, &name));
         Ok(Self {
             network: Arc::clone(network),
-            tables: tables.transpose()?,
+            scope: Scope::new(Arc::clone(&network.machine)),
             recorder: recorder.transpose()?,
         })
     }
 
-    /// Changes `spec` and `settings` so that the process follows its routes. Returns a warning if it
-    /// cannot, but has placeholders instead.
+    /// Gives a process its routes and the preloaded library.
     pub(super) fn attach(
         &self,
         member: &Member<'_>,
         spec: &mut ProcessSpec,
         settings: &mut ContainerSettings,
-    ) -> Result<Option<String>, NetworkError> {
+    ) -> Result<(), NetworkError> {
         let network = &*self.network;
-        let is_incompatible = |it: &&String| network.incompatible_images.contains(it);
-        let library = match (
-            &network.library,
-            settings.image.as_ref().filter(is_incompatible),
-        ) {
-            (Err(reason), _) => {
-                return self.excuse(
-                    member,
-                    &format!("the preloaded library is not available: {reason}"),
-                );
-            }
-            (_, Some(image)) => {
-                return self.excuse(member, &format!("its image `{image}` lacks a recent glibc"));
-            }
-            (Ok(library), None) => library,
+        spec.routes = self.routes(&spec.name, member);
+        let image = settings.image.as_ref();
+        let can_load = image.is_none_or(|image| !network.incompatible_images.contains(image));
+        let Some(library) = network.library.as_ref().ok().filter(|_| can_load) else {
+            return Ok(());
         };
         settings.library = Some(library.file());
+        if let Some(authorities) = &network.authorities {
+            library.trust(authorities, &mut spec.environment);
+        }
         if let Some(recorder) = &self.recorder {
             let manifest = &network.manifest;
             let packages = manifest
@@ -200,170 +340,40 @@ impl Redirects {
             recorder.attach(&spec.name, &packages, &mut spec.environment)?;
             settings.shared.push(recorder.directory().to_owned());
         }
-        let Some(tables) = &self.tables else {
-            // The user has asked for this, so only a process that cannot work is worth a message.
-            return self
-                .excuse(member, "`network.redirect` is `false`")
-                .map(|_| None);
-        };
-        let routes = tables.add_process(&spec.name, member.is_isolated)?;
-        self.add_routes(member, tables, &routes)?;
-        routes.attach(&mut spec.environment);
-        settings.shared.push(tables.directory().to_owned());
-        let is_in_image = member.is_isolated && settings.image.is_some();
-        let unaffected = find_program(spec)
-            .filter(|_| !is_in_image)
-            .and_then(|it| program::inspect(&it));
-        unaffected.map_or(Ok(None), |cause| self.excuse(member, &cause.to_string()))
+        Ok(())
     }
 
-    /// Like the check in [`Self::attach`], for the program that a script or an image has started.
-    pub(super) fn check_running(
-        &self,
-        member: &Member<'_>,
-        pid: Pid,
-    ) -> Result<Option<String>, NetworkError> {
-        let program = PathBuf::from(format!("/proc/{pid}/exe"));
-        let unaffected = self
-            .tables
-            .as_ref()
-            .and_then(|_| program::inspect(&program));
-        unaffected.map_or(Ok(None), |cause| self.excuse(member, &cause.to_string()))
+    /// Returns the routes of the process `name`, or `None` if it is not contained.
+    pub(super) fn routes(&self, name: &str, member: &Member<'_>) -> Option<Routes> {
+        let is_contained = match self.network.containment {
+            Containment::Enforced => true,
+            Containment::Disabled => false,
+            // A container does not descend from the harness, and so has other restrictions.
+            Containment::Unavailable(_) => member.is_isolated,
+        };
+        is_contained.then(|| self.scope.add(self.network.table(name, member)))
     }
 
-    fn add_routes(
-        &self,
-        member: &Member<'_>,
-        tables: &Tables,
-        routes: &Routes<'_>,
-    ) -> io::Result<()> {
-        let network = &*self.network;
-        routes.add_own_address(network.host_address)?;
-        let forwarder = |role: &dyn std::fmt::Display| {
-            let address = member.values.get(&format!("process.{role}.address"))?;
-            address.parse::<SocketAddr>().ok()
-        };
-        let processes = &network.manifest.processes;
-        let forwarders = processes.keys().filter_map(|role| forwarder(role));
-        let opened = forwarders
-            .chain(member.proxies.values().copied())
-            .map(|it| it.port());
-        for port in opened.chain(member.ports.iter().copied()) {
-            tables.add_own_port(port)?;
-        }
-        if let Some((fixed, private)) = member.moved_port {
-            routes.move_port(fixed, private)?;
-        }
-        for (name, proxy) in member.proxies {
-            let dependency = &network.manifest.dependencies[name];
-            for Endpoint { host, port } in &dependency.addresses {
-                routes.redirect(host, *port, *proxy)?;
-                // MySQL's C client takes `localhost` to mean the default socket.
-                if dependency.protocol == MYSQL && host == "localhost" {
-                    routes.redirect("/mysqld.sock", None, *proxy)?;
-                    routes.redirect("/mysql.sock", None, *proxy)?;
-                }
-                // libpq reaches the same server through this socket if it is given no host.
-                if let Some(port) =
-                    port.filter(|_| dependency.protocol == POSTGRES && host == "localhost")
-                {
-                    routes.redirect(&format!("/.s.PGSQL.{port}"), None, *proxy)?;
-                }
-            }
-        }
-        for (role, process) in processes {
-            let (Some(port), Some(target)) = (process.fixed_port, forwarder(role)) else {
-                continue;
-            };
-            routes.redirect(role.as_str(), Some(port), target)?;
-            if processes
-                .values()
-                .filter(|it| it.fixed_port == Some(port))
-                .count()
-                == 1
-            {
-                routes.redirect("localhost", Some(port), target)?;
-            }
-        }
-        for (Endpoint { host, port }, ip) in &network.allowed {
-            match ip {
-                // The route leads to an IPv4 address, and port 0 keeps the port.
-                Some(ip) => routes.redirect(host, *port, SocketAddr::new(*ip, 0))?,
-                None => routes.allow_socket(host)?,
-            }
-        }
-        if let Some(file) = &network.authorities {
-            routes.trust(file)?;
-        }
-        match &network.observer {
-            Some(observer) => {
-                // Nothing listens on this port, so the process sees what it will see in a test.
-                for Endpoint { host, port } in &network.manifest.network.refuse {
-                    routes.redirect(host, *port, (Ipv4Addr::LOCALHOST, 1).into())?;
-                }
-                routes.observe(observer.address())
-            }
-            None => Ok(()),
-        }
-    }
-
-    /// Decides whether a process can run although its connections are not redirected.
-    fn excuse(&self, member: &Member<'_>, cause: &str) -> Result<Option<String>, NetworkError> {
-        let (manifest, name) = (&self.network.manifest, member.role);
-        let texts = member
-            .command
-            .words
-            .iter()
-            .chain(member.command.environment.values());
-        let texts: Vec<String> = texts.map(ToString::to_string).collect();
-        // A container can reach no server of the developer, so it only must not be told a name that
-        // it cannot resolve. On this machine, a process may have any address in its own settings.
-        let is_given_nothing = member.command.placeholders().next().is_none();
-        let may_use = |address: &Endpoint| {
-            let mut words = texts
-                .iter()
-                .flat_map(|it| it.split(|c: char| !c.is_alphanumeric() && !"-_.".contains(c)));
-            is_given_nothing && (!member.is_isolated || words.any(|it| it == address.host))
-        };
-        let mut dependencies = manifest.dependencies.iter();
-        let fix = match (
-            dependencies.find(|(_, it)| it.addresses.iter().any(may_use)),
-            member.moved_port,
-        ) {
-            (Some((dependency, _)), _) => format!(
-                "pass it a placeholder such as `${{{dependency}.url}}` for each dependency that it uses"
-            ),
-            (None, _)
-                if is_given_nothing && !member.is_isolated && manifest.network.is_observing =>
-            {
-                "declare its dependencies, and pass it their placeholders".to_owned()
-            }
-            (_, Some(_)) => "set `listens: true`, and pass it `${port}`".to_owned(),
-            _ => {
-                return Ok(Some(format!(
-                    "the connections of `{name}` are not redirected, because {cause}; nothing keeps \
-                     it from reaching a real server"
-                )));
-            }
-        };
-        let (name, cause) = (name.to_owned(), cause.to_owned());
-        Err(NetworkError::Unaffected { name, cause, fix })
-    }
-
-    /// Describes each address that was refused without the manifest asking for that. Call this once,
+    /// Describes each call that was refused without the manifest asking for that. Call this once,
     /// after all processes have exited.
     pub(super) fn refusals(&self) -> Vec<String> {
-        let Some(tables) = &self.tables else {
-            return Vec::new();
-        };
-        let (manifest, observer) = (&self.network.manifest, self.network.observer.as_ref());
-        let sightings = sightings::collect(manifest, &tables.reports(), observer, |port| {
-            tables.is_own_port(port)
-        });
+        let manifest = &self.network.manifest;
+        let observer = self.network.observer.as_ref();
+        let reports = self.scope.reports();
+        let sightings = sightings::collect(&reports, observer);
         if let Some(observer) = observer {
             observer.save(&sightings);
         }
-        sightings::describe_refusals(manifest, &sightings)
+        let mut refusals = sightings::describe_refusals(manifest, &sightings);
+        refusals.extend(reports.iter().filter_map(sightings::describe_failure));
+        refusals
+    }
+
+    /// Describes the datagrams that were dropped, and a lack of containment.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let reports = self.scope.reports();
+        let dropped = reports.iter().filter_map(sightings::describe_datagram);
+        dropped.chain(self.network.containment.warning()).collect()
     }
 
     /// Keeps `sighting` for [`read_sightings`], if the run is observing.
@@ -375,8 +385,8 @@ impl Redirects {
 
     /// Waits until `role` is unlikely to become ready, because the manifest lacks an address.
     pub(super) async fn wait_for_obstacle(&self, role: &RoleName) {
-        let (manifest, observer) = (&self.network.manifest, self.network.observer.as_ref());
-        let process = &manifest.processes[role];
+        let observer = self.network.observer.as_ref();
+        let process = &self.network.manifest.processes[role];
         let mut placeholders = process.command.placeholders();
         let has_port =
             process.fixed_port.is_some() || placeholders.any(|it| ["port", "listen"].contains(&it));
@@ -393,13 +403,10 @@ impl Redirects {
             }
             Sighting::MissingQueue { .. } => false,
         };
-        while !self.tables.as_ref().is_some_and(|tables| {
-            sightings::collect(manifest, &tables.reports(), observer, |it| {
-                tables.is_own_port(it)
-            })
+        while !sightings::collect(&self.scope.reports(), observer)
             .iter()
             .any(is_obstacle)
-        }) {
+        {
             tokio::time::sleep(OBSTACLE_WAIT / 4).await;
         }
         tokio::time::sleep(OBSTACLE_WAIT).await;
@@ -407,7 +414,7 @@ impl Redirects {
 
     /// Returns the fixed ports that `process` has asked for, other than the one in its `listens`.
     pub(super) fn fixed_ports(&self, process: &str) -> Vec<u16> {
-        let reports = self.tables.iter().flat_map(Tables::reports);
+        let reports = self.scope.reports().into_iter();
         let ports = reports.filter_map(|it| match it.event {
             Event::Bind { port } if it.process == process => Some(port),
             _ => None,
@@ -433,16 +440,53 @@ impl Redirects {
     }
 }
 
-/// Returns the file on this machine that `spec` starts.
-fn find_program(spec: &ProcessSpec) -> Option<PathBuf> {
-    if spec.program.components().count() > 1 {
-        return Some(spec.directory.join(&spec.program));
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn manifest(dependency: &str, process: &str, network: &str) -> Manifest {
+        let text = format!(
+            "{{ version: 1, name: s, messages: {{ submit: {{ command: sh }} }}, network: {{ {network} }},
+               dependencies: {{ db: {{ protocol: postgres, provide: embedded, {dependency} }} }},
+               processes: {{ api: {{ command: sh, {process} }} }} }}"
+        );
+        Manifest::parse(Path::new("rehearsal.yaml"), &text).unwrap()
     }
-    let path = spec
-        .environment
-        .get(OsStr::new("PATH"))
-        .cloned()
-        .or_else(|| std::env::var_os("PATH"))?;
-    let mut files = std::env::split_paths(&path).map(|it| it.join(&spec.program));
-    files.find(|it| it.is_file())
+
+    #[test]
+    fn real_addresses_do_not_run_without_containment() {
+        let mut observing = manifest("", "", "");
+        observing.network.is_observing = true;
+        for manifest in [
+            manifest("address: 5432", "", ""),
+            manifest("", "listens: 8000", ""),
+            manifest("", "", "refuse: [pay.example]"),
+            observing,
+        ] {
+            assert!(Containment::decide(&manifest, Err(Unavailable::Supervised)).is_err());
+            assert_eq!(
+                Containment::decide(&manifest, Ok(())).unwrap(),
+                Containment::Enforced
+            );
+        }
+        let disabled = manifest("address: 5432", "", "redirect: false");
+        assert!(Containment::decide(&disabled, Ok(())).is_err());
+    }
+
+    #[test]
+    fn placeholders_run_without_containment_and_warn_unless_that_is_intended() {
+        for (network, warns) in [("", true), ("redirect: false", false)] {
+            let containment =
+                Containment::decide(&manifest("", "", network), Err(Unavailable::Platform));
+            assert_eq!(containment.unwrap().warning().is_some(), warns);
+        }
+    }
+
+    #[test]
+    fn an_address_implies_its_default_socket_or_port() {
+        let manifest = manifest("address: [5433, db, 'replica:1']", "", "");
+        let implied = implied_addresses(manifest.dependencies.values().next().unwrap());
+        let implied: Vec<_> = implied.iter().map(ToString::to_string).collect();
+        assert_eq!(implied, ["/.s.PGSQL.5433", "db:5432"]);
+    }
 }

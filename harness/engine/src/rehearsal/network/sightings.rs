@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use rehearsal_containment::{Event, Report};
 use rehearsal_manifest::{Endpoint, Manifest};
-use rehearsal_preload::routes::{Event, Report};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -171,56 +171,77 @@ fn guess_protocol(address: &Endpoint, opening: Opening) -> Option<&'static str> 
     }
 }
 
-/// Turns the library's reports into sightings. `is_own_port` tells the ports of the rehearsal.
-pub(super) fn collect(
-    manifest: &Manifest,
-    reports: &[Report],
-    observer: Option<&Observer>,
-    is_own_port: impl Fn(u16) -> bool,
-) -> BTreeSet<Sighting> {
-    // A name is `ROLE-INSTANCE#START`, or `prepare-NUMBER`.
-    let role_of = |name: &str| name.rsplit_once('-').map_or(name, |it| it.0).to_owned();
+/// Returns the role in a name such as `ROLE-INSTANCE#START` or `prepare-NUMBER`.
+fn role_of(process: &str) -> &str {
+    process.rsplit_once('-').map_or(process, |(role, _)| role)
+}
+
+/// Turns reports into sightings.
+pub(super) fn collect(reports: &[Report], observer: Option<&Observer>) -> BTreeSet<Sighting> {
     let mut sightings = BTreeSet::new();
     for Report { process, event } in reports {
-        let role = role_of(process);
-        let (address, source_port) = match event {
-            Event::Bind { port } => {
-                sightings.insert(Sighting::Bind { role, port: *port });
-                continue;
-            }
-            Event::Connect {
-                host,
-                port,
-                source_port,
-            } => (
-                Endpoint {
-                    host: host.clone(),
-                    port: *port,
-                },
-                *source_port,
-            ),
+        let role = role_of(process).to_owned();
+        if let Event::Bind { port } = event {
+            sightings.insert(Sighting::Bind { role, port: *port });
+            continue;
+        }
+        let Event::Connect {
+            address,
+            source_port,
+        } = event
+        else {
+            continue;
         };
         // A process may poll a port until it, or one of its children, listens there.
         let is_bound_later = |port| {
-            let is_bind =
-                |it: &Report| it.event == Event::Bind { port } && role_of(&it.process) == role;
-            is_own_port(port) || reports.iter().any(is_bind)
+            let mut binds = reports
+                .iter()
+                .filter(|other| other.event == Event::Bind { port });
+            binds.any(|bind| role_of(&bind.process) == role)
         };
-        if manifest.network.refuse.iter().any(|it| it.covers(&address))
-            || address.is_local() && address.port.is_some_and(is_bound_later)
-        {
+        if address.is_local() && address.port.is_some_and(is_bound_later) {
             continue;
         }
         let opening = observer
-            .and_then(|it| it.opening(source_port))
+            .and_then(|observer| observer.opening((*source_port)?))
             .unwrap_or(Opening::Nothing);
         sightings.insert(Sighting::Connect {
             role,
-            protocol: guess_protocol(&address, opening).map(str::to_owned),
+            protocol: guess_protocol(address, opening).map(str::to_owned),
             address: address.to_string(),
         });
     }
     sightings
+}
+
+/// Describes a call that was refused because the harness could not tell where it should go.
+pub(super) fn describe_failure(report: &Report) -> Option<String> {
+    let role = role_of(&report.process);
+    match &report.event {
+        Event::Ambiguous(first, second) => Some(format!(
+            "refused a connection from `{role}`, because {first} and {second} have the same IP \
+             address on this machine; declare them with different ports, or remove a name from \
+             /etc/hosts"
+        )),
+        Event::Inaccessible(cause) => Some(format!(
+            "refused a network call of `{role}`, because the harness cannot inspect that process: \
+             {cause}; keep it in the foreground and do not change its user, or run `rehearse` with \
+             the capability `SYS_PTRACE`"
+        )),
+        Event::Connect { .. } | Event::Datagram(_) | Event::Bind { .. } => None,
+    }
+}
+
+/// Describes a dropped datagram. That is only a warning, because its sender must expect losses.
+pub(super) fn describe_datagram(report: &Report) -> Option<String> {
+    let Event::Datagram(address) = &report.event else {
+        return None;
+    };
+    Some(format!(
+        "dropped the datagrams from `{}` to {address}, which the manifest does not declare; list \
+         it under `network.refuse` or `network.allow`",
+        role_of(&report.process)
+    ))
 }
 
 /// Describes each refused address once, with the lines that would declare it.
@@ -329,17 +350,18 @@ mod tests {
     }
 
     #[test]
-    fn reports_only_what_the_manifest_and_the_process_itself_do_not_explain() {
+    fn reports_each_address_once_unless_the_process_itself_listens_there() {
         let text = "{ version: 1, name: s, dependencies: {}, processes: { api: { command: sh } },
-            network: { refuse: [sentry.io] }, messages: { submit: { command: sh } } }";
+            messages: { submit: { command: sh } } }";
         let manifest = Manifest::parse(Path::new("rehearsal.yaml"), text).unwrap();
         let connect = |host: &str, port| Event::Connect {
-            host: host.to_owned(),
-            port: Some(port),
-            source_port: 0,
+            address: Endpoint {
+                host: host.to_owned(),
+                port: Some(port),
+            },
+            source_port: None,
         };
         let reports = [
-            ("api-1#1", connect("sentry.io", 443)),
             ("api-1#1", connect("localhost", 8000)),
             ("api-1#1", Event::Bind { port: 8000 }),
             ("api-1#1", connect("db", 5432)),
@@ -350,7 +372,7 @@ mod tests {
             process: name.to_owned(),
             event,
         });
-        let refusals = describe_refusals(&manifest, &collect(&manifest, &reports, None, |_| false));
+        let refusals = describe_refusals(&manifest, &collect(&reports, None));
         let [database, api] = &refusals[..] else {
             panic!("{refusals:?}")
         };

@@ -37,10 +37,10 @@ use crate::reader::context::Context;
 use crate::reader::placeholders::RESERVED;
 use crate::reader::table::Table;
 use crate::reader::value::{child_path, choice, named_entries, number, read_each, text};
-use crate::values::endpoint::Endpoint;
 use crate::values::noun::Noun;
 use crate::yaml::node::Node;
 use crate::yaml::source::Span;
+use rehearsal_core::endpoint::Endpoint;
 
 /// A database, queue or service that processes connect to.
 #[derive(Clone, Debug)]

@@ -13,7 +13,7 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    const LOCAL: &str = "localhost";
+    pub const LOCAL: &str = "localhost";
 
     pub fn local(port: u16) -> Self {
         Self {

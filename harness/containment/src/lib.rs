@@ -1,0 +1,49 @@
+//! Keeps the processes of a rehearsal from reaching anything outside it.
+//!
+//! A seccomp filter makes the kernel stop each system call that names a network address, and ask the
+//! harness. The filter is inherited and cannot be removed, so it does not matter how a program is
+//! linked or what it does to its environment. If the harness dies, those calls fail.
+//!
+//! ```text
+//! connect("db:5432") ──▶ filter ──▶ supervisor ──▶ policy: pass, redirect or refuse
+//!                                       └──▶ connects the process's own socket to the proxy
+//! ```
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `policy` | Decides where an address leads. It makes no system calls. |
+//! | `names` | Gives each host name a loopback address, and answers DNS queries. |
+//! | `scope` | Holds what the processes of one rehearsal share, and what they have been refused. |
+//! | `linux` | Installs the filter and carries out the decisions. |
+//!
+//! This prevents accidents, and is not a sandbox. For example, a second thread could change an
+//! address after the supervisor has read it.
+
+#![cfg_attr(not(target_os = "linux"), allow(dead_code))]
+
+#[cfg(target_os = "linux")]
+mod linux;
+mod machine;
+mod names;
+mod policy;
+mod scope;
+mod unavailable;
+
+#[cfg(target_os = "linux")]
+pub use linux::{check, contain_this_thread};
+pub use machine::Machine;
+pub use policy::{Table, Target};
+pub use scope::{Event, Report, Routes, Scope};
+pub use unavailable::Unavailable;
+
+/// Always fails. The crate builds on this platform only for the commands that start no process.
+#[cfg(not(target_os = "linux"))]
+pub fn check() -> Result<(), Unavailable> {
+    Err(Unavailable::Platform)
+}
+
+/// Always fails, as [`check`] does.
+#[cfg(not(target_os = "linux"))]
+pub fn contain_this_thread(_: Routes) -> std::io::Result<()> {
+    Err(std::io::Error::other(Unavailable::Platform))
+}

@@ -1,0 +1,141 @@
+//! Reaches into the thread that has made a system call. This needs the permission to trace it.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::{OwnedFd, RawFd};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
+
+use nix::errno::Errno;
+use nix::libc;
+use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
+
+use super::address::{Address, UnixName};
+
+/// A range of the caller's memory.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Buffer {
+    pub(super) start: u64,
+    pub(super) length: usize,
+}
+
+impl Buffer {
+    pub(super) fn new(start: u64, length: impl TryInto<usize>) -> Self {
+        Self {
+            start,
+            // The kernel rejects a negative length.
+            length: length.try_into().unwrap_or(0),
+        }
+    }
+}
+
+/// A Unix socket, as the policy knows it.
+pub(super) struct UnixSocket {
+    /// An absolute path. An abstract name is written as `/@NAME`, so that a manifest can list it.
+    pub(super) path: String,
+    pub(super) exists: bool,
+}
+
+pub(super) struct Caller {
+    thread: i32,
+    memory: File,
+}
+
+impl Caller {
+    pub(super) fn open(thread: i32) -> io::Result<Self> {
+        let path = format!("/proc/{thread}/mem");
+        let memory = File::options().read(true).write(true).open(path)?;
+        Ok(Self { thread, memory })
+    }
+
+    /// Reads the first bytes of `buffer`, but no more than `limit`.
+    pub(super) fn read(&self, buffer: Buffer, limit: usize) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; buffer.length.min(limit)];
+        let read = self.memory.read_exact_at(&mut bytes, buffer.start);
+        read.map_err(|_| Errno::EFAULT)?;
+        Ok(bytes)
+    }
+
+    pub(super) fn read_array<const N: usize>(&self, start: u64) -> io::Result<[u8; N]> {
+        let bytes = self.read(Buffer::new(start, N), N)?;
+        Ok(bytes.try_into().expect("N bytes were read"))
+    }
+
+    pub(super) fn read_address(&self, buffer: Buffer) -> io::Result<Address> {
+        if buffer.start == 0 {
+            return Ok(Address::Other);
+        }
+        let bytes = self.read(buffer, size_of::<libc::sockaddr_storage>())?;
+        Ok(Address::parse(&bytes))
+    }
+
+    /// Writes as much of `bytes` as `buffer` holds, and returns that number.
+    pub(super) fn write(&self, buffer: Buffer, bytes: &[u8]) -> io::Result<usize> {
+        let length = bytes.len().min(buffer.length);
+        let written = self.memory.write_all_at(&bytes[..length], buffer.start);
+        written.map_err(|_| Errno::EFAULT)?;
+        Ok(length)
+    }
+
+    /// Returns the ID of the process that the thread belongs to.
+    pub(super) fn process(&self) -> io::Result<i32> {
+        self.field("status", "Tgid:", 10)
+    }
+
+    /// Returns a second descriptor for one of the caller's open files.
+    pub(super) fn borrow(&self, descriptor: RawFd) -> io::Result<OwnedFd> {
+        let process = Pid::from_raw(self.process()?).ok_or(Errno::ESRCH)?;
+        let handle = pidfd_open(process, PidfdFlags::empty())?;
+        Ok(pidfd_getfd(handle, descriptor, PidfdGetfdFlags::empty())?)
+    }
+
+    pub(super) fn inode(&self, descriptor: RawFd) -> io::Result<u64> {
+        let metadata = fs::metadata(self.entry(&format!("fd/{descriptor}")));
+        Ok(metadata.map_err(|_| Errno::EBADF)?.ino())
+    }
+
+    /// Returns the open(2) flags of a descriptor, including `O_CLOEXEC`.
+    pub(super) fn flags(&self, descriptor: RawFd) -> io::Result<libc::c_int> {
+        self.field(&format!("fdinfo/{descriptor}"), "flags:", 8)
+    }
+
+    /// Finds the socket that `name` refers to. An isolated caller has its own file system.
+    pub(super) fn find_socket(&self, name: &UnixName, is_isolated: bool) -> io::Result<UnixSocket> {
+        let path = match name {
+            UnixName::Path(path) if path.is_absolute() => path.clone(),
+            UnixName::Path(path) => fs::read_link(self.entry("cwd"))?.join(path),
+            UnixName::Abstract(name) => {
+                let table = fs::read(self.entry("net/unix"))?;
+                return Ok(UnixSocket {
+                    path: format!("/{name}"),
+                    exists: String::from_utf8_lossy(&table).contains(&format!(" {name}\n")),
+                });
+            }
+        };
+        let inside = self
+            .entry("root")
+            .join(path.strip_prefix("/").unwrap_or(&path));
+        let resolved = resolve_directory(&path).filter(|_| !is_isolated);
+        Ok(UnixSocket {
+            exists: inside.exists(),
+            path: resolved.unwrap_or(path).to_string_lossy().into_owned(),
+        })
+    }
+
+    fn entry(&self, name: &str) -> PathBuf {
+        format!("/proc/{}/{name}", self.thread).into()
+    }
+
+    fn field(&self, entry: &str, key: &str, radix: u32) -> io::Result<i32> {
+        // The name of a thread need not be UTF-8.
+        let bytes = fs::read(self.entry(entry))?;
+        let text = String::from_utf8_lossy(&bytes);
+        let value = text.lines().find_map(|line| line.strip_prefix(key));
+        i32::from_str_radix(value.unwrap_or_default().trim(), radix).map_err(io::Error::other)
+    }
+}
+
+/// Gives a path one spelling, both before and after its file exists.
+fn resolve_directory(path: &Path) -> Option<PathBuf> {
+    Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?))
+}

@@ -1,0 +1,146 @@
+//! The seccomp filter, which selects the system calls that the supervisor answers.
+//!
+//! It is assembled here because `seccompiler` has no action for user notifications, and `libseccomp`
+//! would make every user install a C library.
+
+use std::mem::offset_of;
+
+use nix::errno::Errno;
+use nix::libc::{self, c_int, c_long, seccomp_data, sock_filter};
+
+use super::sockets::Access;
+
+/// The `AUDIT_ARCH_*` value of this platform, from `linux/audit.h`.
+const ARCHITECTURE: Option<u32> = if cfg!(target_arch = "x86_64") {
+    Some(0xC000_003E)
+} else if cfg!(all(target_arch = "aarch64", target_endian = "little")) {
+    Some(0xC000_00B7)
+} else {
+    None
+};
+/// Marks a call of the x32 interface, which has the architecture of x86-64 but other numbers.
+const X32_BIT: u32 = 0x4000_0000;
+const NOTIFY: u32 = libc::SECCOMP_RET_USER_NOTIF;
+
+/// A condition on the argument with a given index.
+#[derive(Clone, Copy)]
+enum When {
+    Always,
+    Equals(usize, c_int),
+    HasBits(usize, c_int),
+}
+
+const fn fail(error: Errno) -> u32 {
+    libc::SECCOMP_RET_ERRNO | error as u32
+}
+
+/// Returns the action for each system call. The first rule that applies wins.
+fn rules(access: Access) -> Vec<(c_long, When, u32)> {
+    use When::{Always, Equals, HasBits};
+    const ANY: c_int = -1;
+    const UNSUPPORTED: u32 = fail(Errno::EOPNOTSUPP);
+    let mut rules = vec![
+        (libc::SYS_connect, Always, NOTIFY),
+        (libc::SYS_bind, Always, NOTIFY),
+        (libc::SYS_listen, Always, NOTIFY),
+        // These would connect without `connect`. They fail as on a kernel that lacks them, so that
+        // libraries fall back.
+        (libc::SYS_io_uring_setup, Always, fail(Errno::ENOSYS)),
+        (
+            libc::SYS_sendto,
+            HasBits(3, libc::MSG_FASTOPEN),
+            UNSUPPORTED,
+        ),
+        (
+            libc::SYS_sendmsg,
+            HasBits(2, libc::MSG_FASTOPEN),
+            UNSUPPORTED,
+        ),
+        (
+            libc::SYS_sendmmsg,
+            HasBits(3, libc::MSG_FASTOPEN),
+            UNSUPPORTED,
+        ),
+        (
+            libc::SYS_socket,
+            Equals(2, libc::IPPROTO_SCTP),
+            fail(Errno::EPROTONOSUPPORT),
+        ),
+        // A datagram has its own address. `send` and `recv` have none, and run at full speed.
+        (libc::SYS_sendto, HasBits(5, ANY), NOTIFY),
+        (libc::SYS_sendmsg, Always, NOTIFY),
+        (libc::SYS_sendmmsg, Always, NOTIFY),
+        // A resolver checks where a reply comes from. It passes no flags, unlike most other callers.
+        (libc::SYS_recvfrom, HasBits(4, ANY), NOTIFY),
+        (libc::SYS_recvmsg, Equals(2, 0), NOTIFY),
+    ];
+    if access == Access::Supply {
+        rules.push((libc::SYS_socket, Equals(0, libc::AF_INET), NOTIFY));
+        rules.push((libc::SYS_socket, Equals(0, libc::AF_INET6), NOTIFY));
+    }
+    rules
+}
+
+/// Returns the filter as a classic BPF program, or `ENOSYS` on an unsupported architecture.
+pub(super) fn program(access: Access) -> nix::Result<Vec<sock_filter>> {
+    let number = load(offset_of!(seccomp_data, nr));
+    // This is the lower half, on a little-endian machine.
+    let argument = |index| load(offset_of!(seccomp_data, args) + index * size_of::<u64>());
+    // A 32-bit program has other numbers for its calls, so the rules would not stop it.
+    let mut program = vec![
+        load(offset_of!(seccomp_data, arch)),
+        skip_unless(libc::BPF_JEQ, ARCHITECTURE.ok_or(Errno::ENOSYS)?, 2),
+        number,
+        skip_unless(libc::BPF_JSET, X32_BIT, 1),
+        finish(libc::SECCOMP_RET_KILL_PROCESS),
+    ];
+    for (call, when, action) in rules(access) {
+        let mut body = match when {
+            When::Always => Vec::new(),
+            When::Equals(index, value) => {
+                vec![
+                    argument(index),
+                    skip_unless(libc::BPF_JEQ, value.cast_unsigned(), 1),
+                ]
+            }
+            When::HasBits(index, bits) => {
+                vec![
+                    argument(index),
+                    skip_unless(libc::BPF_JSET, bits.cast_unsigned(), 1),
+                ]
+            }
+        };
+        body.push(finish(action));
+        let call = u32::try_from(call).expect("the number of a system call is small");
+        program.extend([number, skip_unless(libc::BPF_JEQ, call, body.len())]);
+        program.extend(body);
+    }
+    program.push(finish(libc::SECCOMP_RET_ALLOW));
+    Ok(program)
+}
+
+fn load(offset: usize) -> sock_filter {
+    let offset = u32::try_from(offset).expect("`seccomp_data` is small");
+    instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, offset)
+}
+
+/// Skips `count` instructions unless the loaded word passes `test` against `value`.
+fn skip_unless(test: u32, value: u32, count: usize) -> sock_filter {
+    sock_filter {
+        jf: u8::try_from(count).expect("a rule is short"),
+        ..instruction(libc::BPF_JMP | test | libc::BPF_K, value)
+    }
+}
+
+fn finish(action: u32) -> sock_filter {
+    instruction(libc::BPF_RET | libc::BPF_K, action)
+}
+
+fn instruction(code: u32, operand: u32) -> sock_filter {
+    sock_filter {
+        code: u16::try_from(code).expect("an opcode has 16 bits"),
+        jt: 0,
+        jf: 0,
+        k: operand,
+    }
+}
