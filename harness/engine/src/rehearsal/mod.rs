@@ -570,7 +570,7 @@ impl Rehearsal {
             self.coordinator.on_connection_error(&reason);
         }
         for warning in self.dependencies.redirects.warnings() {
-            self.coordinator.warn_once(Some(warning));
+            self.coordinator.warn_once(warning);
         }
         self.coordinator.messages().report_uncorrelated_traffic();
         self.coordinator.messages().report_unresolved_faults();

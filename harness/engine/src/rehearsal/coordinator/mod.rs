@@ -171,8 +171,8 @@ impl Coordinator {
     }
 
     /// Records a warning, unless the history has it already.
-    pub(crate) fn warn_once(&self, warning: Option<String>) {
-        if let Some(warning) = warning.filter(|it| self.is_new(it)) {
+    pub(crate) fn warn_once(&self, warning: String) {
+        if self.is_new(&warning) {
             self.history().append(Event::Warned { warning });
         }
     }

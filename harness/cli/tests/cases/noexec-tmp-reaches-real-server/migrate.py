@@ -1,0 +1,3 @@
+from tiny import Redis
+
+Redis("localhost", 11091)("FLUSHALL")
