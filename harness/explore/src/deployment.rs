@@ -172,6 +172,7 @@ pub(crate) struct Ended {
     pub(crate) calls: Vec<AnsweredCall>,
     /// See [`Rehearsal::refusals`].
     pub(crate) refusals: Vec<String>,
+    pub(crate) network_warnings: Vec<String>,
 }
 
 impl Deployment {
@@ -491,6 +492,7 @@ impl Deployment {
             entries,
             calls,
             refusals: self.rehearsal.refusals(),
+            network_warnings: self.rehearsal.network_warnings(),
         }
     }
 }

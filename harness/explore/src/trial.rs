@@ -230,7 +230,7 @@ impl<'a> Trial<'a> {
         let mut result = TrialResult {
             assessment: Assessment::default(),
             comparison: Comparison::default(),
-            notes: Vec::new(),
+            notes: ended.network_warnings.clone(),
             trace: Trace::default(),
             excerpt: Vec::new(),
             sequence: Vec::new(),

@@ -513,6 +513,11 @@ impl Rehearsal {
         })
     }
 
+    /// Describes the datagrams that were dropped, and a lack of containment.
+    pub fn network_warnings(&self) -> Vec<String> {
+        self.dependencies.redirects.warnings()
+    }
+
     fn explain(&self, error: RehearsalError) -> RehearsalError {
         let refusals = self.refusals();
         if !refusals.is_empty() {
@@ -569,7 +574,7 @@ impl Rehearsal {
         for reason in self.dependencies.redirects.refusals() {
             self.coordinator.on_connection_error(&reason);
         }
-        for warning in self.dependencies.redirects.warnings() {
+        for warning in self.network_warnings() {
             self.coordinator.warn_once(warning);
         }
         self.coordinator.messages().report_uncorrelated_traffic();

@@ -73,7 +73,14 @@ pub(super) fn to_evidence(verdict: Exit, finding: &Finding) -> Evidence {
 }
 
 /// Returns the checker's warnings.
-pub(super) fn collect_warnings(result: &CheckResult) -> Vec<Warning> {
+pub(super) fn collect_warnings(result: &CheckResult, network: Vec<String>) -> Vec<Warning> {
+    let network = network.into_iter().map(|message| Warning {
+        rule: rehearsal_checker::check::FindingKind::RefusedConnection
+            .id()
+            .to_owned(),
+        message,
+        entries: Vec::new(),
+    });
     let warnings = count_violations(&result.warnings).into_iter();
     warnings
         .map(|(warning, _)| Warning {
@@ -81,6 +88,7 @@ pub(super) fn collect_warnings(result: &CheckResult) -> Vec<Warning> {
             message: format!("{}: {}", warning.rule, warning.text),
             entries: warning.evidence,
         })
+        .chain(network)
         .collect()
 }
 

@@ -541,7 +541,7 @@ impl ScenarioWorld {
             close_result = close_result.with_evidence(Evidence::new(Exit::HarnessError, message));
         }
         close_result
-            .with_warnings(collect_warnings(&result))
+            .with_warnings(collect_warnings(&result, rehearsal.network_warnings()))
             .with_excerpt(excerpt)
             .ambiguous(!result.ambiguities.is_empty() || result.has_refusal())
     }

@@ -10,7 +10,7 @@
 
 mod sightings;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -373,7 +373,10 @@ impl Redirects {
     pub(super) fn warnings(&self) -> Vec<String> {
         let reports = self.scope.reports();
         let dropped = reports.iter().filter_map(sightings::describe_datagram);
-        dropped.chain(self.network.containment.warning()).collect()
+        // Each start of a process reports the same address again.
+        let warnings: BTreeSet<String> =
+            dropped.chain(self.network.containment.warning()).collect();
+        warnings.into_iter().collect()
     }
 
     /// Keeps `sighting` for [`read_sightings`], if the run is observing.
