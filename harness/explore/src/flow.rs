@@ -337,15 +337,24 @@ impl Flow {
     }
 
     /// Returns the request that any sender may have to repeat after the fault of `test`, because
-    /// the fault falls between that request and the sender's next durable write.
+    /// it cannot know the outcome, or cannot record it.
     pub(crate) fn repeatable_request(&self, test: &TestCase) -> Option<&FlowCall> {
         let effects = self.effects(test.site.owner());
-        let last = *effects.get(self.position(test)?.checked_sub(1)?)?;
+        let (done, rest) = effects.split_at(self.position(test)?);
         let target = self.target(test)?;
-        // A sender that sees its next request fail knows that the previous one has succeeded.
-        let has_moved_on =
-            test.fault.fails_call() && target.kind.is_request() && !std::ptr::eq(target, last);
-        (last.kind == CallKind::Request && !has_moved_on).then_some(last)
+        let request = match test.fault {
+            // Nothing fails in a race, so a lock would have prevented the repeat.
+            FaultKind::Race => return None,
+            // A request that has timed out may still arrive.
+            FaultKind::Hang => target,
+            _ => *done.last()?,
+        };
+        // A sender that fails on its way to the next request knows that the previous one has
+        // succeeded, and has not tried to record that.
+        let has_moved_on = test.fault.fails_call()
+            && !std::ptr::eq(target, request)
+            && rest.first().is_some_and(|next| next.kind.is_request());
+        (request.kind == CallKind::Request && !has_moved_on).then_some(request)
     }
 
     /// Returns the name of `call` in backticks, with its number if its process has made such a call
@@ -475,5 +484,20 @@ mod tests {
             [writes("orders"), writes("partner/orders")],
             [[false; 2]; 2]
         );
+    }
+
+    #[test]
+    fn neither_a_race_nor_a_later_error_in_a_batch_excuses_a_repeat() {
+        let flow = flow("receive, POST /a, select, POST /b, insert a");
+        for (test, request) in [
+            (test(FaultKind::Race, "insert a"), None),
+            (test(Rejected, "select"), None),
+            (test(FaultKind::Hang, "POST /b"), Some("POST /b")),
+        ] {
+            let found = flow
+                .repeatable_request(&test)
+                .map(|request| request.call.to_string());
+            assert_eq!(found.as_deref(), request, "{test}");
+        }
     }
 }

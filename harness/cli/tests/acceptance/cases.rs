@@ -152,6 +152,7 @@ cases! {
     noexec_tmp_reaches_real_server,
     wrapped_static_reaches_real_server,
     bad_payload,
+    race_called_trade_off_mail,
     call_without_timeout,
     child_killed,
     lock_left_behind,
