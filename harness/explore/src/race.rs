@@ -117,7 +117,27 @@ pub(crate) fn is_hold(flow: &Flow, point: &CrashPoint, other: &Flow) -> bool {
         && earlier
             .iter()
             .any(|it| it.kind == CallKind::Enqueue || it.kind.is_delivery() && jobs > 1);
-    conflicts(held) && (has_siblings || earlier.iter().any(|it| conflicts(it)))
+    let may_be_stale = flow.kind != other.kind && copied_read(flow, point).is_some_and(conflicts);
+    conflicts(held) && (has_siblings || may_be_stale || earlier.iter().any(|call| conflicts(call)))
+}
+
+/// Returns the read from which a job's arguments may have been copied: the job writes at `point`
+/// without a read of its own, and the actor that enqueued it has only read that state.
+fn copied_read<'f>(flow: &'f Flow, point: &CrashPoint) -> Option<&'f FlowCall> {
+    let (held, earlier) = actor(flow, point)?;
+    let delivery = earlier.first().filter(|call| call.kind.is_delivery())?;
+    if is_read(held) || earlier.iter().any(|call| conflict(call, held)) {
+        return None;
+    }
+    let upstream = flow
+        .calls
+        .iter()
+        .take_while(|call| !std::ptr::eq(*call, *delivery));
+    let uses: Vec<&FlowCall> = upstream.filter(|call| conflict(call, held)).collect();
+    // After a write, another action can rightly see a state that no serial order has.
+    uses.last()
+        .copied()
+        .filter(|_| uses.iter().all(|call| is_read(call)))
 }
 
 /// Returns whether `point` is before a call that an actor makes for its work, and not to get or to
@@ -179,6 +199,12 @@ pub(crate) fn pattern<'f>(
         last(&|it| it.kind == CallKind::Enqueue && is_elsewhere(it)).filter(|_| is_write)
     {
         return Some((Shape::EnqueueBeforeCommit, enqueue));
+    }
+    if let Some(read) = copied_read(flow, point)
+        && difference.kind == DifferenceKind::Changed
+        && held.writes(difference)
+    {
+        return Some((Shape::StaleOverwrite, read));
     }
     let same_read = last(&|it| is_read(it) && it.writes(difference));
     let read = same_read.or_else(|| last_read(flow, point))?;
@@ -350,5 +376,16 @@ mod tests {
             let found = pattern(&flow, &held, &damaged(kind, state));
             assert_eq!(found.map(|(shape, _)| shape), expected, "{calls}");
         }
+    }
+
+    #[test]
+    fn holds_a_job_that_may_save_a_copy_from_its_request() {
+        let copying = "select from a, send, receive, update a, ack";
+        assert_eq!(holds(copying, Some("update a")), "update a");
+        assert_eq!(holds(copying, Some("select from a")), "");
+        assert_eq!(holds("send, receive, update a, ack", Some("update a")), "");
+        let flow = flow(copying);
+        let found = pattern(&flow, &point("update a"), &damaged(Changed, "a"));
+        assert_eq!(found, Some((Shape::StaleOverwrite, &flow.calls[0])));
     }
 }

@@ -287,7 +287,7 @@ pub(crate) fn fix(shape: Shape, store: Option<StoreKind>) -> &'static str {
         Shape::WriteSkew => "lock a row that both jobs share before either of them reads",
         Shape::EnqueueBeforeCommit => "enqueue the job after the commit, or through an outbox",
         Shape::StaleOverwrite => {
-            "hold a lock from the read to the write, or let a version reject older writes"
+            "read and write in the same job under a lock, or let a version reject older writes"
         }
         Shape::Deadlock => {
             "take the locks in the same order everywhere, and retry an aborted transaction"

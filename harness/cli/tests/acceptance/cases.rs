@@ -153,6 +153,7 @@ cases! {
     wrapped_static_reaches_real_server,
     bad_payload,
     race_called_trade_off_mail,
+    job_saves_stale_row,
     call_without_timeout,
     child_killed,
     lock_left_behind,
