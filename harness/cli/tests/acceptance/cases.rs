@@ -154,6 +154,7 @@ cases! {
     bad_payload,
     race_called_trade_off_mail,
     job_saves_stale_row,
+    pickled_id_changes_length,
     call_without_timeout,
     child_killed,
     lock_left_behind,

@@ -103,8 +103,11 @@ impl Pattern {
             return Self::Any;
         }
         let texts: Vec<String> = samples.iter().map(|(value, _)| text(value)).collect();
+        let is_opaque = texts.iter().all(|text| is_base64(text));
         let split = |(text, (value, _)): (_, &(&Value, _))| match value {
             Value::Number(_) => vec![text],
+            // One byte more or less shifts the rest, so parts that are equal here need not stay so.
+            _ if is_opaque => vec![text],
             _ => words(text),
         };
         let texts = texts.iter().map(String::as_str);
@@ -277,6 +280,22 @@ impl Alphabet {
             Self::Any => true,
         }
     }
+}
+
+/// Returns whether `text` is a document in Base64, with or without line breaks.
+fn is_base64(text: &str) -> bool {
+    /// A shorter text is an ID or a digest, whose length does not vary.
+    const MIN_LEN: usize = 100;
+    /// Base64 has a `+`, a `/` or a line break every 22 characters on average. A path or a list of
+    /// words has them far more often.
+    const MIN_WORD_LEN: usize = 12;
+    let body = text.trim_end().trim_end_matches('=');
+    let words = body.lines().flat_map(|line| line.split(['+', '/']));
+    body.len() >= MIN_LEN.max(MIN_WORD_LEN * words.clone().count())
+        && text.lines().map(str::len).sum::<usize>() % 4 == 0
+        && words
+            .flat_map(str::bytes)
+            .all(|byte| byte.is_ascii_alphanumeric())
 }
 
 /// Returns the shortest length that a generated value can have. The limit keeps it from matching a

@@ -433,3 +433,13 @@ fn state_or_count_that_varies_is_not_masked() {
     assert!(is_stable("code", json!(["qwzx", "plko"])));
     assert!(is_stable("duration", json!([12, 15])));
 }
+
+#[test]
+fn a_base64_document_that_varies_is_masked_as_a_whole() {
+    let document = |id: &str, rest: &str| format!("{}\n{}\n", id.repeat(19), rest.repeat(19));
+    let one = document("MTIz", "SGVs");
+    let other = document("NDU2", "SGVs");
+    assert!(accepts(&*one, &*other, document("Nzg5", "ZWxs")));
+    assert!(!accepts(&*one, &*other, "pending"));
+    assert!(!accepts(&*one, &*one, other));
+}
