@@ -5,7 +5,7 @@ use rehearsal_core::state::StoreKind;
 use rehearsal_engine::rehearsal::{ProcessError, Reason, RehearsalError, RejectionCause};
 use rehearsal_manifest::Manifest;
 
-use crate::compare::{Change, Comparison, Difference, DifferenceKind, Direction, Expectation};
+use crate::compare::{Comparison, Difference, DifferenceKind, Direction, Expectation};
 use crate::fault_kind::FaultKind;
 use crate::finish::Unfinished;
 use crate::flow::FlowCall;
@@ -366,51 +366,6 @@ pub(crate) fn keep_only_duplicates(comparison: &mut Comparison) {
     });
 }
 
-/// Drops the differences that are correct if `fault` has kept the job from succeeding.
-pub(crate) fn drop_doomed_work(comparison: &mut Comparison, fault: FaultKind) {
-    let mut all = comparison.differences.iter().chain(&comparison.notes);
-    if fault.dooms_job() && all.any(is_failure_record) {
-        keep_only_duplicates(comparison);
-    } else if fault == FaultKind::BadMessage {
-        // The field may be optional, and then the job rightly writes other values.
-        let differences = &mut comparison.differences;
-        differences.retain(|it| {
-            it.kind != DifferenceKind::Changed || it.changes.iter().any(is_in_progress)
-        });
-    }
-}
-
-/// Returns whether `difference` is something that no successful job writes, such as an error status
-/// or a dead letter.
-fn is_failure_record(difference: &Difference) -> bool {
-    let is_new =
-        |it: &Change| it.direction == Direction::Unknown || it.expected == Expectation::Absent;
-    difference.kind == DifferenceKind::Unexpected
-        || difference
-            .changes
-            .iter()
-            .any(|it| is_new(it) && !is_in_progress(it))
-}
-
-/// Returns whether `change` leaves a status such as `processing`. Only its name tells such a status
-/// from one such as `failed`.
-fn is_in_progress(change: &Change) -> bool {
-    const WAITING: [&str; 7] = [
-        "new",
-        "queued",
-        "started",
-        "claimed",
-        "active",
-        "in_progress",
-        "created",
-    ];
-    let value = change.actual.as_ref().and_then(|it| it.as_str());
-    let value = value.unwrap_or_default().to_lowercase();
-    // A sentence is an error message, and a job that fails for lack of something is `missing`.
-    value.ends_with("ing") && !value.contains(' ') && !value.ends_with("missing")
-        || WAITING.contains(&&*value)
-}
-
 /// Drops one duplicate for each of `requests`, which `delivery: at-least-once` allows the system to
 /// repeat. Returns whether there was any.
 pub(crate) fn drop_repeats(comparison: &mut Comparison, requests: &[&FlowCall]) -> bool {
@@ -446,6 +401,7 @@ mod tests {
     use rehearsal_checker::check::{Finding, Verdict, Violation};
 
     use super::*;
+    use crate::compare::Change;
     use crate::compare::Change;
     use crate::compare::DifferenceKind::{Changed, Duplicate, Missing, Unexpected};
     use crate::for_tests::{comparison, damaged, difference, flow, manifest, queue, test};
@@ -709,26 +665,6 @@ mod tests {
         };
         assert!(drop_repeats(&mut comparison, &[&flow("POST /a").calls[0]]));
         assert_eq!(comparison.differences, [other, own]);
-    }
-
-    #[test]
-    fn job_that_cannot_succeed_must_record_its_failure() {
-        use FaultKind::{BadMessage, PermanentError, Rejected};
-        let remaining = |fault, others: &[Difference]| {
-            let mut comparison = comparison(&[Missing]);
-            comparison.differences.extend_from_slice(others);
-            drop_doomed_work(&mut comparison, fault);
-            comparison.differences.len()
-        };
-        let status = |value| [crate::for_tests::status("jobs", value)];
-        assert_eq!(remaining(PermanentError, &status("failed")), 0);
-        assert_eq!(
-            remaining(BadMessage, &comparison(&[Unexpected]).differences),
-            0
-        );
-        assert_eq!(remaining(BadMessage, &[]), 1);
-        assert_eq!(remaining(PermanentError, &status("processing")), 2);
-        assert_eq!(remaining(Rejected, &status("failed")), 2);
     }
 
     #[test]

@@ -174,24 +174,29 @@ impl CallKind {
 impl FlowCall {
     /// Returns whether this call may be the one that writes the record of `difference`.
     pub(crate) fn writes(&self, difference: &Difference) -> bool {
-        let is_own = self.call.dependency.as_str() == difference.store;
-        match (difference.store_kind, &self.call.signature) {
-            (StoreKind::Requests, Signature::Request { path, .. }) => {
-                let address = difference.address.split('/').skip(1);
-                let segments = path.trim_start_matches('/').split('/');
-                let fits = |(it, own): (&str, &str)| it == own || it.contains('*') || own == "{}";
-                is_own
-                    && address.clone().count() == segments.clone().count()
-                    && address.zip(segments).all(fits)
-            }
-            (StoreKind::Requests | StoreKind::Keys | StoreKind::Objects, _) => is_own,
-            (StoreKind::Table, Signature::Statements(sql) | Signature::Commit(sql)) => {
-                let table = difference.store.rsplit([':', '.']).next();
-                let mut words = sql.split(|c: char| !c.is_alphanumeric() && c != '_');
-                words.any(|word| table.is_some_and(|it| it.eq_ignore_ascii_case(word)))
-            }
-            _ => false,
+        may_name(&self.call, difference)
+    }
+}
+
+/// Returns whether `call` may name the record of `difference`.
+pub(crate) fn may_name(call: &NormalizedCall, difference: &Difference) -> bool {
+    let is_own = call.dependency.as_str() == difference.store;
+    match (difference.store_kind, &call.signature) {
+        (StoreKind::Requests, Signature::Request { path, .. }) => {
+            let address = difference.address.split('/').skip(1);
+            let segments = path.trim_start_matches('/').split('/');
+            let fits = |(it, own): (&str, &str)| it == own || it.contains('*') || own == "{}";
+            is_own
+                && address.clone().count() == segments.clone().count()
+                && address.zip(segments).all(fits)
         }
+        (StoreKind::Requests | StoreKind::Keys | StoreKind::Objects, _) => is_own,
+        (StoreKind::Table, Signature::Statements(sql) | Signature::Commit(sql)) => {
+            let table = difference.store.rsplit([':', '.']).next();
+            let mut words = sql.split(|c: char| !c.is_alphanumeric() && c != '_');
+            words.any(|word| table.is_some_and(|it| it.eq_ignore_ascii_case(word)))
+        }
+        _ => false,
     }
 }
 

@@ -17,6 +17,7 @@ use serde_json::Value;
 use crate::activity::{BLOCKED, Others};
 use crate::classify::Rejection;
 use crate::clock::{now, sleep, wait_until};
+use crate::compare::State;
 use crate::deployment::{Deployment, message};
 use crate::fault_kind::FaultKind;
 use crate::finish::{MIN_PAUSE, Pace, TICK, timeout_step};
@@ -48,6 +49,8 @@ pub(crate) struct Injected {
     /// Whether a process stopped waiting for a call that a race test held. That is an error for the
     /// process, so any damage need not come from the race.
     pub(crate) has_timed_out: bool,
+    /// The state just before the caller got its first permanent error.
+    pub(crate) state_at_error: Option<State>,
 }
 
 /// Adds to `plan` what a test needs before its deployment starts.
@@ -218,7 +221,8 @@ impl FaultPhase<'_> {
             );
             injected.faults.extend(fault.map(|it| rehearsal.arm(it)));
         }
-        let completion = self.complete_faults(test, &mut injected);
+        let error_hold = self.hold_first_error(test);
+        let completion = self.complete_faults(test, error_hold, &mut injected);
         let submit = rehearsal
             .manifest()
             .messages
@@ -245,11 +249,32 @@ impl FaultPhase<'_> {
         Ok(injected)
     }
 
+    /// Arms a fault that delays the first permanent error of `test`, so that the state can be read
+    /// before the job reacts.
+    fn hold_first_error(&self, test: &TestCase) -> Option<FaultId> {
+        if test.fault != FaultKind::PermanentError {
+            return None;
+        }
+        let held = TestCase {
+            fault: FaultKind::Hang,
+            ..test.clone()
+        };
+        let rehearsal = self.deployment.rehearsal();
+        let fault = engine_fault(
+            &held,
+            rehearsal.manifest(),
+            &self.deployment.routine(),
+            None,
+        )?;
+        Some(rehearsal.arm(fault))
+    }
+
     /// Waits for each armed fault of `test` in turn, and completes it. Returns the reason if one
     /// fell short.
     async fn complete_faults(
         &self,
         test: &TestCase,
+        error_hold: Option<FaultId>,
         injected: &mut Injected,
     ) -> Result<Option<String>, RehearsalError> {
         let mut parts: Vec<_> = test.parts().zip(injected.faults.clone()).collect();
@@ -259,7 +284,13 @@ impl FaultPhase<'_> {
             .map(|(_, fault)| fault);
         let mut shortfall = None;
         for (part, fault) in parts {
-            let Some(hit) = self.wait_for_hit(fault).await? else {
+            let hit = self.wait_for_hit(fault).await?;
+            if let Some(hold) = error_hold {
+                // The held job may have locked a table. Its calls alone then show what it has recorded.
+                injected.state_at_error = self.deployment.state().await.ok();
+                self.deployment.rehearsal().disarm(hold);
+            }
+            let Some(hit) = hit else {
                 continue;
             };
             if part.fault == FaultKind::Race || part.fault.overlaps() {

@@ -38,6 +38,7 @@ mod coverage;
 mod damage;
 mod deployment;
 mod diagram;
+mod doomed;
 mod driver;
 mod error;
 mod fault_kind;

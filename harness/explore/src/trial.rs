@@ -15,12 +15,11 @@ use rehearsal_engine::rehearsal::{AnsweredCall, Conflict, Hit, Passed, Reason, R
 use rehearsal_run::{Interrupt, Slot};
 
 use crate::baseline::{Baseline, Workload};
-use crate::classify::{
-    Assessment, Observation, drop_doomed_work, drop_repeats, keep_only_duplicates,
-};
+use crate::classify::{Assessment, Observation, drop_repeats, keep_only_duplicates};
 use crate::clock::sleep;
 use crate::compare::{Comparison, Difference, Expected, State};
 use crate::deployment::{Context, Deployment, Ended};
+use crate::doomed::{Doomed, Writes};
 use crate::error::ExploreError;
 use crate::fault_kind::FaultKind;
 use crate::finish::{Memory, Next, TICK, Unfinished, is_unusual_work};
@@ -132,8 +131,17 @@ impl<'a> Observed<'a> {
     }
 }
 
-/// The state before the workload, and the faults of the test.
-type Start<'a> = (&'a State, Vec<FaultId>);
+/// What a test knows when its recovery begins.
+struct Start<'a> {
+    /// The state before the workload, and the time at which the workload began.
+    initial: &'a State,
+    submitted: Instant,
+    faults: Vec<FaultId>,
+    /// See [`Doomed::PermanentError`].
+    at_error: Vec<Difference>,
+    /// When the follow-up message was submitted. Its writes are not those of the first job.
+    followed_up: Option<Instant>,
+}
 
 /// The state in which the system settled after a workload.
 struct Settled<'a> {
@@ -144,8 +152,8 @@ struct Settled<'a> {
     excuse: Option<String>,
     /// The requests that may be repeated, each once.
     repeats: Vec<&'a FlowCall>,
-    /// The fault, if it keeps the job from succeeding.
-    doom: Option<FaultKind>,
+    /// What the job has done, if the fault keeps it from succeeding.
+    doomed: Option<Doomed>,
     /// The state after two whole submissions, if that is correct too.
     twice: Option<&'a Expected>,
     /// See [`Trial::only_holds_calls`].
@@ -205,8 +213,8 @@ impl Settled<'_> {
         }
         drop_repeats(&mut comparison, &self.repeats);
         comparison.expiry.take_if(|_| self.only_holds_calls);
-        if let Some(fault) = self.doom {
-            drop_doomed_work(&mut comparison, fault);
+        if let Some(job) = &self.doomed {
+            job.excuse(&mut comparison);
         }
         if self.excuse.is_some() {
             keep_only_duplicates(&mut comparison);
@@ -411,7 +419,17 @@ impl<'a> Trial<'a> {
         let initial = deployment.state().await?;
         let submitted = deployment.now();
         let mut injected = injector.run(self.test, self.workload.load.messages).await?;
-        let start = (&initial, injected.faults.clone());
+        let at_error = injected.state_at_error.take();
+        let at_error = at_error
+            .map(|state| self.workload.compare(&state.since(&initial)))
+            .unwrap_or_default();
+        let mut start = Start {
+            initial: &initial,
+            submitted,
+            faults: injected.faults.clone(),
+            at_error: [at_error.differences, at_error.notes].concat(),
+            followed_up: None,
+        };
         let is_forgotten = || self.is_forgotten(deployment, &injected);
         let mut recovered = self
             .settle(deployment, slot, self.workload, &start, is_forgotten)
@@ -427,10 +445,11 @@ impl<'a> Trial<'a> {
                 || recovered.compare().differences.is_empty());
         let mut follow_up = None;
         if let Some(workload) = with_follow_up.filter(|_| may_pass) {
-            if recovered.doom.is_some() {
+            if recovered.doomed.is_some() {
                 injected.faults.iter().for_each(|it| rehearsal.disarm(*it));
             }
             let followed_up = deployment.now();
+            start.followed_up = Some(followed_up);
             let rejection = deployment
                 .submit_after_restart(workload.load.messages)
                 .await?;
@@ -497,6 +516,37 @@ impl<'a> Trial<'a> {
         repeats.flatten().collect()
     }
 
+    /// Returns what the job has done so far, if the fault keeps it from succeeding.
+    fn doomed(&self, deployment: &Deployment, start: &Start<'_>) -> Option<Doomed> {
+        let test = self.test.filter(|test| test.fault.dooms_job())?;
+        let routine = deployment.routine();
+        let is_work = |answered: &&AnsweredCall| !routine.is_idle_reply(answered);
+        let calls = deployment.calls();
+        let work = calls.answered.iter().filter(is_work).filter(|answered| {
+            let began = answered.call.began;
+            began >= start.submitted && start.followed_up.is_none_or(|end| began < end)
+        });
+        if test.fault == FaultKind::BadMessage {
+            return Some(Doomed::BadMessage {
+                made: Writes::among(work),
+                fault_free: Writes::among(self.workload.runs[0].calls.iter().filter(is_work)),
+            });
+        }
+        let error = deployment
+            .rehearsal()
+            .hits(*start.faults.first()?)
+            .into_iter()
+            .next()?;
+        let own = work
+            .clone()
+            .filter(|answered| answered.call.incarnation == error.incarnation);
+        Some(Doomed::PermanentError {
+            at_error: start.at_error.clone(),
+            before: Writes::among(own.filter(|answered| answered.call.id < error.call)),
+            after: Writes::among(work.filter(|answered| answered.call.id > error.call)),
+        })
+    }
+
     /// Watches the deployment until its state is final, or the horizon passes.
     async fn settle(
         &self,
@@ -506,9 +556,10 @@ impl<'a> Trial<'a> {
         start: &Start<'_>,
         is_forgotten: impl Fn() -> bool,
     ) -> Result<Settled<'a>, RehearsalError> {
-        let (initial, faults) = start;
+        let Start {
+            initial, faults, ..
+        } = start;
         let mut final_state = None;
-        let doom = self.test.map(|it| it.fault).filter(|it| it.dooms_job());
         let is_final = async |pending: &[Reason], quiet: Duration| {
             if quiet > WAITING && !deployment.is_skipping() {
                 slot.release();
@@ -525,8 +576,8 @@ impl<'a> Trial<'a> {
             let state = deployment.state().await?.since(initial);
             let mut comparison = workload.compare(&state);
             drop_repeats(&mut comparison, &self.allowed_repeats(deployment, faults));
-            if let Some(fault) = doom {
-                drop_doomed_work(&mut comparison, fault);
+            if let Some(job) = self.doomed(deployment, start) {
+                job.excuse(&mut comparison);
             }
             if !comparison.differences.is_empty() && self.excuse(deployment).await?.is_some() {
                 keep_only_duplicates(&mut comparison);
@@ -560,7 +611,7 @@ impl<'a> Trial<'a> {
             unfinished,
             excuse: self.excuse(deployment).await?,
             repeats: self.allowed_repeats(deployment, faults),
-            doom,
+            doomed: self.doomed(deployment, start),
             twice: None,
             only_holds_calls: self.only_holds_calls(),
             waits: Vec::new(),
@@ -596,9 +647,12 @@ impl<'a> Trial<'a> {
         &self,
         deployment: &Deployment,
         settled: &mut Settled<'a>,
-        (initial, faults): &Start<'_>,
+        start: &Start<'_>,
         age: Age,
     ) -> Result<(), RehearsalError> {
+        let Start {
+            initial, faults, ..
+        } = start;
         let Some(mut wait) = deployment.begin_wait(age, settled.workload.pace, settled.is_idle())
         else {
             return Ok(());
@@ -617,6 +671,7 @@ impl<'a> Trial<'a> {
             let passed = wait.next().await;
             settled.state = deployment.state().await?.since(initial);
             settled.excuse = self.excuse(deployment).await?;
+            settled.doomed = self.doomed(deployment, start);
             settled.repeats = self.allowed_repeats(deployment, faults);
             if awaits_recovery && !matches!(passed, Passed::Blocked(_)) {
                 let mut reasons = deployment.pending().await?;
