@@ -6,7 +6,6 @@ use std::sync::{Arc, OnceLock};
 
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::normalized::Signature;
-use rehearsal_core::redact::redactor;
 use rehearsal_core::sql::updated_columns;
 use rehearsal_engine::rehearsal::{AnsweredCall, RehearsalError};
 use rehearsal_manifest::presets::Library;
@@ -173,10 +172,13 @@ impl Baseline {
             }
         }
         // Further control runs happen only in some explorations, so their effects are left out.
-        let effects = workloads().flat_map(|it| it.expected.effects());
-        coverage.effects = effects
-            .map(|it| redactor().text(&it).into_owned())
-            .collect();
+        for kind in kinds(manifest) {
+            if let Some(smallest) = workloads().find(|workload| workload.load.kind == kind) {
+                coverage
+                    .effects
+                    .add(&smallest.load, &smallest.expected, &smallest.runs[0].calls);
+            }
+        }
         for expected in workloads().flat_map(Workload::expected) {
             let [generated, times] = expected.masked();
             coverage.generated.extend(generated);

@@ -10,6 +10,7 @@ use rehearsal_core::state::StoreKind;
 use rehearsal_core::text::{plural, short_list};
 use serde::{Deserialize, Serialize};
 
+use crate::effects::Effects;
 use crate::fault_kind::FaultKind;
 
 /// What an exploration compared and what it left out.
@@ -17,8 +18,8 @@ use crate::fault_kind::FaultKind;
 pub struct Coverage {
     /// The names of the compared stores of each kind.
     pub compared: BTreeMap<StoreKind, Vec<String>>,
-    /// The addresses of the records that a fault-free run changes.
-    pub effects: BTreeSet<String>,
+    /// What the fault-free runs change.
+    pub effects: Effects,
     /// The values that differ between fault-free runs. Only their form and their references to each
     /// other are compared.
     pub generated: BTreeSet<String>,

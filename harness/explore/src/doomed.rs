@@ -5,12 +5,13 @@
 //! *intermediate* value: one that it has written itself, and would have replaced.
 
 use rehearsal_core::normalized::{NormalizedCall, Signature};
-use rehearsal_core::sql::{calls_function, may_write, updated_columns};
+use rehearsal_core::sql::{calls_function, may_write};
 use rehearsal_core::state::StoreKind;
 use rehearsal_engine::rehearsal::AnsweredCall;
 
 use crate::classify::keep_only_duplicates;
 use crate::compare::{Change, Comparison, Difference, DifferenceKind, Direction, Expectation};
+use crate::effects::updates;
 use crate::flow::may_name;
 
 /// What a job that cannot succeed has done.
@@ -84,15 +85,9 @@ impl Writes {
 
     /// Returns whether an `update` has assigned to the column of `change`.
     fn update(&self, difference: &Difference, change: &Change) -> bool {
-        let table = difference
-            .store
-            .rsplit([':', '.'])
-            .next()
-            .unwrap_or_default();
-        self.0.iter().any(|call| match &call.signature {
-            Signature::Statements(sql) => updated_columns(sql, table).contains(&change.path),
-            _ => false,
-        })
+        self.0
+            .iter()
+            .any(|call| updates(&call.signature, &difference.store, &change.path))
     }
 }
 

@@ -14,6 +14,7 @@ use serde::Deserialize;
 
 use crate::compare::covers;
 use crate::damage::{DamageKey, Extent, Trigger, damage, extents};
+use crate::effects::{Effect, Fate, updates};
 use crate::fault_kind::FaultKind;
 use crate::mark::Mark;
 use crate::outcome::Outcome;
@@ -28,8 +29,8 @@ pub struct AcceptedFindings {
     findings: Vec<Entry>,
     /// The faults that were tested, by process.
     tested: BTreeMap<String, BTreeSet<Trigger>>,
-    /// The addresses of the state that a fault-free run changes.
-    effects: BTreeSet<String>,
+    /// What the fault-free runs change.
+    effects: BTreeSet<Effect>,
     /// The entries of `explore.ignore`.
     ignored: BTreeSet<String>,
 }
@@ -96,6 +97,24 @@ impl GatedRun<'_> {
         self.selects(process, trigger)
             && singles.len() >= self.plan.tests.len()
             && (trigger.then.is_none() || pairs.len() >= self.plan.pairs)
+    }
+
+    /// Returns whether the faults of `entry` were injected, and each of those tests has a verdict.
+    fn has_retested(&self, entry: &Entry) -> bool {
+        entry.faults.keys().all(|trigger| {
+            let mut outcomes = self.outcomes.iter().filter(|outcome| {
+                let test = &outcome.test;
+                test.site.owner() == entry.process
+                    && test.kind == entry.kind
+                    && Trigger::of(test) == *trigger
+            });
+            // A fix such as an atomic update leaves no calls that could race.
+            let has_run = trigger.fault == FaultKind::Race
+                || outcomes
+                    .clone()
+                    .any(|outcome| outcome.mark != Mark::Unreached);
+            has_run && outcomes.all(|outcome| outcome.mark != Mark::Inconclusive)
+        })
     }
 
     /// Returns the faults of the planned tests by process, without tests that missed their fault.
@@ -175,10 +194,17 @@ impl AcceptedFindings {
     pub fn check(&self, run: &GatedRun<'_>) -> GateResult {
         let found = extents(&run.plan.flows, run.outcomes);
         let mut gone = self.gone(run, &found);
+        let mut notes = Vec::new();
         let judged = found.iter().map(|(key, faults)| {
             let status = if let Some(entry) = self.find(key) {
                 let known = || (Status::Known, entry.reason.clone().unwrap_or_default());
                 growth(entry, faults, run).map_or_else(known, |growth| (Status::New, growth))
+            } else if let Some(entry) = self.entry_of_same_update(key, &found, run) {
+                notes.push((
+                    Status::Note,
+                    format!("`{}` has joined the accepted {}", key.state, entry.key()),
+                ));
+                (Status::Known, entry.reason.clone().unwrap_or_default())
             } else {
                 let renamed = take(&mut gone, |entry| entry.resembles(key));
                 let detail =
@@ -189,13 +215,23 @@ impl AcceptedFindings {
         });
         let mut result = GateResult {
             damage: judged.collect(),
-            lines: Vec::new(),
+            lines: notes,
         };
+        let effects = self.check_effects(run.plan);
+        // Work that no longer happens, or is no longer compared, shows no damage either.
+        gone.retain(|entry| {
+            let mut unchecked = effects
+                .iter()
+                .filter(|(_, status, _)| *status == Status::Unchecked);
+            !unchecked.any(|(effect, ..)| effect.kind == entry.kind) && run.has_retested(entry)
+        });
         let fixed = gone
             .iter()
             .map(|entry| (Status::Fixed, entry.key().to_string()));
         result.lines.extend(fixed);
-        result.lines.extend(self.check_effects(run.plan));
+        result
+            .lines
+            .extend(effects.into_iter().map(|(_, status, text)| (status, text)));
         result.lines.extend(self.check_tested(run));
         result.lines.sort_by_key(|(status, _)| *status);
         result
@@ -223,38 +259,81 @@ impl AcceptedFindings {
         self.findings.iter().filter(is_gone).collect()
     }
 
-    fn check_effects(&self, plan: &TestPlan) -> Vec<(Status, String)> {
-        let (effects, mut lines) = (&plan.coverage.effects, Vec::new());
-        let ignored = plan.coverage.ignored.iter();
-        let ignored: Vec<&String> = ignored.filter(|it| !self.ignored.contains(*it)).collect();
-        let mut added: Vec<&String> = effects.difference(&self.effects).collect();
-        for effect in &self.effects {
+    /// Returns the entry that covers the damage to a column which an accepted `update` has gained.
+    /// The window and its cause are then the same.
+    fn entry_of_same_update(
+        &self,
+        key: &DamageKey,
+        found: &BTreeMap<DamageKey, Faults>,
+        run: &GatedRun<'_>,
+    ) -> Option<&Entry> {
+        let (table, column) = key.state.rsplit_once('.')?;
+        let flow = run.plan.flows.iter().find(|flow| flow.kind == key.action)?;
+        let mut own = self
+            .effects
+            .iter()
+            .filter(|effect| effect.kind == key.action);
+        // An accepted count of attempts must not cover a balance that now grows twice too.
+        if key.kind == Mark::Duplicated || own.any(|effect| effect.address() == key.state) {
+            return None;
+        }
+        let calls = || flow.calls.iter().map(|call| &call.call.signature);
+        self.findings.iter().find(|entry| {
+            let is_set_together =
+                entry
+                    .state
+                    .rsplit_once('.')
+                    .is_some_and(|(known_table, known)| {
+                        known_table == table
+                            && calls().any(|call| {
+                                updates(call, table, column) && updates(call, table, known)
+                            })
+                    });
+            is_set_together
+                && entry.process == key.process
+                && entry.kind == key.action
+                && found.get(&entry.key()) == found.get(key)
+        })
+    }
+
+    /// Describes the accepted effects that are lost, renamed or newly ignored.
+    fn check_effects<'a>(&'a self, plan: &'a TestPlan) -> Vec<(&'a Effect, Status, String)> {
+        let coverage = &plan.coverage;
+        let tables = coverage
+            .compared
+            .get(&StoreKind::Table)
+            .map_or(&[][..], Vec::as_slice);
+        let mut lines = Vec::new();
+        for (effect, fate) in coverage.effects.trace(&self.effects, tables) {
+            let address = effect.address();
+            let mut ignored = coverage
+                .ignored
+                .iter()
+                .filter(|entry| !self.ignored.contains(*entry));
             // An entry can also name a part of the effect, such as one column of its table.
-            let hides = |entry: &&&String| covers(entry, effect) || covers(effect, entry);
-            if let Some(entry) = ignored.iter().find(hides) {
-                let text = format!("`{effect}`, because `explore.ignore` now has `{entry}`");
-                lines.push((Status::Unchecked, text));
-            } else if !effects.contains(effect) {
-                // A new effect of the same dependency is most likely this one under a new name.
-                // A table that still exists has not been renamed.
-                let mut tables = plan
-                    .coverage
-                    .compared
-                    .get(&StoreKind::Table)
-                    .into_iter()
-                    .flatten();
-                let is_kept = tables.any(|it| it == effect);
-                let successor = take(&mut added, |it| {
-                    !is_kept && dependency(it) == dependency(effect)
-                });
-                lines.push(match successor {
-                    Some(new) => (Status::Note, format!("`{new}` has replaced `{effect}`")),
-                    None => (
+            let hiding = ignored.find(|entry| covers(entry, &address) || covers(&address, entry));
+            let (status, text) = match (hiding, fate) {
+                // The line for its table names the entry already.
+                (Some(_), _) if effect.column.is_some() => continue,
+                (Some(entry), _) => (
+                    Status::Unchecked,
+                    format!("{effect}, because `explore.ignore` now has `{entry}`"),
+                ),
+                (None, Fate::Kept) => continue,
+                (None, Fate::Renamed(new)) => {
+                    (Status::Note, format!("{new} has replaced {effect}"))
+                }
+                (None, Fate::Lost) => {
+                    let verb = effect.requests.map_or("change".to_owned(), |count| {
+                        format!("request {count} times")
+                    });
+                    (
                         Status::Unchecked,
-                        format!("`{effect}`, which the fault-free runs no longer change"),
-                    ),
-                });
-            }
+                        format!("{effect}, which the fault-free runs no longer {verb}"),
+                    )
+                }
+            };
+            lines.push((effect, status, text));
         }
         lines
     }
@@ -328,7 +407,7 @@ impl AcceptedFindings {
             self.tested.entry(process).or_default().extend(triggers);
         }
         self.tested.retain(|_, triggers| !triggers.is_empty());
-        self.effects.clone_from(&run.plan.coverage.effects);
+        self.effects.clone_from(&run.plan.coverage.effects.changed);
         self.ignored = run.plan.coverage.ignored.iter().cloned().collect();
     }
 }
@@ -370,9 +449,22 @@ fn take<'a, T>(items: &mut Vec<&'a T>, fits: impl Fn(&T) -> bool) -> Option<&'a 
     Some(items.remove(position))
 }
 
-/// Returns the dependency in an address. The address of a table has none.
-fn dependency(address: &str) -> Option<&str> {
-    address.split_once('/').map(|(dependency, _)| dependency)
+fn effect_to_yaml(effect: &Effect) -> String {
+    let fields = [
+        ("kind", effect.kind.as_deref().map(scalar)),
+        ("state", Some(scalar(&effect.state))),
+        ("column", effect.column.as_deref().map(scalar)),
+        // Without quotes, some digests would be numbers.
+        (
+            "digest",
+            effect.digest.as_ref().map(|digest| format!("{digest:?}")),
+        ),
+        ("requests", effect.requests.map(|count| count.to_string())),
+    ];
+    let fields = fields
+        .into_iter()
+        .filter_map(|(name, value)| Some(format!("{name}: {}", value?)));
+    format!("  - {{ {} }}", fields.collect::<Vec<_>>().join(", "))
 }
 
 impl AcceptedFile for AcceptedFindings {
@@ -433,14 +525,16 @@ impl AcceptedFile for AcceptedFindings {
             format!("  {}: [{}]", scalar(process), triggers.join(", "))
         });
         section("tested", "{}", tested.collect());
-        let list = |items: &BTreeSet<String>| {
-            items
-                .iter()
-                .map(|it| format!("  - {}", scalar(it)))
-                .collect()
-        };
-        section("effects", "[]", list(&self.effects));
-        section("ignored", "[]", list(&self.ignored));
+        section(
+            "effects",
+            "[]",
+            self.effects.iter().map(effect_to_yaml).collect(),
+        );
+        let ignored = self
+            .ignored
+            .iter()
+            .map(|entry| format!("  - {}", scalar(entry)));
+        section("ignored", "[]", ignored.collect());
         text
     }
 }
@@ -493,7 +587,11 @@ mod tests {
         }
 
         fn with_effects(mut self, effects: &[&str]) -> Self {
-            self.plan.coverage.effects = effects.iter().map(ToString::to_string).collect();
+            let effects = effects.iter().map(|state| Effect {
+                state: (*state).to_owned(),
+                ..Effect::default()
+            });
+            self.plan.coverage.effects.changed = effects.collect();
             self
         }
 
@@ -705,6 +803,40 @@ mod tests {
         accepted.findings[0].reason = Some("see \"issue\": 7\nlater".to_owned());
         for file in [accepted, AcceptedFindings::default()] {
             assert_eq!(parse::<AcceptedFindings>(&file.to_yaml()).unwrap(), file);
+        }
+    }
+
+    #[test]
+    fn finding_is_not_fixed_if_its_effect_or_its_test_is_gone() {
+        let before = duplicate_mail().with_effects(&["partner/mail"]);
+        let mut harmless = Explored::kills(&[("b", &[])]);
+        assert_eq!(harmless.compared_with(&before), [Unchecked]);
+        harmless = harmless.with_effects(&["partner/mail"]);
+        assert_eq!(harmless.compared_with(&before), [Fixed]);
+        harmless.outcomes[0].mark = Mark::Unreached;
+        assert_eq!(harmless.compared_with(&before), [Unchecked]);
+    }
+
+    #[test]
+    fn accepted_update_may_gain_a_column_unless_that_is_counted_twice() {
+        let explored = |calls: &str, damage: &[(DifferenceKind, &str)]| {
+            let mut explored = Explored::kills(&[("b", damage)]);
+            explored.plan.flows = vec![flow(calls)];
+            explored
+        };
+        let together = "update t set a = ?,b = ?";
+        for (calls, kind, expected) in [
+            (together, Missing, &[Known, Known, Note][..]),
+            (together, Duplicate, &[Known, New]),
+            (
+                "update t set a = ?, update t set b = ?",
+                Missing,
+                &[Known, New],
+            ),
+        ] {
+            let before = explored("update t set a = ?", &[(kind, "t.a")]);
+            let after = explored(calls, &[(kind, "t.a"), (kind, "t.b")]);
+            assert_eq!(after.compared_with(&before), expected, "{calls}");
         }
     }
 }

@@ -10,7 +10,11 @@ pub(crate) fn find(manifest: &Manifest, flows: &[Flow], coverage: &Coverage) -> 
     let calls = || flows.iter().flat_map(|it| &it.calls);
     let writes = || calls().filter(|it| it.kind != CallKind::Read);
     // No call shows which process has written a file.
-    let has_files = coverage.effects.iter().any(|it| it.starts_with("scratch/"));
+    let has_files = coverage
+        .effects
+        .changed
+        .iter()
+        .any(|effect| effect.state.starts_with("scratch/"));
     let mut names = Vec::new();
     let mut services = Vec::new();
     for (name, dependency) in &manifest.dependencies {

@@ -158,6 +158,8 @@ cases! {
     stuck_status_spelling,
     recorded_failure_is_a_finding,
     permanent_error_ends_early,
+    gate_harmless_column,
+    gate_job_always_raises,
     call_without_timeout,
     child_killed,
     lock_left_behind,

@@ -113,7 +113,11 @@ fn all_outputs_agree() {
     for (old, new, exit) in [
         ("damage: lost", "damage: lost", Passed),
         ("damage: lost", "damage: stuck", Failed),
-        ("effects:\n", "effects:\n  - gone/effect\n", Failed),
+        (
+            "effects:\n",
+            "effects:\n  - { state: gone/effect }\n",
+            Failed,
+        ),
     ] {
         fs::write(&file, accepted.replace(old, new)).unwrap();
         assert_verdict(&project, &format!("{merge} --check"), exit);

@@ -76,6 +76,15 @@ struct Template {
     patterns: BTreeMap<String, Pattern>,
 }
 
+/// One column of the rows that a workload changes.
+#[derive(Default)]
+pub(crate) struct Column {
+    /// Its final values other than null, in a form that is the same in every exploration.
+    pub(crate) values: BTreeSet<String>,
+    /// Whether it had another value before the workload.
+    pub(crate) is_replaced: bool,
+}
+
 /// The result of comparing a test's state with the expected state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Comparison {
@@ -296,13 +305,50 @@ impl Expected {
     }
 
     /// Returns the addresses of the records that the workload changes.
-    pub(crate) fn effects(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn effects(&self) -> impl Iterator<Item = (String, StoreKind)> {
         let items = self
             .templates
             .iter()
             .map(|it| &it.example)
             .chain(&self.consumed);
-        items.map(|item| skeleton_address(&item.address(), &item.store))
+        items.map(|item| {
+            (
+                skeleton_address(&item.address(), &item.store),
+                item.store.kind,
+            )
+        })
+    }
+
+    /// Returns the columns of the rows that the workload changes, by table and name.
+    pub(crate) fn columns(&self) -> BTreeMap<(String, String), Column> {
+        let mut columns: BTreeMap<_, Column> = BTreeMap::new();
+        for Template {
+            example: row,
+            patterns,
+        } in &self.templates
+        {
+            if row.store.kind != StoreKind::Table || row.is_tombstone() {
+                continue;
+            }
+            let initial = self
+                .consumed
+                .iter()
+                .find(|old| old.store == row.store && old.key() == row.key());
+            for (path, pattern) in patterns {
+                let name = path.split(['.', '[']).next().unwrap_or(path);
+                let column = columns
+                    .entry((row.store.name.clone(), name.to_owned()))
+                    .or_default();
+                column.is_replaced |=
+                    initial.is_some_and(|old| old.leaves.get(path) != row.leaves.get(path));
+                column.values.extend(match pattern {
+                    Pattern::Exact(Value::Null) => None,
+                    Pattern::Exact(value) => Some(value.to_string()),
+                    _ => Some("<varies>".to_owned()),
+                });
+            }
+        }
+        columns
     }
 
     /// Returns the addresses of the masked leaves: first those with generated values, then those
