@@ -20,6 +20,7 @@ use crate::coverage::Coverage;
 use crate::deployment::Context;
 use crate::error::ExploreError;
 use crate::finish::Pace;
+use crate::health::StackTrace;
 use crate::horizon::{Age, Drift};
 use crate::plan::kinds;
 use crate::point::Load;
@@ -90,6 +91,7 @@ impl Baseline {
         let mut workloads = BTreeMap::new();
         let mut generated_names = GeneratedNames::default();
         for (load, runs) in controls.fault_free {
+            check_job(manifest, &load, &runs, &controls.idle_exceptions)?;
             generated_names.learn([&runs[0].calls, &runs[1].calls], &context.routine.borrow());
             let orders = orders(load.messages);
             workloads.insert(
@@ -97,10 +99,7 @@ impl Baseline {
                 Workload::new(context, &filter, (load, orders), runs)?,
             );
         }
-        // A sweeper has nothing to do by itself, so it is enough if one kind has an effect.
-        if !workloads.values().any(|it| it.expected.has_effect()) && manifest.terminal.is_empty() {
-            return Err(ExploreError::NothingToCompare);
-        }
+        check_effects(manifest, &workloads)?;
         let kinds = kinds(manifest);
         let pairs = kinds
             .iter()
@@ -399,6 +398,61 @@ impl Workload {
             && !has(DifferenceKind::Missing);
         let expected = expected(filter, &[&runs[0], &runs[1]]).ok();
         Ok(expected.filter(|_| adds_records))
+    }
+}
+
+/// Returns the name that the manifest has for the kind of `load`.
+fn kind_name(manifest: &Manifest, load: &Load) -> String {
+    let only = manifest.messages.kinds.keys().next();
+    load.kind
+        .as_ref()
+        .or(only)
+        .map_or("plain", String::as_str)
+        .to_owned()
+}
+
+/// Fails if the job of `load` fails in its two fault-free `runs`, and is not meant to.
+fn check_job(
+    manifest: &Manifest,
+    load: &Load,
+    runs: &[FaultFree],
+    idle: &[StackTrace],
+) -> Result<(), ExploreError> {
+    let kind = kind_name(manifest, load);
+    let FaultFree {
+        symptoms, calls, ..
+    } = &runs[0];
+    let dead_letters = symptoms.dead_letters.iter();
+    let mut signs: Vec<String> = dead_letters
+        .map(|queue| format!("its message moved to the dead-letter queue `{queue}`"))
+        .collect();
+    let exception = symptoms.exception_of_job(&runs[1].symptoms, idle);
+    signs.extend(exception.map(|trace| trace.explain(manifest, calls)));
+    if signs.is_empty() || manifest.explore.may_fail.contains(&kind) {
+        return Ok(());
+    }
+    Err(ExploreError::JobFails { kind, signs })
+}
+
+/// Fails if an action changes nothing, and is not meant to.
+fn check_effects(
+    manifest: &Manifest,
+    workloads: &BTreeMap<Load, Workload>,
+) -> Result<(), ExploreError> {
+    // The rules then tell whether each message is finished.
+    if !manifest.terminal.is_empty() {
+        return Ok(());
+    }
+    let idle = workloads
+        .values()
+        .filter(|workload| !workload.expected.has_effect());
+    if idle.clone().count() == workloads.len() {
+        return Err(ExploreError::NothingToCompare);
+    }
+    let mut kinds = idle.map(|workload| kind_name(manifest, &workload.load));
+    match kinds.find(|kind| !manifest.explore.may_do_nothing.contains(kind)) {
+        Some(kind) => Err(ExploreError::NoEffect(kind)),
+        None => Ok(()),
     }
 }
 

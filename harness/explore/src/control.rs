@@ -21,6 +21,7 @@ use nix::sys::signal::Signal;
 use rehearsal_checker::history::Conclusion;
 use rehearsal_core::ids::Incarnation;
 use rehearsal_engine::rehearsal::{AnsweredCall, DeliveryOrder, Passed, Reason, RehearsalError};
+use rehearsal_manifest::Manifest;
 use rehearsal_manifest::Restart;
 use tokio::sync::watch;
 
@@ -32,6 +33,7 @@ use crate::deployment::{Context, Deployment};
 use crate::error::ExploreError;
 use crate::fault_kind::FaultKind;
 use crate::finish::{Pace, TICK, is_only_delayed};
+use crate::health::{StackTrace, Symptoms};
 use crate::horizon::Age;
 use crate::inject::kill_if_slow_to_exit;
 use crate::mark::Mark;
@@ -50,6 +52,8 @@ pub(crate) struct Controls {
     pub(crate) idle: Vec<State>,
     /// States of a system that had no work and was restarted.
     pub(crate) restarted: Vec<State>,
+    /// The exceptions that those systems have printed.
+    pub(crate) idle_exceptions: Vec<StackTrace>,
     /// Two fault-free runs for each kind and number of messages.
     pub(crate) fault_free: BTreeMap<Load, Vec<FaultFree>>,
 }
@@ -67,6 +71,8 @@ pub(crate) struct FaultFree {
     pub(crate) calls: Vec<AnsweredCall>,
     /// Whether a delayed message was still in a queue at the end.
     pub(crate) leaves_delayed: bool,
+    /// The signs that the job of the first message has failed.
+    pub(crate) symptoms: Symptoms,
     assessment: Assessment,
     /// Whether a message was submitted twice on purpose, which the checker's rules do not expect.
     is_repeat: bool,
@@ -144,6 +150,10 @@ pub(crate) async fn run_controls(
     let mut deployments = start_all(context, all).await?;
     let observed = observe_controls(context, &deployments, &runs, routine).await;
     let fault_free = deployments.split_off(2);
+    let idle_exceptions = deployments
+        .iter()
+        .flat_map(Deployment::exceptions)
+        .collect();
     let (states, results) = match observed {
         Ok((states, results)) => (Ok(states), Ok(results)),
         Err(error) => (Err(()), Err(error)),
@@ -151,7 +161,10 @@ pub(crate) async fn run_controls(
     let end_idle = deployments
         .into_iter()
         .map(|it| it.end(Conclusion::Passed, Vec::new()));
-    let (_, results) = tokio::join!(join_all(end_idle), end_all(fault_free, results));
+    let (_, results) = tokio::join!(
+        join_all(end_idle),
+        end_all(context.manifest(), fault_free, results)
+    );
     let mut fault_free: BTreeMap<Load, Vec<FaultFree>> = BTreeMap::new();
     for (run, result) in runs.iter().zip(results?) {
         fault_free.entry(run.load.clone()).or_default().push(result);
@@ -160,6 +173,7 @@ pub(crate) async fn run_controls(
     Ok(Controls {
         idle,
         restarted,
+        idle_exceptions,
         fault_free,
     })
 }
@@ -178,7 +192,7 @@ pub(crate) async fn run_serial(
         run.submit(deployment).await
     });
     let results = try_join_all(results).await;
-    end_all(deployments, results).await
+    end_all(context.manifest(), deployments, results).await
 }
 
 /// Submits one message of `kind` to processes that record the stack of each call. Returns `None` if
@@ -283,6 +297,7 @@ impl Serial {
         let (mut calls, mut leaves_delayed, mut earlier) = (None, false, None);
         // Late work shows at the first message. The others need to be watched only that long.
         let mut pause = self.observe;
+        let mut symptoms = Symptoms::default();
         deployment.set_up().await?;
         for number in &self.order {
             if self.has_restart && self.order.last() == Some(number) {
@@ -294,6 +309,10 @@ impl Serial {
                 break;
             }
             leaves_delayed |= finish_message(deployment, *number, pause, &mut assessment).await?;
+            if calls.is_none() {
+                symptoms.exceptions = deployment.exceptions();
+                symptoms.dead_letters = deployment.dead_letters().await?;
+            }
             let calls = calls.get_or_insert_with(|| deployment.calls().answered[first..].to_vec());
             let pace = Pace {
                 observe: pause,
@@ -338,6 +357,7 @@ impl Serial {
             aged,
             calls: calls.unwrap_or_default(),
             leaves_delayed,
+            symptoms,
             assessment,
             is_repeat: self.order.len() > self.count() as usize,
         })
@@ -418,6 +438,7 @@ async fn start_all(
 
 /// Ends the fault-free runs, and checks that they passed.
 async fn end_all(
+    manifest: &Manifest,
     deployments: Vec<Deployment>,
     results: Result<Vec<FaultFree>, RehearsalError>,
 ) -> Result<Vec<FaultFree>, ExploreError> {
@@ -440,9 +461,12 @@ async fn end_all(
             result.assessment.add_check(&ended.check, false);
         }
         if result.assessment.mark() != Mark::Survived {
+            let mut reasons = result.assessment.describe();
+            let exception = result.symptoms.exceptions.last();
+            reasons.extend(exception.map(|trace| trace.explain(manifest, &result.calls)));
             return Err(ExploreError::FailsWithoutFaults {
                 mark: result.assessment.mark(),
-                reasons: result.assessment.describe(),
+                reasons,
                 history: ended.history,
             });
         }

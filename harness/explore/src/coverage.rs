@@ -47,6 +47,8 @@ pub struct Coverage {
 pub enum Gap {
     /// The process made no call for the workload.
     NoCalls(RoleName),
+    /// Only the processes that answer requests have made calls for the workload.
+    NoWork,
     /// The process consumed a message, but left nothing to compare.
     NoEffect(RoleName),
     /// The system writes to this server, or may do so, and nothing shows the result.
@@ -89,7 +91,7 @@ pub enum Obstacle {
 impl Gap {
     fn label(&self) -> &'static str {
         match self {
-            Self::NoCalls(_) | Self::NoEffect(_) => "not observed",
+            Self::NoCalls(_) | Self::NoWork | Self::NoEffect(_) => "not observed",
             Self::Unstable(_) => "unstable",
             Self::NotCompared(_) => "not compared",
             _ => "not tried",
@@ -103,6 +105,10 @@ impl fmt::Display for Gap {
             Self::NoCalls(role) => write!(
                 f,
                 "`{role}` made no call for the workload, so it was not tested"
+            ),
+            Self::NoWork => f.write_str(
+                "no worker did anything for the messages; check that it gets them, or increase \
+                 `limits.idle` and `limits.observe` if its work starts later",
             ),
             Self::NoEffect(role) => write!(
                 f,

@@ -28,6 +28,7 @@ use crate::fault_kind::FaultKind;
 use crate::finish::{
     MAX_STARTS, MIN_PAUSE, Pace, TICK, TimeLimit, Unfinished, is_starting, poll_interval,
 };
+use crate::health::{StackTrace, workers};
 use crate::horizon::Age;
 use crate::point::Load;
 use crate::request::Request;
@@ -282,6 +283,29 @@ impl Deployment {
             REPLIES.to_owned(),
             records.collect(),
         ))
+    }
+
+    /// Returns the first dead-letter queue that has a message.
+    pub(crate) async fn dead_letters(&self) -> Result<Option<String>, RehearsalError> {
+        let manifest = self.manifest();
+        for (dependency, queue) in manifest.queues() {
+            if manifest.dependencies[dependency]
+                .config
+                .is_dead_letter(queue)
+                && self.rehearsal.queues().visible_count(queue).await? > 0
+            {
+                return Ok(Some(queue.to_owned()));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the exceptions that the workers have printed. A server's failure shows in its reply.
+    pub(crate) fn exceptions(&self) -> Vec<StackTrace> {
+        let observer = self.rehearsal.observer();
+        workers(self.manifest())
+            .flat_map(|role| StackTrace::find_all(role, &observer.output_of(role)))
+            .collect()
     }
 
     /// Runs `messages.setup`, and waits for the work that it causes.

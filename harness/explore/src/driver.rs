@@ -18,11 +18,13 @@ use crate::clock::now;
 use crate::compare::DifferenceKind;
 use crate::control::run_controls;
 use crate::control::run_with_stacks;
+use crate::coverage::Gap;
 use crate::deployment::Context;
 use crate::error::ExploreError;
 use crate::fault_kind::FaultKind;
 use crate::finding::findings;
 use crate::flow::Flow;
+use crate::health::are_workers_idle;
 use crate::mark::Mark;
 use crate::outcome::{MarkReason, Outcome, ReasonId};
 use crate::plan::{
@@ -296,6 +298,9 @@ impl Explorer {
         baseline.record_comparison(scope.manifest, &mut coverage);
         let uncompared = crate::uncompared::find(scope.manifest, &flows, &coverage);
         coverage.gaps.extend(uncompared);
+        if are_workers_idle(scope.manifest, &flows) {
+            coverage.gaps.push(Gap::NoWork);
+        }
         let plan = TestPlan::new(scope, &explorer.traces, flows, coverage);
         if plan.tests.is_empty() {
             return Err(ExploreError::NoPoints(plan.coverage.gaps));

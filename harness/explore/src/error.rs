@@ -28,6 +28,12 @@ pub enum ExploreError {
         reasons: Vec<String>,
         history: PathBuf,
     },
+    /// The job of this kind of message fails in the fault-free runs.
+    #[error("even without faults, the job of a `{kind}` message seems to fail: {}", .signs.join("\n"))]
+    JobFails { kind: String, signs: Vec<String> },
+    /// This kind of message changes nothing, although another kind does.
+    #[error("even without faults, a `{0}` message changes nothing that is compared")]
+    NoEffect(String),
     /// The fault-free runs did not write the same records, so there is no expected state.
     #[error("the system is unstable even without faults; only one of the fault-free runs has:\n{}", .0.iter().take(10).map(|it| format!("{}: {}", it.store, it.record)).collect::<Vec<_>>().join("\n"))]
     Unstable(Vec<Difference>),
@@ -84,8 +90,22 @@ impl ExploreError {
             Self::UnknownIgnore { .. } | Self::UnknownProcess { .. } | Self::UnknownPoint(_) => {
                 Exit::Invalid
             }
-            Self::NothingToCompare | Self::Unstable(_) | Self::NoPoints(_) => Exit::Inconclusive,
+            // The cause may be a stub or the seed data, so these are not the system's failures.
+            Self::JobFails { .. }
+            | Self::NoEffect(_)
+            | Self::NothingToCompare
+            | Self::Unstable(_)
+            | Self::NoPoints(_) => Exit::Inconclusive,
             Self::Interrupted => Exit::Interrupted,
+        }
+    }
+
+    /// Returns the verdict under `--check`. The jobs worked when the findings were accepted, so one
+    /// that no longer does is a regression.
+    pub fn exit_of_gate(&self) -> Exit {
+        match self {
+            Self::JobFails { .. } | Self::NoEffect(_) | Self::NothingToCompare => Exit::Failed,
+            _ => self.exit(),
         }
     }
 
@@ -99,6 +119,18 @@ impl ExploreError {
             Self::NothingToCompare => {
                 "write the result to a dependency or to `${scratch}`, remove entries from \
                  `explore.ignore`, or define a state under `terminal`"
+            }
+            Self::JobFails { kind, .. } => {
+                return Some(format!(
+                    "make the job succeed, because each test is compared with this run; if the error \
+                     is intended, add `explore: {{ may_fail: [{kind}] }}` to the manifest"
+                ));
+            }
+            Self::NoEffect(kind) => {
+                return Some(format!(
+                    "check its `submit` and the seed data; if it has work only after another action, \
+                     add `explore: {{ may_do_nothing: [{kind}] }}` to the manifest"
+                ));
             }
             Self::UnknownPoint(_) => "copy the whole command from the `rerun:` line of the failure",
             Self::Unstable(differences) => return ignore_hint(differences),

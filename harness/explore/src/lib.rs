@@ -49,6 +49,7 @@ mod flow;
 #[cfg(test)]
 mod for_tests;
 pub mod gate;
+mod health;
 mod horizon;
 mod inject;
 mod mark;

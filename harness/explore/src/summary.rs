@@ -111,7 +111,7 @@ impl Summary<'_> {
             .coverage
             .gaps
             .iter()
-            .find(|it| matches!(it, Gap::Unstable(_)))
+            .find(|it| matches!(it, Gap::Unstable(_) | Gap::NoWork))
         {
             return Some(gap.to_string());
         }

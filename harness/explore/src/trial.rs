@@ -731,18 +731,8 @@ impl<'a> Trial<'a> {
         if allowed.is_some() || !self.test.is_some_and(TestCase::is_persistent) {
             return Ok(allowed);
         }
-        for (dependency, queue) in manifest.queues() {
-            if manifest.dependencies[dependency]
-                .config
-                .is_dead_letter(queue)
-                && rehearsal.queues().visible_count(queue).await? > 0
-            {
-                return Ok(Some(format!(
-                    "a message moved to the dead-letter queue `{queue}`"
-                )));
-            }
-        }
-        Ok(None)
+        let queue = deployment.dead_letters().await?;
+        Ok(queue.map(|queue| format!("a message moved to the dead-letter queue `{queue}`")))
     }
 
     fn assess(&self, observed: &Observed<'_>, result: &mut TrialResult) {

@@ -103,7 +103,15 @@ pub(super) fn explore(
     );
     let printer = ProgressPrinter::new(suite.manifest(), sql, &rerun, gate.accepted.as_ref());
     let output = (printer, is_live.then_some(stream), sql);
-    let exploration = match run_tests(&suite, &info, &request, &done, output, console) {
+    let exploration = match run_tests(
+        &suite,
+        &info,
+        &request,
+        &done,
+        gate.accepted.is_some(),
+        output,
+        console,
+    ) {
         Ok(exploration) => exploration,
         Err(error) => {
             let results = to_results(
@@ -187,6 +195,7 @@ fn run_tests(
     info: &Arc<RunInfo>,
     request: &Request,
     done: &Outcomes,
+    is_gated: bool,
     (mut printer, live, sql): (ProgressPrinter<'_>, Option<Stream>, SqlDetail),
     console: &mut Console,
 ) -> Result<Exploration, CommandError> {
@@ -196,7 +205,14 @@ fn run_tests(
         run(environment, request, done, &interrupt, &mut |progress| {
             printer.print(&progress, console);
         })
-        .map_err(|error| to_command_error(&error, sql))
+        .map_err(|error| CommandError {
+            exit: if is_gated {
+                error.exit_of_gate()
+            } else {
+                error.exit()
+            },
+            ..to_command_error(&error, sql)
+        })
     })?;
     exploration.ok_or_else(|| to_command_error(&ExploreError::Interrupted, sql))
 }

@@ -273,6 +273,11 @@ impl Observer {
 
     /// Returns whether any incarnation of a role has printed this text.
     pub fn has_logged(&self, role: &RoleName, text: &str) -> bool {
+        self.output_of(role).contains(text)
+    }
+
+    /// Returns all that the incarnations of a role have printed.
+    pub fn output_of(&self, role: &RoleName) -> String {
         let started: Vec<Incarnation> = self.coordinator.history().read(|entries| {
             let started = entries.iter().filter_map(|entry| match &entry.event {
                 Event::Started { incarnation, .. } if incarnation.role == *role => {
@@ -283,10 +288,11 @@ impl Observer {
             started.collect()
         });
         let logs = self.directory.join("processes");
-        started.iter().any(|incarnation| {
-            let printed = std::fs::read(logs.join(format!("{incarnation}.log")));
-            printed.is_ok_and(|printed| String::from_utf8_lossy(&printed).contains(text))
-        })
+        let files = started
+            .iter()
+            .map(|incarnation| logs.join(format!("{incarnation}.log")));
+        let printed: Vec<Vec<u8>> = files.flat_map(std::fs::read).collect();
+        String::from_utf8_lossy(&printed.join(&b'\n')).into_owned()
     }
 
     fn is_poll(&self, stage: &StageName) -> bool {

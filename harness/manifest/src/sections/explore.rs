@@ -17,6 +17,10 @@ pub struct Explore {
     pub allowed: Vec<String>,
     /// The addresses of the state to ignore when a test is compared with the fault-free runs.
     pub ignore: Vec<String>,
+    /// The kinds of message whose job is meant to fail without faults.
+    pub may_fail: Vec<String>,
+    /// The kinds of message that have no effect by themselves.
+    pub may_do_nothing: Vec<String>,
 }
 
 keys! {
@@ -35,6 +39,13 @@ keys! {
         default: Described("none"),
         example: "[attempts, jobs.tries]",
     }
+    /// The kinds of message whose job prints an exception or ends in a dead-letter queue even
+    /// without faults. For any other kind, `rehearse explore` then stops. If the manifest has no
+    /// `messages.kinds`, the only kind is `plain`.
+    MAY_FAIL("may_fail") { shape: List(&Text), default: Described("none"), example: "[plain]" }
+    /// The kinds of message that change nothing by themselves, such as a sweeper. For any other kind,
+    /// `rehearse explore` then stops.
+    MAY_DO_NOTHING("may_do_nothing") { shape: List(&Text), default: Described("none"), example: "[sweep]" }
 }
 
 pub(crate) fn read_explore<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Explore> {
@@ -55,9 +66,14 @@ pub(crate) fn read_explore<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<E
     // Table names cannot be checked until the database exists, so `rehearse explore` checks them
     // later.
     let ignore = read_texts(cx, &table, ExploreKeys::IGNORE, |_, _, _| Some(()));
+    // A misspelled kind excuses nothing, and `rehearse explore` then prints the right line.
+    let may_fail = read_texts(cx, &table, ExploreKeys::MAY_FAIL, |_, _, _| Some(()));
+    let may_do_nothing = read_texts(cx, &table, ExploreKeys::MAY_DO_NOTHING, |_, _, _| Some(()));
     Some(Explore {
         allowed: allowed?,
         ignore: ignore?,
+        may_fail: may_fail?,
+        may_do_nothing: may_do_nothing?,
     })
 }
 
