@@ -4,8 +4,8 @@
 //! job writes something after the error that a fault-free run does not have, and leaves no
 //! *intermediate* value: one that it has written itself, and would have replaced.
 
-use rehearsal_core::normalized::{NormalizedCall, Signature};
-use rehearsal_core::sql::{calls_function, may_write};
+use rehearsal_core::normalized::{NormalizedCall, Signature, calls_function};
+use rehearsal_core::sql::may_write;
 use rehearsal_core::state::StoreKind;
 use rehearsal_engine::rehearsal::AnsweredCall;
 

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use rehearsal_core::normalized::statement::may_write;
 use rehearsal_core::normalized::{NormalizedCall, Signature, calls_function};
+use rehearsal_core::sql::may_write;
 use rehearsal_core::state::StoreKind;
 use rehearsal_manifest::presets::Shape;
 

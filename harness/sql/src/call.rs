@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use rehearsal_core::call::Payload;
 use rehearsal_core::redact::{Redactor, Source};
-use rehearsal_core::sql::{Lexer, Sql, StatementKind, Token};
+use rehearsal_core::sql::{Access, Lexer, Sql, StatementKind, may_write};
 use rehearsal_proxy::call::{
     Conflict, DurableStatement, ProtocolRequest, ProtocolResponse, QueueEffect,
 };
@@ -208,54 +208,8 @@ impl ProtocolRequest for SqlRequest {
 
 /// Returns whether a read-only server would reject the statement.
 fn needs_write_access(sql: &Sql) -> bool {
-    static WRITING: LazyLock<[Sql; 10]> = LazyLock::new(|| {
-        [
-            "insert into",
-            "insert ignore",
-            "replace into",
-            "update",
-            "delete from",
-            "for update",
-            "merge into",
-            "nextval",
-            "truncate",
-            "for no key update",
-        ]
-        .map(Sql::from)
-    });
-    WRITING.iter().any(|word| sql.find(word).is_some())
-}
-
-/// Returns whether any part of the statement modifies rows. A `FOR UPDATE` clause does not count,
-/// because it only locks rows.
-fn changes_rows(sql: &Sql) -> bool {
-    let mut previous = None;
-    for (token, _) in Lexer::new(sql.original()) {
-        let locks =
-            previous.is_some_and(|previous: Token<'_>| previous.is("for") || previous.is("key"));
-        let changes = ["insert", "delete", "merge", "truncate"]
-            .iter()
-            .any(|verb| token.is(verb));
-        if changes || (token.is("update") && !locks) {
-            return true;
-        }
-        previous = Some(token);
-    }
-    false
-}
-
-/// Returns whether the statement starts with `INSERT`, `UPDATE`, `DELETE` or `MERGE`. A write
-/// inside a `WITH` clause does not count.
-fn is_top_level_write(sql: &Sql) -> bool {
-    starts_with(sql, &["insert", "update", "delete", "merge", "replace"])
-}
-
-/// The verbs of statements that change a whole relation.
-const DDL_VERBS: [&str; 4] = ["alter", "create", "drop", "refresh"];
-
-fn starts_with(sql: &Sql, verbs: &[&str]) -> bool {
-    let first = Lexer::new(sql.original()).next();
-    first.is_some_and(|(token, _)| verbs.iter().any(|verb| token.is(verb)))
+    static NEXT_VALUE: LazyLock<Sql> = LazyLock::new(|| "nextval".into());
+    Access::of(sql.original()) != Access::Read || sql.find(&NEXT_VALUE).is_some()
 }
 
 impl ProtocolResponse for SqlReply {
@@ -296,7 +250,7 @@ impl ProtocolResponse for SqlReply {
         // row, so a write statement must have changed something.
         let mut durable = self.durable.iter();
         durable.any(|statement| {
-            let uncounted = || is_top_level_write(&statement.sql);
+            let uncounted = || Access::of(statement.sql.original()) == Access::CountedWrite;
             statement.row_count.map_or_else(uncounted, |rows| rows > 0)
         })
     }
@@ -330,9 +284,9 @@ impl ProtocolResponse for SqlReply {
             .iter()
             .filter(|statement| statement.row_count.is_none());
         self.is_in_doubt
-            || uncounted.into_iter().any(|statement| {
-                changes_rows(&statement.sql) || starts_with(&statement.sql, &DDL_VERBS)
-            })
+            || uncounted
+                .into_iter()
+                .any(|statement| may_write(statement.sql.original()))
     }
 
     fn durable_statement(&self, index: usize) -> Option<&dyn DurableStatement> {

@@ -1,6 +1,7 @@
 //! Normalizes a round trip by removing the values from its statements.
 
 use rehearsal_core::normalized::{Signature, statement};
+use rehearsal_core::sql::may_write;
 
 use super::{SqlRequest, Statement};
 
@@ -23,7 +24,7 @@ pub(super) fn round_trip(request: &SqlRequest) -> Signature {
     }
     let earlier = request.transaction.in_order().into_iter();
     let mut written: Vec<String> = earlier.map(Statement::normalized).collect();
-    written.retain(|sql| statement::may_write(sql));
+    written.retain(|sql| may_write(sql));
     written.dedup();
     Signature::Commit(written.join("; "))
 }

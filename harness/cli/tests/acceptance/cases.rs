@@ -160,6 +160,7 @@ cases! {
     permanent_error_ends_early,
     gate_harmless_column,
     gate_job_always_raises,
+    mysql_rename_table,
     call_without_timeout,
     child_killed,
     lock_left_behind,

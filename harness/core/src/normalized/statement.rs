@@ -31,31 +31,6 @@ pub fn is_commit(normalized: &str) -> bool {
     )
 }
 
-/// Returns whether a normalized statement can make a durable change.
-pub fn may_write(normalized: &str) -> bool {
-    let verb = normalized.split([' ', '(']).next().unwrap_or_default();
-    let reads = [
-        "begin",
-        "start",
-        "set",
-        "show",
-        "select",
-        "savepoint",
-        "release",
-        "rollback",
-        "declare",
-        "fetch",
-        "close",
-        "deallocate",
-        "discard",
-        "reset",
-        "listen",
-        "unlisten",
-        "values",
-    ];
-    !reads.contains(&verb)
-}
-
 /// Returns short names for a statement that writes. A short name consists of the verb and the
 /// table, such as `insert into jobs`. The result is empty for other statements.
 pub(crate) fn short_names(normalized: &str) -> Vec<String> {

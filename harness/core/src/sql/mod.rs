@@ -1,6 +1,7 @@
 //! Minimal SQL parsing. This module splits statements into tokens, classifies them, extracts their
 //! rows, and matches them against patterns from the manifest.
 
+mod access;
 mod assignments;
 mod canonical;
 mod executed;
@@ -14,6 +15,7 @@ mod updated_columns;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
+pub use access::{Access, may_write};
 pub(crate) use assignments::Assignments;
 pub use assignments::ValuePart;
 use canonical::Canonical;

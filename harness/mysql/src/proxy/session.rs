@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use mysql_common::constants::{ColumnFlags, ColumnType, StatusFlags};
 use mysql_common::io::ParseBuf;
-use rehearsal_core::normalized::statement::may_write;
+use rehearsal_core::sql::may_write;
 use rehearsal_core::sql::{Lexer, MySqlDialect, StatementKind, split};
 use rehearsal_core::state::text;
 use rehearsal_sql::table::{ReplySummary, ReturnedValues};

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use rehearsal_core::sql::{Access, StatementKind};
 use rehearsal_manifest::protocol::sql::TableQueue;
 use rehearsal_proxy::call::DurableStatement as _;
 
@@ -185,12 +186,9 @@ fn is_plain_insert(statement: &Statement) -> bool {
 /// Returns whether a statement may write or lock rows, based on its text. Any function call counts
 /// as a possible write.
 pub(super) fn may_write(statement: &Statement) -> bool {
-    let text = statement.sql.trim_start().to_lowercase();
-    let plain = [
-        "select", "show", "set ", "listen", "unlisten", "begin", "fetch", "table ",
-    ];
-    let locks = text.contains(" for update") || text.contains(" for no key update");
-    let begins = plain.iter().any(|word| text.starts_with(word));
-    let harmless = begins && !locks && !text.contains('(');
-    !harmless
+    let sql = statement.sql.original();
+    let kind = StatementKind::parse(sql);
+    // The end of a transaction publishes its writes and releases its locks.
+    let ends_work = kind.is_control() && kind != StatementKind::Begin;
+    ends_work || Access::of(sql) != Access::Read || sql.contains('(')
 }
