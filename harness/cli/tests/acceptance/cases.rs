@@ -161,6 +161,7 @@ cases! {
     gate_harmless_column,
     gate_job_always_raises,
     mysql_rename_table,
+    celery_binding_key_is_no_damage,
     call_without_timeout,
     child_killed,
     lock_left_behind,

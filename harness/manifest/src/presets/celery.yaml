@@ -5,7 +5,7 @@ default_queue: celery
 redis:
   queues:
     "{queue}": { list: "{queue}", processing: unacked }
-  bookkeeping: [_kombu.binding.*, unacked_index, unacked_mutex]
+  bookkeeping: [_kombu.*, unacked_index, unacked_mutex]
   signs: [" _kombu.binding.", " unacked_index"]
   recovery: 1h
   windows:
