@@ -194,6 +194,12 @@ impl Service {
             key,
             ..
         } = operation;
+        if operation
+            .expires
+            .is_some_and(|end| end < self.time.wall_time())
+        {
+            return Err(Failure(403, "AccessDenied"));
+        }
         if key.len() > MAX_KEY_LEN {
             return Err(Failure(400, "KeyTooLongError"));
         }

@@ -1,8 +1,11 @@
 //! Finds the action, the bucket and the key of a request.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
 
 use rehearsal_core::url::decode;
+use time::OffsetDateTime;
+use time::format_description::well_known::Iso8601;
 
 /// The query parameters that are arguments of a supported action. Any other one without a value
 /// selects a feature, as in `?tagging`.
@@ -19,6 +22,8 @@ pub(crate) struct Operation {
     pub(crate) key: String,
     /// The query without the signature of a presigned URL.
     pub(crate) arguments: BTreeMap<String, String>,
+    /// When a presigned URL stops working.
+    pub(crate) expires: Option<SystemTime>,
 }
 
 impl Operation {
@@ -90,6 +95,7 @@ impl Operation {
             bucket: decode(bucket),
             key: decode(key),
             arguments,
+            expires: expiry(&others),
         })
     }
 
@@ -131,4 +137,14 @@ fn capitalize(word: &str) -> String {
         .into_iter()
         .chain(letters)
         .collect()
+}
+
+/// Reads the end of a presigned URL's life from its query, for signature version 2 or 4.
+fn expiry(query: &BTreeMap<String, String>) -> Option<SystemTime> {
+    let seconds = |name: &str| query.get(name)?.parse().ok().map(Duration::from_secs);
+    let Some(signed) = query.get("X-Amz-Date") else {
+        return SystemTime::UNIX_EPOCH.checked_add(seconds("Expires")?);
+    };
+    let signed = OffsetDateTime::parse(signed, &Iso8601::DEFAULT).ok()?;
+    SystemTime::from(signed).checked_add(seconds("X-Amz-Expires")?)
 }

@@ -228,3 +228,23 @@ fn a_copy_keeps_the_metadata_but_not_the_settings() {
         "content-type x-amz-meta-job x-amz-storage-class"
     );
 }
+
+#[test]
+fn a_presigned_url_expires() {
+    let fixture = Fixture::new();
+    for (query, is_expired) in [
+        ("X-Amz-Date=20200101T000000Z&X-Amz-Expires=60", true),
+        ("X-Amz-Date=29990101T000000Z&X-Amz-Expires=60", false),
+        ("Expires=1577836800", true),
+        ("Expires=32472144000", false),
+    ] {
+        let failure = fixture
+            .send(&format!("PUT /files/a?{query}"), &[], "text")
+            .err();
+        assert_eq!(
+            failure,
+            is_expired.then_some(Failure(403, "AccessDenied")),
+            "{query}"
+        );
+    }
+}

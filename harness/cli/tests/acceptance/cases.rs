@@ -162,6 +162,7 @@ cases! {
     gate_job_always_raises,
     mysql_rename_table,
     celery_binding_key_is_no_damage,
+    presigned_url_expires,
     call_without_timeout,
     child_killed,
     lock_left_behind,
