@@ -96,6 +96,16 @@ pub(super) fn record(
     for line in recording.warnings() {
         let _ = writeln!(output, "? {line}");
     }
+    let is_explorable = completed
+        .as_ref()
+        .is_ok_and(|(_, runs)| runs.iter().all(|run| run.is_explorable));
+    if let Some(problems) = problems.take_if(|_| is_explorable) {
+        let reasons = sql.format_text(&problems.join("; "));
+        let _ = writeln!(
+            output,
+            "? `explore` can use the manifest, but a scenario may not pass: {reasons}"
+        );
+    }
     if let Some(problems) = problems {
         let reasons = sql.format_text(&problems.join("; "));
         let _ = writeln!(

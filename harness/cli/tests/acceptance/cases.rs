@@ -163,6 +163,7 @@ cases! {
     mysql_rename_table,
     celery_binding_key_is_no_damage,
     presigned_url_expires,
+    init_fails_on_startup_job,
     call_without_timeout,
     child_killed,
     lock_left_behind,

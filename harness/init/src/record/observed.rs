@@ -22,6 +22,9 @@ pub struct ObservedRun {
     pub(super) is_idle: bool,
     /// The reasons why the rehearsal did not pass.
     pub problems: Vec<String>,
+    /// Whether `explore` can use the manifest. Unlike a scenario, it need not know which message
+    /// each call belongs to.
+    pub is_explorable: bool,
 }
 
 impl ObservedRun {

@@ -253,7 +253,9 @@ impl Recording {
     /// Extends the manifest, based on the calls that were observed in one round.
     fn learn(&mut self, manifest: &Manifest, runs: &[ObservedRun]) -> Step {
         let has_passed = runs.iter().all(|run| run.problems.is_empty());
-        if has_passed {
+        // Stages come last and serve only scenarios, so they must pass as a scenario would.
+        let is_explorable = !self.is_complete && runs.iter().all(|run| run.is_explorable);
+        if has_passed || is_explorable {
             self.verified = (self.editor.clone(), self.added.clone());
         }
         let step = self.extend(manifest, runs);
@@ -468,6 +470,16 @@ async fn record_run(
         ..0,
         problem.map_err(|error| error.after(&rehearsal.refusals()))?,
     );
+    let is_explorable = is_idle
+        && check.inconclusive.is_empty()
+        && check
+            .errors
+            .iter()
+            .all(|error| check.ambiguities.contains(error))
+        && check
+            .violations
+            .iter()
+            .all(|violation| check.is_ambiguous(violation));
     let (calls, known_ids) = rehearsal.recording();
     Ok(ObservedRun {
         known_ids,
@@ -477,6 +489,7 @@ async fn record_run(
         is_rejected,
         is_idle,
         problems,
+        is_explorable,
     })
 }
 
