@@ -308,8 +308,9 @@ impl Deployment {
             .collect()
     }
 
-    /// Runs `messages.setup`, and waits for the work that it causes.
+    /// Prepares a started deployment for its workload. Waits for the work of `messages.setup`.
     pub(crate) async fn set_up(&self) -> Result<(), RehearsalError> {
+        self.rehearsal.advance_new_sequences().await?;
         if self.manifest().messages.setup.is_some() {
             self.rehearsal.client().set_up().await?;
             self.disturb();

@@ -164,6 +164,7 @@ cases! {
     celery_binding_key_is_no_damage,
     presigned_url_expires,
     init_fails_on_startup_job,
+    tables_made_at_startup,
     call_without_timeout,
     child_killed,
     lock_left_behind,

@@ -394,6 +394,14 @@ impl Dependencies {
         Ok(())
     }
 
+    pub(super) async fn advance_new_sequences(&self) -> Result<(), DependencyError> {
+        for dependency in self.databases() {
+            let advanced = self.database(dependency).advance_new_sequences().await;
+            advanced.map_err(|failure| query_error(dependency, failure))?;
+        }
+        Ok(())
+    }
+
     pub(super) async fn has_lock_waits(&self) -> Result<bool, DependencyError> {
         for dependency in self.databases() {
             let waits = self.database(dependency).has_lock_waits().await;

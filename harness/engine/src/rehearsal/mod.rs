@@ -407,6 +407,15 @@ impl Rehearsal {
         Ok(self.dependencies.has_lock_waits().await?)
     }
 
+    /// Advances the sequences of the tables that the processes have created at startup, like those
+    /// from `prepare`. Their IDs then count as generated.
+    ///
+    /// # Errors
+    /// Fails if a database does not answer.
+    pub async fn advance_new_sequences(&self) -> Result<(), RehearsalError> {
+        Ok(self.dependencies.advance_new_sequences().await?)
+    }
+
     /// Makes a broker cancel its consumers, as it does when the node of a queue fails. Returns how
     /// many there were.
     pub async fn cancel_consumers(&self, broker: &DependencyName) -> usize {

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -38,6 +38,7 @@ const LOG_RELAY_TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// The distance is a multiple of the increment, and is scaled down if the sequence has little room.
 /// A sequence with very few values is more likely a rotation or a quota, so it is not moved.
+/// `{condition}` selects the sequences, and the result has their OIDs.
 const ADVANCE_SEQUENCES_SQL: &str = r"
 with sequences as (
     select format('%I.%I', schemaname, sequencename)::regclass as name, increment_by as step, last,
@@ -46,9 +47,9 @@ with sequences as (
 ), moves as (
     select *, least(0.9 * room, least(1, room / 2e6)
         * ($1::int8 + 1000 * row_number() over (order by name::text))) as distance
-    from sequences where room / abs(step) >= 100
+    from sequences where room / abs(step) >= 100 and {condition}
 )
-select setval(name, (last + step * ceil(distance / abs(step)))::int8)::text from moves";
+select name::oid::text, setval(name, (last + step * ceil(distance / abs(step)))::int8) from moves";
 
 pub(super) struct Database {
     template: TemplateDatabase,
@@ -65,6 +66,8 @@ pub(super) struct Database {
     /// Tracks the rows of the tables that serve as queues.
     watcher: Arc<TableWatcher>,
     state: StateReader,
+    /// The amount by which the prepared sequences were advanced, and their OIDs.
+    advanced: OnceLock<(i64, Vec<String>)>,
 }
 
 impl Database {
@@ -108,6 +111,7 @@ impl Database {
             pool,
             watcher_pool,
             prepared: PreparedTransactions::default(),
+            advanced: OnceLock::new(),
         })
     }
 
@@ -296,11 +300,33 @@ impl SqlDatabase for Database {
         Box::pin(async { Ok(!self.query_strings(query.to_owned(), None).await?.is_empty()) })
     }
 
+    fn advance_new_sequences(&self) -> BoxFuture<'_, Result<(), QueryFailure>> {
+        /// Half the distance between two sequences, which keeps a new one apart from the others.
+        const SHIFT: i64 = 500;
+        Box::pin(async move {
+            let Some((amount, moved)) = self.advanced.get() else {
+                return Ok(());
+            };
+            // The use of a sequence without a column is compared, and a move would count as a use.
+            let condition = format!(
+                "name::oid <> all('{{{}}}'::oid[]) and exists (select from pg_depend \
+                 where classid = 'pg_class'::regclass and objid = name and deptype in ('a', 'i'))",
+                moved.join(",")
+            );
+            let query = ADVANCE_SEQUENCES_SQL.replace("{condition}", &condition);
+            self.query_strings(query, Some(&(amount + SHIFT).to_string()))
+                .await
+                .map(drop)
+        })
+    }
+
     fn advance_sequences(&self, amount: i64) -> BoxFuture<'_, Result<(), QueryFailure>> {
         Box::pin(async move {
-            let query = ADVANCE_SEQUENCES_SQL.to_owned();
-            self.query_strings(query.clone(), Some(&amount.to_string()))
+            let query = ADVANCE_SEQUENCES_SQL.replace("{condition}", "true");
+            let moved = self
+                .query_strings(query.clone(), Some(&amount.to_string()))
                 .await?;
+            self.advanced.get_or_init(|| (amount, moved));
             let reset = self.state.reset_counters().await;
             reset.map_err(|error| QueryFailure {
                 query,

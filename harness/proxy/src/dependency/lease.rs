@@ -248,6 +248,11 @@ pub trait SqlDatabase: Send + Sync {
     /// Advances every sequence by about `amount`, or by less if its range is small. Each sequence
     /// is advanced by a different amount, so that two tables do not generate the same IDs.
     fn advance_sequences(&self, amount: i64) -> BoxFuture<'_, Result<(), QueryFailure>>;
+
+    /// Does the same for the tables that were created since, if that is safe while processes use them.
+    fn advance_new_sequences(&self) -> BoxFuture<'_, Result<(), QueryFailure>> {
+        Box::pin(async { Ok(()) })
+    }
 }
 
 /// An error from a query that the harness ran.
