@@ -17,6 +17,7 @@
 //!    └─ sweep: cleans up when the harness next starts, if the watchdog was also killed
 //! ```
 
+pub mod admission;
 mod capture;
 mod child;
 #[cfg(feature = "containers")]

@@ -50,27 +50,19 @@ pub(crate) fn connections(pid: Pid) -> BTreeMap<Endpoints, u64> {
         .collect()
 }
 
-/// Returns whether a connection comes from a trusted process. A process is trusted if it runs as
-/// the current user, is a descendant of the harness, or runs in a container. This function blocks.
-pub fn is_trusted(client: Endpoints) -> bool {
-    // If the client's IP address cannot be bound on the host, the client is in a container's
-    // network namespace.
+/// Returns whether a connection comes from a host process that runs as the current user or is a
+/// descendant of the harness. This function blocks.
+pub(crate) fn is_own(client: Endpoints) -> bool {
+    // An address that cannot be bound is not the host's. This spares a search of the socket table.
     let bound = UdpSocket::bind((client.0.ip(), 0));
     if bound.is_err_and(|error| error.kind() == std::io::ErrorKind::AddrNotAvailable) {
-        return true;
+        return false;
     }
     let this = Pid::this();
     find_open(client).is_some_and(|socket| {
         let holds = |pid| socket_inodes(pid).contains(&socket.inode);
         socket.owner == Uid::effective().as_raw() || procfs::tree(this).into_iter().any(holds)
     })
-}
-
-/// Applies [`is_trusted`] to a connection that was accepted at `local`, without blocking.
-pub async fn is_trusted_peer(peer: std::io::Result<SocketAddr>, local: SocketAddr) -> bool {
-    let Ok(peer) = peer else { return false };
-    let trusted = tokio::task::spawn_blocking(move || is_trusted((peer, local)));
-    trusted.await.unwrap_or(false)
 }
 
 /// The holder of the client's end of a connection.

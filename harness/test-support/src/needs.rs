@@ -18,6 +18,8 @@ pub enum Requirement {
     Stores,
     RabbitMq,
     Redis,
+    /// `musl-gcc`, which builds the programs of scratch and musl images.
+    Musl,
     /// A headless browser.
     Chromium,
     /// An editor with a client for language servers.
@@ -36,6 +38,7 @@ impl Requirement {
             Self::Stores => "stores",
             Self::RabbitMq => "rabbitmq",
             Self::Redis => "redis",
+            Self::Musl => "musl",
             Self::Chromium => "chromium",
             Self::Neovim => "neovim",
             Self::Namespaces => "namespaces",
@@ -106,6 +109,14 @@ pub fn missing_store<'a>(paths: &[&'a std::path::Path]) -> Option<&'a std::path:
     let missing = paths.iter().copied().find(|it| !it.exists())?;
     Requirement::Stores.report_missing(format!("{} is missing", missing.display()));
     Some(missing)
+}
+
+/// Returns whether `musl-gcc` is installed. If not, reports the test as skipped.
+pub fn musl() -> bool {
+    let result = Command::new("musl-gcc").arg("--version").output();
+    result
+        .map_err(|error| Requirement::Musl.report_missing(error))
+        .is_ok()
 }
 
 /// Returns whether Neovim is installed. If not, reports the test as skipped.

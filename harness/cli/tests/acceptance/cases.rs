@@ -27,7 +27,9 @@ fn installed(program: &str) -> PathBuf {
 }
 
 fn assert_holds(test: &str) {
+    let case = CASES.source().join(test.replace('_', "-"));
     let has_servers = needs::redis()
+        && (!case.join("Dockerfile").exists() || needs::docker() && needs::musl())
         && (!test.ends_with("rabbitmq") || needs::rabbitmq())
         && (!test.ends_with("containers") || needs::docker());
     if test.starts_with("mysql_") {
@@ -189,6 +191,7 @@ cases! {
     hour_long_lease,
     late_second_charge,
     time_in_containers,
+    unrelated_container_logs_in,
     init_same_container_port,
     init_wrong_variable_kinds,
     prepare_needs_redis,

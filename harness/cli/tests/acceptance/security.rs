@@ -12,7 +12,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
-use rehearsal_process::{Pid, Uid, free_port, procfs, sockets};
+use rehearsal_process::{Pid, Uid, admission, free_port, procfs};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -378,7 +378,7 @@ fn redis_proxy_distrusts_other_users() {
     let address = listener.local_addr().unwrap();
     let client = TcpStream::connect(address).unwrap();
     let (_accepted, peer) = listener.accept().unwrap();
-    assert!(sockets::is_trusted((peer, address)));
+    assert!(admission::is_trusted((peer, address)));
     drop(client);
     if !Uid::effective().is_root() {
         return;
@@ -393,5 +393,5 @@ fn redis_proxy_distrusts_other_users() {
     std::os::unix::process::CommandExt::uid(&mut other_user, UNPRIVILEGED_UID);
     assert!(other_user.args(["-c", &script]).status().unwrap().success());
     let (_accepted, peer) = listener.accept().unwrap();
-    assert!(!sockets::is_trusted((peer, address)));
+    assert!(!admission::is_trusted((peer, address)));
 }

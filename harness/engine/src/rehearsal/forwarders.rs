@@ -11,6 +11,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use rehearsal_core::ids::RoleName;
 use rehearsal_manifest::{Backlog, Command, Manifest, Provide};
+use rehearsal_process::admission;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -62,7 +63,7 @@ impl Forwarders {
                 let mut connections = JoinSet::new();
                 loop {
                     tokio::select! {
-                        accepted = listener.accept() => {
+                        accepted = admission::accept(&listener) => {
                             let Ok((client, _)) = accepted else { continue };
                             let (processes, role) = (processes.clone(), role.clone());
                             connections.spawn(async move {

@@ -20,6 +20,7 @@ use super::engine::Engine;
 use super::error::EngineError;
 use super::image::Image;
 use super::network::Network;
+use crate::admission::Membership;
 
 /// The first port assigned to a process in a container.
 const FIRST_PORT: u16 = 8000;
@@ -59,6 +60,7 @@ struct Endpoint {
     container: String,
     address: Ipv4Addr,
     port: AtomicU16,
+    _membership: Membership,
 }
 
 impl PausePool {
@@ -126,6 +128,7 @@ impl PausePool {
                 .name(&format!("{purpose}-pause-{number}")),
             address,
             port: AtomicU16::new(FIRST_PORT),
+            _membership: Membership::new(address.into(), network.gateway),
         };
         match self.start(&endpoint, &format!("{purpose}-{number}")).await {
             Ok(()) => Ok(endpoint),

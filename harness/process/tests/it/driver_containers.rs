@@ -15,7 +15,7 @@ use rehearsal_process::container::{
 };
 use rehearsal_process::testing::is_engine_missing;
 use rehearsal_process::{
-    Child, Driver as _, Logs, Placement, ProcessSpec, RunGuard, Signal, Variables, sweep,
+    Child, Driver as _, Logs, Placement, ProcessSpec, RunGuard, Signal, Variables, admission, sweep,
 };
 use test_support::needs;
 
@@ -216,6 +216,46 @@ async fn process_can_reach_only_proxies() {
         let line = format!("connected {address} {expected}");
         assert!(lines.contains(&line), "no `{line}` in {lines:?}");
     }
+    with_timeout(dependency.remove()).await;
+    drop(placement);
+    fixture.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unrelated_container_reaches_no_part_of_the_run() {
+    let Some(fixture) = fixture("unrelated").await else {
+        return;
+    };
+    let listener = tokio::net::TcpListener::bind((fixture.driver.host_address(), 0));
+    let listener = listener.await.unwrap();
+    let proxy = listener.local_addr().unwrap();
+    let dependency = start_postgres(&fixture, "private").await;
+    let server = dependency.address();
+    let program = std::env::current_exe().unwrap();
+    let stranger = Command::new("docker")
+        .args(["run", "--rm", "--volume"])
+        .arg(format!("{}:/test:ro", program.display()))
+        .arg(format!("--env=HELPER_COMMAND=try {proxy} {server}"))
+        .args([Image::Process.name(), "/test", "--ignored", "--nocapture"])
+        .args(["--exact", "driver_containers::helper_process"])
+        .output()
+        .unwrap();
+    let printed = String::from_utf8_lossy(&stranger.stdout);
+    let refused = format!("connected {server} false");
+    assert!(printed.contains(&refused), "{stranger:?}");
+
+    // The stranger's connection is first in the listener's queue.
+    let placement = with_timeout(fixture.driver.placement()).await.unwrap();
+    let child = fixture
+        .start_helper(&placement, &format!("try {proxy}"))
+        .await;
+    let (_, peer) = with_timeout(admission::accept(&listener)).await.unwrap();
+    assert_eq!(peer.ip(), placement.port().unwrap().connect.ip());
+    let harness = TcpStream::connect(proxy).unwrap();
+    let (_, peer) = with_timeout(admission::accept(&listener)).await.unwrap();
+    assert_eq!(peer, harness.local_addr().unwrap());
+
+    with_timeout(child.exited()).await;
     with_timeout(dependency.remove()).await;
     drop(placement);
     fixture.finish().await;

@@ -9,7 +9,7 @@ use std::io::ErrorKind;
 use std::net::{SocketAddr, SocketAddrV4, TcpListener};
 use std::time::Duration;
 
-use rehearsal_process::kernel;
+use rehearsal_process::{admission, kernel};
 use tokio::net::TcpStream;
 
 /// The time allowed for pending handshakes. On a single machine, a handshake finishes instantly
@@ -35,8 +35,8 @@ pub(super) async fn drain(listener: TcpListener, mut on_accept: impl FnMut(TcpSt
         let _ = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshakes_done).await;
     }
     loop {
-        let client = match listener.accept() {
-            Ok((client, _)) => client,
+        let (client, peer) = match listener.accept() {
+            Ok(accepted) => accepted,
             // This client is gone, but others may be queued behind it.
             Err(error)
                 if matches!(
@@ -52,6 +52,7 @@ pub(super) async fn drain(listener: TcpListener, mut on_accept: impl FnMut(TcpSt
         let _ = kernel::detach_filter(&client);
         if client.set_nonblocking(true).is_ok()
             && let Ok(client) = TcpStream::from_std(client)
+            && admission::admits(&client, peer)
         {
             on_accept(client);
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rehearsal_core::ids::{Caller, ConnectionId, DependencyName};
-use rehearsal_process::sockets;
+use rehearsal_process::admission;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio_util::sync::CancellationToken;
@@ -161,7 +161,7 @@ impl ConnectionContext {
             .interceptor
             .accepts_any_login(&self.proxy.dependency);
         match client.local_addr() {
-            Ok(local) if is_open => sockets::is_trusted_peer(client.peer_addr(), local).await,
+            Ok(local) if is_open => admission::is_trusted_peer(client.peer_addr(), local).await,
             _ => false,
         }
     }
@@ -303,7 +303,7 @@ where
                     listener = reopened;
                 }
                 // Ignore a client that disconnected before it was accepted.
-                accepted = listener.accept() => if let Ok((client, _)) = accepted {
+                accepted = admission::accept(&listener) => if let Ok((client, _)) = accepted {
                     self.spawn_connection(client);
                 },
                 Some(client) = self.handed_over.recv() => {

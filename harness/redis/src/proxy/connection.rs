@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
 use rehearsal_core::call::{Extent, Side};
-use rehearsal_process::sockets;
+use rehearsal_process::admission;
 use rehearsal_proxy::intercept::socket::{self, BufferedSocket, Interrupted, close_reason};
 use rehearsal_proxy::intercept::{
     Call, CloseMode, ConnectionContext, Interceptor, Reply, ReplyAction, Request, RequestAction,
@@ -86,7 +86,7 @@ pub(super) async fn serve(
 ) -> String {
     let password = match (password, client.local_addr()) {
         (Some(password), Ok(local)) => {
-            let trusted = sockets::is_trusted_peer(client.peer_addr(), local);
+            let trusted = admission::is_trusted_peer(client.peer_addr(), local);
             trusted.await.then_some(password)
         }
         _ => None,

@@ -38,7 +38,7 @@ use self::rewrite::{Origin, Recipient, Rewriter, may_name_queues};
 pub use self::signer::Signer;
 use rehearsal_core::redact::redactor;
 pub use rehearsal_manifest::protocol::sqs::{FIFO_QUEUE, FIFO_SUFFIX, Queue, SQS, SqsConfig};
-use rehearsal_process::sockets;
+use rehearsal_process::admission;
 use rehearsal_proxy::http::connection::serve;
 use rehearsal_proxy::http::dialect::{Dialect, Plain, Rejection};
 use rehearsal_proxy::http::message::{RequestMessage, ResponseMessage};
@@ -66,7 +66,7 @@ pub async fn open_with_signer(
                 Ok(address) => address,
                 Err(error) => return format!("the client disconnected immediately: {error}"),
             };
-            if signer.is_some() && !sockets::is_trusted_peer(stream.peer_addr(), proxy).await {
+            if signer.is_some() && !admission::is_trusted_peer(stream.peer_addr(), proxy).await {
                 return "the proxy refused to sign requests from another operating system \
                 user"
                     .to_owned();
