@@ -14,6 +14,7 @@
 //! | `policy` | Decides where an address leads. It makes no system calls. |
 //! | `names` | Gives each host name a loopback address, and answers DNS queries. |
 //! | `scope` | Holds what the processes of one rehearsal share, and what they have been refused. |
+//! | `container` | Has the program that installs the filter inside a container. |
 //! | `linux` | Installs the filter and carries out the decisions. |
 //!
 //! This prevents accidents, and is not a sandbox. For example, a second thread could change an
@@ -21,6 +22,7 @@
 
 #![cfg_attr(not(target_os = "linux"), allow(dead_code))]
 
+mod container;
 #[cfg(target_os = "linux")]
 mod linux;
 mod machine;
@@ -29,8 +31,9 @@ mod policy;
 mod scope;
 mod unavailable;
 
+pub use container::{Helper, LAUNCHER, LaunchError};
 #[cfg(target_os = "linux")]
-pub use linux::{check, contain_this_thread};
+pub use linux::{check, contain_launcher, contain_this_thread, needs_helper};
 pub use machine::Machine;
 pub use policy::{Table, Target};
 pub use scope::{Event, Report, Routes, Scope};
@@ -46,4 +49,20 @@ pub fn check() -> Result<(), Unavailable> {
 #[cfg(not(target_os = "linux"))]
 pub fn contain_this_thread(_: Routes) -> std::io::Result<()> {
     Err(std::io::Error::other(Unavailable::Platform))
+}
+
+/// Always fails, as [`check`] does.
+#[cfg(not(target_os = "linux"))]
+pub fn contain_launcher(
+    _: std::os::unix::net::UnixStream,
+    _: i32,
+    routes: Routes,
+    _: Option<Helper>,
+) -> Result<(), LaunchError> {
+    Ok(contain_this_thread(routes)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub fn needs_helper() -> bool {
+    false
 }

@@ -131,7 +131,9 @@ pub(crate) struct Owned {
     /// The ports that processes have bound in networks of their own. A real server can have the same
     /// number on this machine.
     pub(crate) isolated_ports: BTreeSet<(Transport, u16)>,
-    /// The paths of the Unix sockets that processes have created.
+    /// The IP addresses of the containers.
+    pub(crate) containers: BTreeSet<IpAddr>,
+    /// The paths of the Unix sockets that host processes have created.
     pub(crate) sockets: BTreeSet<String>,
 }
 
@@ -142,6 +144,8 @@ pub(crate) struct Bound {
     pub(crate) ports: BTreeMap<u16, u16>,
     /// The IP address with which it first asked for [`Table::listen_port`].
     pub(crate) listen_ip: Option<IpAddr>,
+    /// The paths of the Unix sockets that it has created in its container.
+    pub(crate) sockets: BTreeSet<String>,
 }
 
 /// Everything that a decision about one process depends on.
@@ -211,9 +215,9 @@ impl Policy<'_> {
         }
         let port = (transport, to.port());
         let is_own = if self.table.is_isolated {
-            // The run's network leads only to its containers and to this machine.
-            let is_machine = ip == self.table.harness || self.machine.has_address(ip);
-            (ip.is_loopback() || !is_machine) && self.owned.isolated_ports.contains(&port)
+            let is_inside =
+                ip.is_loopback() || self.is_local(ip) || self.owned.containers.contains(&ip);
+            is_inside && self.owned.isolated_ports.contains(&port)
         } else {
             (ip.is_loopback() || self.is_local(ip)) && self.owned.host_ports.contains(&port)
         };
@@ -222,7 +226,7 @@ impl Policy<'_> {
 
     /// Returns the route to the Unix socket at an absolute `path`.
     pub(crate) fn route_to_socket(&self, path: &str, exists: bool) -> Route {
-        if self.owned.sockets.contains(path) {
+        if self.owned.sockets.contains(path) || self.bound.sockets.contains(path) {
             return Route::Unchanged;
         }
         let socket = Endpoint {
@@ -238,6 +242,10 @@ impl Policy<'_> {
             Some((_, Target::Refused)) => Route::Refused,
             None if contains_any(path, &SYSTEM_SOCKETS) => Route::Unchanged,
             None if contains_any(path, &OPTIONAL_SOCKETS) => Route::Missing,
+            // Any socket that a container can see is its own.
+            None if self.table.is_isolated && !contains_any(name, &DATABASE_SOCKETS) => {
+                Route::Unchanged
+            }
             None if exists || contains_any(name, &DATABASE_SOCKETS) => Route::Undeclared(socket),
             None => Route::Missing,
         }

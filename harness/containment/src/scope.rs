@@ -1,6 +1,6 @@
 //! The state of containment: what a rehearsal owns, and what its processes have tried.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rehearsal_core::endpoint::Endpoint;
@@ -114,8 +114,19 @@ impl Scope {
         let state = self.state();
         let owned = &state.owned;
         // A process may poll an address until another one listens there.
-        let is_now_owned = |address: &Endpoint| match address.port {
-            None => owned.sockets.contains(&address.host),
+        let is_now_owned = |member: &Member, address: &Endpoint| match address.port {
+            None => {
+                owned.sockets.contains(&address.host)
+                    || member.bound.sockets.contains(&address.host)
+            }
+            Some(port) if member.table.is_isolated => {
+                let is_container = address
+                    .host
+                    .parse()
+                    .is_ok_and(|ip| owned.containers.contains(&ip));
+                let is_bound = owned.isolated_ports.contains(&(Transport::Stream, port));
+                is_bound && (is_container || address.is_local())
+            }
             Some(port) => {
                 let is_bound = owned.host_ports.contains(&(Transport::Stream, port));
                 address.is_local() && (is_bound || owned.harness_ports.contains(&port))
@@ -124,7 +135,10 @@ impl Scope {
         let mut reports = Vec::new();
         for member in &state.members {
             for event in &member.events {
-                if !event.connected_to().is_some_and(is_now_owned) {
+                if !event
+                    .connected_to()
+                    .is_some_and(|address| is_now_owned(member, address))
+                {
                     reports.push(Report {
                         process: member.table.process.clone(),
                         event: event.clone(),
@@ -141,6 +155,11 @@ impl Scope {
 }
 
 impl Routes {
+    /// Records the address of the process's container, which the other containers may then reach.
+    pub fn record_container(&self, ip: IpAddr) {
+        self.scope.state().owned.containers.insert(ip);
+    }
+
     pub(crate) fn table(&self) -> &Table {
         &self.table
     }
@@ -199,7 +218,12 @@ impl Routes {
 
     /// Records that the process has created the Unix socket at `path`.
     pub(crate) fn record_socket(&self, path: String) {
-        self.scope.state().owned.sockets.insert(path);
+        let mut state = self.scope.state();
+        if self.table.is_isolated {
+            state.members[self.index].bound.sockets.insert(path);
+        } else {
+            state.owned.sockets.insert(path);
+        }
     }
 
     pub(crate) fn report(&self, event: Event) {

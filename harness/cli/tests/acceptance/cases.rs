@@ -192,6 +192,8 @@ cases! {
     late_second_charge,
     time_in_containers,
     unrelated_container_logs_in,
+    compose_static_worker,
+    container_reaches_host,
     init_same_container_port,
     init_wrong_variable_kinds,
     prepare_needs_redis,

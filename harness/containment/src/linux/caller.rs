@@ -1,16 +1,17 @@
 //! Reaches into the thread that has made a system call. This needs the permission to trace it.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Read as _};
 use std::os::fd::{OwnedFd, RawFd};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::libc;
-use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
+use socket2::{Domain, Socket, Type};
 
 use super::address::{Address, UnixName};
+use super::inspector::{Inspector, Item};
 
 /// A range of the caller's memory.
 #[derive(Clone, Copy, Debug)]
@@ -39,13 +40,16 @@ pub(super) struct UnixSocket {
 pub(super) struct Caller {
     thread: i32,
     memory: File,
+    inspector: Inspector,
 }
 
 impl Caller {
-    pub(super) fn open(thread: i32) -> io::Result<Self> {
-        let path = format!("/proc/{thread}/mem");
-        let memory = File::options().read(true).write(true).open(path)?;
-        Ok(Self { thread, memory })
+    pub(super) fn open(thread: i32, inspector: &Inspector) -> io::Result<Self> {
+        Ok(Self {
+            thread,
+            memory: inspector.open(thread, Item::Memory)?.into(),
+            inspector: inspector.clone(),
+        })
     }
 
     /// Reads the first bytes of `buffer`, but no more than `limit`.
@@ -79,14 +83,13 @@ impl Caller {
 
     /// Returns the ID of the process that the thread belongs to.
     pub(super) fn process(&self) -> io::Result<i32> {
-        self.field("status", "Tgid:", 10)
+        field(File::open(self.entry("status"))?, "Tgid:", 10)
     }
 
     /// Returns a second descriptor for one of the caller's open files.
     pub(super) fn borrow(&self, descriptor: RawFd) -> io::Result<OwnedFd> {
-        let process = Pid::from_raw(self.process()?).ok_or(Errno::ESRCH)?;
-        let handle = pidfd_open(process, PidfdFlags::empty())?;
-        Ok(pidfd_getfd(handle, descriptor, PidfdGetfdFlags::empty())?)
+        self.inspector
+            .open(self.process()?, Item::OpenFile(descriptor))
     }
 
     pub(super) fn inode(&self, descriptor: RawFd) -> io::Result<u64> {
@@ -96,12 +99,30 @@ impl Caller {
 
     /// Returns the open(2) flags of a descriptor, including `O_CLOEXEC`.
     pub(super) fn flags(&self, descriptor: RawFd) -> io::Result<libc::c_int> {
-        self.field(&format!("fdinfo/{descriptor}"), "flags:", 8)
+        let info = self
+            .inspector
+            .open(self.thread, Item::FileInfo(descriptor))?;
+        field(info.into(), "flags:", 8)
     }
 
-    /// Finds the socket that `name` refers to. An isolated caller has its own file system.
+    /// Creates a TCP socket in the caller's network, so that a partition affects it.
+    pub(super) fn new_socket(&self, is_isolated: bool) -> io::Result<Socket> {
+        if is_isolated {
+            return Ok(self.inspector.open(self.thread, Item::NewSocket)?.into());
+        }
+        Socket::new(Domain::IPV4, Type::STREAM, None)
+    }
+
+    /// Finds the socket that `name` refers to.
     pub(super) fn find_socket(&self, name: &UnixName, is_isolated: bool) -> io::Result<UnixSocket> {
         let path = match name {
+            // A container's files include no server of this machine, so the name is enough.
+            UnixName::Path(path) if is_isolated => {
+                return Ok(UnixSocket {
+                    path: Path::new("/").join(path).to_string_lossy().into_owned(),
+                    exists: false,
+                });
+            }
             UnixName::Path(path) if path.is_absolute() => path.clone(),
             UnixName::Path(path) => fs::read_link(self.entry("cwd"))?.join(path),
             UnixName::Abstract(name) => {
@@ -115,7 +136,7 @@ impl Caller {
         let inside = self
             .entry("root")
             .join(path.strip_prefix("/").unwrap_or(&path));
-        let resolved = resolve_directory(&path).filter(|_| !is_isolated);
+        let resolved = resolve_directory(&path);
         Ok(UnixSocket {
             exists: inside.exists(),
             path: resolved.unwrap_or(path).to_string_lossy().into_owned(),
@@ -125,14 +146,15 @@ impl Caller {
     fn entry(&self, name: &str) -> PathBuf {
         format!("/proc/{}/{name}", self.thread).into()
     }
+}
 
-    fn field(&self, entry: &str, key: &str, radix: u32) -> io::Result<i32> {
-        // The name of a thread need not be UTF-8.
-        let bytes = fs::read(self.entry(entry))?;
-        let text = String::from_utf8_lossy(&bytes);
-        let value = text.lines().find_map(|line| line.strip_prefix(key));
-        i32::from_str_radix(value.unwrap_or_default().trim(), radix).map_err(io::Error::other)
-    }
+fn field(mut file: File, key: &str, radix: u32) -> io::Result<i32> {
+    // The name of a thread need not be UTF-8.
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes)?;
+    let text = String::from_utf8_lossy(&bytes);
+    let value = text.lines().find_map(|line| line.strip_prefix(key));
+    i32::from_str_radix(value.unwrap_or_default().trim(), radix).map_err(io::Error::other)
 }
 
 /// Gives a path one spelling, both before and after its file exists.

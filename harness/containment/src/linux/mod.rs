@@ -4,6 +4,8 @@ mod address;
 mod caller;
 mod datagrams;
 mod filter;
+mod inspector;
+mod launcher;
 mod listener;
 mod sockets;
 mod supervisor;
@@ -14,6 +16,8 @@ use std::{fs, io, thread};
 use nix::errno::Errno;
 use nix::unistd::Uid;
 
+use self::inspector::Inspector;
+pub use self::launcher::{contain_launcher, needs_helper};
 use self::listener::Listener;
 use self::sockets::Access;
 use self::supervisor::Supervisor;
@@ -59,7 +63,7 @@ fn contain_with(routes: Routes, access: Access) -> io::Result<()> {
         .name(format!("contain {}", routes.table().process))
         .spawn(move || {
             if let Ok(listener) = receiver.recv() {
-                Supervisor::new(listener, routes, access).run();
+                Supervisor::new(listener, routes, access, Inspector::Direct).run();
             }
         })?;
     let listener = Listener::install(&filter::program(access)?)?;

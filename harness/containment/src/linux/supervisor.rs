@@ -1,6 +1,6 @@
 //! Answers the system calls of one process and its descendants.
 
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
 use std::{io, thread};
@@ -14,6 +14,7 @@ use socket2::Socket;
 use super::address::{self, Address, UnixName};
 use super::caller::{Buffer, Caller};
 use super::datagrams::{Datagrams, Message};
+use super::inspector::Inspector;
 use super::listener::{Listener, Reply, Request};
 use super::sockets::{self, Access, Sockets};
 use crate::policy::{Route, Transport};
@@ -25,6 +26,7 @@ const RELEASE_INTERVAL_MS: u16 = 50;
 pub(super) struct Supervisor {
     shared: Arc<Shared>,
     datagrams: Datagrams,
+    inspector: Inspector,
 }
 
 /// What the threads that wait for a connection need too.
@@ -42,8 +44,14 @@ struct Redirection {
 }
 
 impl Supervisor {
-    pub(super) fn new(listener: Listener, routes: Routes, access: Access) -> Self {
+    pub(super) fn new(
+        listener: Listener,
+        routes: Routes,
+        access: Access,
+        inspector: Inspector,
+    ) -> Self {
         Self {
+            inspector,
             datagrams: Datagrams::new(routes.clone()),
             shared: Arc::new(Shared {
                 listener,
@@ -113,7 +121,7 @@ impl Supervisor {
         if is_receive && !self.datagrams.has_diversions() {
             return Ok(Some(Reply::Continue));
         }
-        let caller = Caller::open(request.thread)?;
+        let caller = Caller::open(request.thread, &self.inspector)?;
         let Shared {
             listener, sockets, ..
         } = &*self.shared;
@@ -190,13 +198,13 @@ impl Supervisor {
         };
         // The proxies listen on TCP, so such a socket has to take the place of the program's.
         let flags = caller.flags(request.descriptor())?;
-        let Ok(stream) = TcpStream::connect(redirection.target) else {
+        let socket = caller.new_socket(self.shared.routes.table().is_isolated)?;
+        if socket.connect(&redirection.target.into()).is_err() {
             return Ok(Reply::Fail(Errno::ECONNREFUSED));
-        };
+        }
         // A Unix socket does not delay small writes, so the program will not ask for this.
-        stream.set_nodelay(true)?;
-        stream.set_nonblocking(flags & libc::O_NONBLOCK != 0)?;
-        let socket = Socket::from(stream);
+        socket.set_tcp_nodelay(true)?;
+        socket.set_nonblocking(flags & libc::O_NONBLOCK != 0)?;
         self.shared.report_observed(&socket, redirection);
         let replaced = Some(request.descriptor());
         self.shared

@@ -114,16 +114,36 @@ fn a_port_in_a_container_does_not_open_the_same_port_of_the_machine() {
         harness: "198.51.100.1".parse().unwrap(),
         ..Table::new("container")
     });
+    container.record_container("198.51.100.2".parse().unwrap());
     container.record_port(Stream, at("0.0.0.0:6379"), 6379);
     assert_eq!(
         container.route(Stream, at("198.51.100.2:6379")),
         Route::Unchanged
     );
-    for machine in ["198.51.100.1:6379", "192.0.2.1:6379"] {
+    for machine in ["198.51.100.1:6379", "198.51.100.3:6379", "192.0.2.1:6379"] {
         assert_eq!(container.route(Stream, at(machine)), undeclared(machine));
     }
     let command = rehearsal.add(Table::new("command"));
     assert_eq!(command.route(Stream, local(6379)), undeclared("6379"));
+}
+
+#[test]
+fn a_socket_in_a_container_does_not_open_the_same_path_of_the_machine() {
+    let rehearsal = scope();
+    let container = rehearsal.add(Table {
+        is_isolated: true,
+        ..Table::new("container")
+    });
+    let path = "/run/redis.sock";
+    assert_eq!(
+        container.route_to_socket("/run/app.sock", false),
+        Route::Unchanged
+    );
+    assert_eq!(container.route_to_socket(path, false), undeclared(path));
+    container.record_socket(path.to_owned());
+    assert_eq!(container.route_to_socket(path, false), Route::Unchanged);
+    let command = rehearsal.add(Table::new("command"));
+    assert_eq!(command.route_to_socket(path, true), undeclared(path));
 }
 
 #[test]

@@ -18,6 +18,7 @@ use super::engine::Engine;
 use super::error::EngineError;
 use super::image::Image;
 use super::incarnation;
+use super::launcher::Launcher;
 use super::network::Network;
 use super::pause::{PauseContainer, PausePool};
 use super::preload;
@@ -27,6 +28,7 @@ use crate::{Child, Driver, OpenFuture, Placement, PlacementError, Port, ProcessS
 #[derive(Clone, Debug)]
 pub struct Containers {
     engine: Engine,
+    launcher: Launcher,
     pause_pool: PausePool,
     /// The images that the manifest names.
     images: Arc<BTreeSet<String>>,
@@ -56,7 +58,7 @@ impl Containers {
     /// Creates the run's network, and builds or pulls any missing images.
     ///
     /// # Errors
-    /// Fails if an image is unavailable or the network cannot be created.
+    /// Fails if an image is unavailable or the network or the launcher cannot be created.
     pub async fn open(
         engine: &Engine,
         settings: &[&ContainerSettings],
@@ -70,6 +72,7 @@ impl Containers {
         let network = Network::create(engine, "processes").await?;
         Ok(Self {
             engine: engine.clone(),
+            launcher: Launcher::install(engine).await?,
             pause_pool: PausePool::new(engine.clone(), network, "processes")?,
             images: Arc::new(named),
             started: Arc::default(),
@@ -114,7 +117,7 @@ impl Driver for Containers {
         Box::pin(async {
             self.watchers.close();
             self.watchers.wait().await;
-            self.pause_pool.close().await;
+            tokio::join!(self.launcher.remove(), self.pause_pool.close());
         })
     }
 }
@@ -128,6 +131,7 @@ impl Placement for Pod {
         Box::pin(async move {
             let Containers {
                 engine,
+                launcher,
                 started,
                 watchers,
                 ..
@@ -140,7 +144,16 @@ impl Placement for Pod {
             if let (Some(image), Some(library)) = (&settings.image, &settings.library) {
                 preload::keep_defaults(engine, image, library, &mut spec.environment).await;
             }
-            incarnation::start(engine, watchers, &self.pause, &name, spec, settings).await
+            incarnation::start(
+                engine,
+                launcher,
+                watchers,
+                &self.pause,
+                &name,
+                spec,
+                settings,
+            )
+            .await
         })
     }
 

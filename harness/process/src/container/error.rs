@@ -62,6 +62,12 @@ pub enum EngineError {
         /// The last lines of the container's output.
         output: String,
     },
+    /// The launcher or its helper has failed, so the container's program was not started.
+    #[error(
+        "cannot keep a container from reaching real servers ({0}); run `rehearse` directly on the \
+         engine's machine, with Linux 5.9 or later and Docker's default runtime, {WITHOUT_CONTAINERS}"
+    )]
+    Uncontained(io::Error),
     /// Any other failed request.
     #[error("the container engine failed to {action}: {reason}")]
     Request {

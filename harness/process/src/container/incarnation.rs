@@ -10,6 +10,7 @@ use futures::StreamExt as _;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use rehearsal_containment::LaunchError;
 use testcontainers::bollard::errors::Error as ApiError;
 use testcontainers::bollard::models::{HostConfigLogConfig, ResourcesUlimits};
 use testcontainers::bollard::query_parameters::{
@@ -24,6 +25,7 @@ use tokio_util::task::TaskTracker;
 use super::engine::{Engine, blocking};
 use super::error::{EngineError, has_status, is_missing};
 use super::image::{self, Image};
+use super::launcher::{Channel, Launcher};
 use super::output::{Copied, spawn_copy};
 use super::pause::PauseContainer;
 use crate::child::{Child, Control, ProcessSpec, ProcessState, Shared, StartError};
@@ -56,27 +58,20 @@ const SIGNAL_EXIT_BASE: i64 = 128;
 /// which is an idle container that keeps the network address across restarts.
 pub(super) async fn start(
     engine: &Engine,
+    launcher: &Launcher,
     tasks: &TaskTracker,
     pause: &PauseContainer,
     container_name: &str,
     spec: ProcessSpec,
     settings: &ContainerSettings,
 ) -> Result<Child, StartError> {
-    let engine_error = |source: EngineError| StartError::Engine {
-        name: spec.name.clone(),
-        source: Box::new(source),
-    };
     spec.register_secrets();
     let (stdout, stderr) = spec.logs.open().map_err(|(path, source)| StartError::Log {
         name: spec.name.clone(),
         path,
         source,
     })?;
-    let request = request(engine, pause, &spec, settings)?;
-    let container = engine
-        .launch("start a process", container_name, request)
-        .await
-        .map_err(engine_error)?;
+    let container = launch(engine, launcher, pause, container_name, &spec, settings).await?;
     let pump = spawn_copy(engine, &container, stdout, stderr, Copied::default());
     let inspected = engine
         .docker()
@@ -111,6 +106,59 @@ pub(super) async fn start(
     Ok(child)
 }
 
+/// Starts the container, and returns its ID once the program has started.
+async fn launch(
+    engine: &Engine,
+    launcher: &Launcher,
+    pause: &PauseContainer,
+    container_name: &str,
+    spec: &ProcessSpec,
+    settings: &ContainerSettings,
+) -> Result<String, StartError> {
+    let engine_error = |source: EngineError| StartError::Engine {
+        name: spec.name.clone(),
+        source: Box::new(source),
+    };
+    let uncontained = |error| engine_error(EngineError::Uncontained(error));
+    let (program, mount) = program(spec, settings)?;
+    let arguments: Vec<_> = spec
+        .arguments
+        .iter()
+        .map(|word| word.to_string_lossy().into_owned())
+        .collect();
+    let image_name = settings.image.as_deref().unwrap_or(Image::Process.name());
+    let (repository, tag) = image::split(image_name);
+    let image = GenericImage::new(repository, tag);
+    let start = |request| {
+        let request = configure(request, mount, engine, pause, spec, settings);
+        engine.launch("start a process", container_name, request)
+    };
+    let Some(routes) = spec.routes.clone() else {
+        let request = image.with_entrypoint(&program).with_cmd(arguments);
+        return start(request).await.map_err(engine_error);
+    };
+    routes.record_container(pause.address());
+    let channel = Channel::open(engine, container_name).map_err(uncontained)?;
+    let command = std::iter::once(program.clone()).chain(arguments);
+    let request = launcher.wrap(image, command, &channel);
+    let container = start(request).await.map_err(engine_error)?;
+    let Err(error) = launcher.release(&container, channel, routes).await else {
+        return Ok(container);
+    };
+    engine.remove_container(&container).await;
+    Err(match error {
+        LaunchError::Containment(source) => uncontained(source),
+        LaunchError::Program(source) => StartError::Launch {
+            name: spec.name.clone(),
+            reason: format!(
+                "cannot run `{program}` in the image `{image_name}`: {source}; check that the \
+                 image has this program and its interpreter"
+            ),
+            source,
+        },
+    })
+}
+
 /// Returns the program's path in the container. If the program is a file on the host, also returns
 /// the bind mount for it.
 fn program(
@@ -139,25 +187,19 @@ fn program(
     Ok((inside, Some(mount)))
 }
 
-fn request(
+/// Adds the namespaces, limits, variables and mounts of a process to `request`.
+fn configure(
+    request: ContainerRequest<GenericImage>,
+    mount: Option<Mount>,
     engine: &Engine,
     pause: &PauseContainer,
     spec: &ProcessSpec,
     settings: &ContainerSettings,
-) -> Result<ContainerRequest<GenericImage>, StartError> {
-    let (program, mount) = program(spec, settings)?;
-    let image = settings.image.as_deref().unwrap_or(Image::Process.name());
-    let (repository, tag) = image::split(image);
+) -> ContainerRequest<GenericImage> {
     let pause_namespace = format!("container:{}", pause.id());
     let is_built_in_image = settings.image.is_none();
     let (memory, cpus) = (spec.memory, settings.cpus);
-    let mut request = GenericImage::new(repository, tag)
-        .with_entrypoint(&program)
-        .with_cmd(
-            spec.arguments
-                .iter()
-                .map(|argument| argument.to_string_lossy().into_owned()),
-        )
+    let mut request = request
         .with_labels(engine.labels.for_purpose("process"))
         .with_host_config_modifier(move |host| {
             host.network_mode = Some(pause_namespace.clone());
@@ -210,7 +252,7 @@ fn request(
         let mount = mount_at_same_path(&certificates);
         request = request.with_mount(mount.with_access_mode(AccessMode::ReadOnly));
     }
-    Ok(request)
+    request
 }
 
 pub(super) fn mount_at_same_path(path: &Path) -> Mount {

@@ -30,6 +30,7 @@ mod error;
 mod image;
 mod incarnation;
 mod label;
+mod launcher;
 mod network;
 mod output;
 mod pause;

@@ -3,13 +3,18 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::os::unix::fs::{MetadataExt as _, chown};
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::kill;
 use nix::unistd::Pid;
+use rehearsal_containment::{Event, Machine, Routes, Scope, Table, Target};
 use rehearsal_core::driver::ContainerSettings;
+use rehearsal_core::endpoint::Endpoint;
 use rehearsal_process::container::{
     ContainerOptions, Containers, DependencyContainer, Engine, Image,
 };
@@ -58,7 +63,17 @@ impl Fixture {
 
     /// Starts this test executable in a container, where it runs [`helper_process`].
     async fn start_helper(&self, placement: &Arc<dyn Placement>, command: &str) -> Child {
+        self.start_with_routes(placement, command, None).await
+    }
+
+    async fn start_with_routes(
+        &self,
+        placement: &Arc<dyn Placement>,
+        command: &str,
+        routes: Option<Routes>,
+    ) -> Child {
         let spec = ProcessSpec {
+            routes,
             program: std::env::current_exe().unwrap(),
             arguments: [
                 "--exact",
@@ -83,7 +98,7 @@ impl Fixture {
 
 /// Runs the command in the `HELPER_COMMAND` environment variable. `echo ADDRESS` connects to the
 /// address and sends back every byte that it receives. `try ADDRESS...` prints whether each address
-/// accepts a connection.
+/// accepts a connection. `reach ADDRESS...` does that as another user, for names and Unix sockets too.
 #[test]
 #[ignore = "helper process for other tests"]
 fn helper_process() {
@@ -102,6 +117,18 @@ fn helper_process() {
                 let address: SocketAddr = address.parse().unwrap();
                 let result = TcpStream::connect_timeout(&address, Duration::from_millis(300));
                 println!("\nconnected {address} {}", result.is_ok());
+            }
+        }
+        Some("reach") => {
+            let _own = TcpListener::bind("0.0.0.0:80").unwrap();
+            nix::unistd::setuid(1234.into()).unwrap();
+            for address in words {
+                let is_connected = if address.starts_with('/') {
+                    UnixStream::connect(address).is_ok()
+                } else {
+                    TcpStream::connect(address).is_ok()
+                };
+                println!("\nconnected {address} {is_connected}");
             }
         }
         _ => {}
@@ -219,6 +246,102 @@ async fn process_can_reach_only_proxies() {
     with_timeout(dependency.remove()).await;
     drop(placement);
     fixture.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn container_follows_its_routes() {
+    let Some(fixture) = fixture("routes").await else {
+        return;
+    };
+    let placement = with_timeout(fixture.driver.placement()).await.unwrap();
+    let container = placement.port().unwrap().connect.ip();
+    let gateway = fixture.driver.host_address();
+    let proxy = TcpListener::bind((gateway, 0)).unwrap();
+    let real = TcpListener::bind((gateway, 0)).unwrap();
+    let real_address = real.local_addr().unwrap().to_string();
+    let own_address = format!("{container}:80");
+    let declared = ["db:5432", "localhost:6379", "/run/mysqld.sock"];
+    let own = [&own_address, "127.0.0.1:80"];
+    let undeclared = [&real_address, "pay.example:443"];
+    let parse = |address| Endpoint::parse(address).unwrap();
+    let target = Target::Proxy(proxy.local_addr().unwrap());
+    let scope = Scope::new(Arc::new(Machine::read()));
+    let routes = scope.add(Table {
+        entries: declared.map(|address| (parse(address), target)).into(),
+        harness: gateway,
+        is_isolated: true,
+        ..Table::new("probe")
+    });
+
+    let addresses = [&declared[..], &own, &undeclared].concat();
+    let command = format!("reach {}", addresses.join(" "));
+    let child = fixture
+        .start_with_routes(&placement, &command, Some(routes))
+        .await;
+    with_timeout(child.exited()).await;
+
+    let lines = child.logs().last_lines(40);
+    let events: Vec<_> = scope
+        .reports()
+        .into_iter()
+        .map(|report| report.event)
+        .collect();
+    for address in addresses {
+        let line = format!("connected {address} {}", !undeclared.contains(&address));
+        assert!(
+            lines.contains(&line),
+            "no `{line}` in {lines:?}: {events:?}"
+        );
+    }
+    let refusals = undeclared.map(|address| Event::Connect {
+        address: parse(address),
+        source_port: None,
+    });
+    assert_eq!(events[0], Event::Bind { port: 80 });
+    assert_eq!(events[1..], refusals);
+    // A partition would not affect a connection that the harness had made from the host.
+    for address in declared {
+        assert_eq!(proxy.accept().unwrap().1.ip(), container, "{address}");
+    }
+    real.set_nonblocking(true).unwrap();
+    assert!(real.accept().is_err());
+    drop(placement);
+    fixture.finish().await;
+}
+
+/// An ordinary user needs the helper container. If we are one, the test above has used it already.
+#[tokio::test(flavor = "multi_thread")]
+async fn container_follows_its_routes_for_an_ordinary_user() {
+    const USER: u32 = 65_534;
+    if !nix::unistd::Uid::effective().is_root() {
+        return;
+    }
+    let Some(fixture) = fixture("ordinary-user").await else {
+        return;
+    };
+    let socket = fixture.engine.host().trim_start_matches("unix://");
+    // The user may be unable to reach the build directory.
+    let directory = tempfile::tempdir().unwrap();
+    let program = directory.path().join("test");
+    // If we wrote the file, another test's child could inherit it, and `exec` would fail with ETXTBSY.
+    let copied = Command::new("cp")
+        .arg(std::env::current_exe().unwrap())
+        .arg(&program)
+        .status();
+    assert!(copied.unwrap().success());
+    chown(directory.path(), Some(USER), None).unwrap();
+    let output = Command::new(program)
+        .args(["--exact", "driver_containers::container_follows_its_routes"])
+        .env("REHEARSE_REQUIRE", "docker")
+        .env("HOME", directory.path())
+        .current_dir(directory.path())
+        .uid(USER)
+        .gid(std::fs::metadata(socket).unwrap().gid())
+        .output()
+        .unwrap();
+    fixture.finish().await;
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(printed.contains("ok. 1 passed"), "{output:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

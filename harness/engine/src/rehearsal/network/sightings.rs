@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use rehearsal_containment::{Event, Report};
 use rehearsal_manifest::{Endpoint, Manifest};
+use rehearsal_process::admission;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -73,7 +74,7 @@ impl Observer {
         );
         let (mut accepting, shared) = (JoinSet::new(), Arc::clone(&openings));
         accepting.spawn(async move {
-            while let Ok((mut client, peer)) = listener.accept().await {
+            while let Ok((mut client, peer)) = admission::accept(&listener).await {
                 let openings = Arc::clone(&shared);
                 tokio::spawn(async move {
                     let opening = read_opening(&mut client).await;
