@@ -1,0 +1,3 @@
+FROM scratch
+COPY worker client /bin/
+USER 1000
