@@ -1,7 +1,16 @@
 //! Compiles the files in `c/` into a shared library, which `src/library.rs` embeds.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::{env, fs};
+
+fn sources() -> BTreeSet<PathBuf> {
+    let entries = fs::read_dir("c").expect("the package has this directory");
+    let paths = entries.flatten().map(|entry| entry.path());
+    paths
+        .filter(|path| path.extension() == Some("c".as_ref()))
+        .collect()
+}
 
 fn main() {
     println!("cargo::rerun-if-changed=c");
@@ -18,18 +27,16 @@ fn main() {
     // The fortified headers define some of the functions that the library replaces. The headers
     // also declare some pointers as never null, although programs pass null.
     compiler.args(["-U_FORTIFY_SOURCE", "-fno-delete-null-pointer-checks"]);
-    compiler.args([
-        "-shared",
-        "-fPIC",
-        "-s",
-        "-Wl,--entry=probe",
-        "c/trust.c",
-        "c/clock.c",
-        "c/stacks.c",
-        "-ldl",
-        "-lpthread",
-        "-o",
-    ]);
+    // On ARM64, these two features need symbols that musl lacks.
+    compiler.arg("-fno-stack-protector");
+    if target.starts_with("aarch64") {
+        compiler.arg("-mno-outline-atomics");
+    }
+    // One wrapper must reach another even if the program has a function of the same name.
+    compiler.arg("-Wl,-Bsymbolic-functions");
+    compiler.args(["-shared", "-fPIC", "-s", "-Wl,--entry=probe"]);
+    compiler.args(sources());
+    compiler.args(["-ldl", "-lpthread", "-o"]);
     let status = compiler.arg(output).status();
     assert!(
         status.as_ref().is_ok_and(std::process::ExitStatus::success),

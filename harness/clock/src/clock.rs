@@ -13,7 +13,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rehearsal_preload::{Library, Variables};
 
-use crate::members::Members;
+use crate::members::{Members, Recipient};
 use crate::obstacle::Obstacle;
 use crate::table::{Table, Wait, cpu_time, wake};
 
@@ -21,8 +21,10 @@ use crate::table::{Table, Wait, cpu_time, wake};
 /// are mostly the pauses of polling loops, can be late by a step.
 const MAX_LATE_WAIT: Duration = Duration::from_millis(2500);
 /// A signal can arrive just before its wait begins, so it is repeated. An entry that ignores this
-/// many is left over from a thread that was canceled or has called `exec`.
+/// many is left over from a wait that a signal handler has jumped out of.
 const MAX_WAKES: u8 = 3;
+/// How many pauses of [`BRIEF`] the seccomp supervisor gets to answer the threads that must be woken.
+const MAX_SUPERVISOR_PAUSES: u8 = 10;
 /// If a woken thread computes for longer than this, the other overdue threads stop waiting for their
 /// turn. It is CPU time, so that a busy machine does not change the order.
 const MAX_TURN: Duration = Duration::from_millis(200);
@@ -201,7 +203,9 @@ impl Clock {
         }
         let mut members = self.members();
         members.admit(&roots, &self.table, self.inode);
-        members.are_asleep()
+        // A timer can start or finish firing during the look at the threads.
+        let was_firing = self.table.is_timer_firing();
+        Ok(members.are_asleep(self.inode)? && !was_firing && !self.table.is_timer_firing())
     }
 }
 
@@ -316,19 +320,29 @@ impl Skipping<'_> {
         process.is_some_and(|it| kill(Pid::from_raw(it), Signal::SIGALRM).is_ok())
     }
 
-    fn wake(&self, wait: &Wait) {
-        if self.clock.members().can_wake(wait.process) && !wake(wait) {
-            self.clock.table.remove(wait);
+    /// Returns `false` if the thread cannot be woken yet.
+    fn wake(&self, wait: &Wait) -> bool {
+        let recipient = self.clock.members().recipient(wait);
+        match recipient {
+            Recipient::Thread(thread) => wake(wait, thread),
+            Recipient::Gone => self.clock.table.remove(wait),
+            Recipient::Supervised => return false,
+            Recipient::None => {}
         }
+        true
     }
 
     fn wake_after(&self, time: Duration) {
-        let waits = self
-            .clock
-            .table
-            .waits(|it| self.clock.members().resolve(it));
-        for wait in waits.into_iter().filter(|it| it.deadline > time) {
-            self.wake(&wait);
+        let clock = self.clock;
+        let mut waits = clock.table.waits(|id| clock.members().resolve(id));
+        waits.retain(|wait| wait.deadline > time);
+        // A wait that is still left afterward gets its turn when it is overdue.
+        for _ in 0..MAX_SUPERVISOR_PAUSES {
+            waits.retain(|wait| !self.wake(wait));
+            if waits.is_empty() {
+                return;
+            }
+            std::thread::sleep(BRIEF);
         }
     }
 }

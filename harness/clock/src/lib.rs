@@ -16,6 +16,7 @@ mod members;
 mod obstacle;
 mod pace;
 mod table;
+mod thread;
 mod time;
 
 pub use clock::{Clock, Hold, System};

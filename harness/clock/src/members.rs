@@ -1,8 +1,8 @@
 //! Finds the processes of a rehearsal, and tells whether all their threads sleep.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
@@ -11,7 +11,8 @@ use nix::unistd::Pid;
 use rehearsal_preload::program::{self, Unaffected};
 
 use crate::obstacle::Obstacle;
-use crate::table::{Id, Table, WAKE, cpu_time};
+use crate::table::{Id, Table, Wait, cpu_time};
+use crate::thread::{Program, Signals, Stat, Thread};
 
 /// The processes that must sleep before time can be skipped.
 #[derive(Default)]
@@ -28,13 +29,11 @@ struct Process {
     cpu: Duration,
     /// Whether it has run since its threads and children were last listed.
     has_run: bool,
-    /// The files `stat` and `children` of each thread. They stay open, because they are read
-    /// thousands of times, and because an open file cannot refer to a later process with the same ID.
-    threads: Vec<(File, File)>,
+    threads: Vec<Thread>,
     /// The ID of each thread in its own PID namespace, and in the harness's.
     ids: Vec<(Id, i32)>,
-    /// The name under which it was last seen to follow the clock. `exec` changes the name.
-    follows_as: Option<String>,
+    /// The program that was last seen to follow the clock.
+    follows_as: Option<Program>,
     is_stopped: bool,
     /// Whether the harness has started it and has yet to see it exit.
     is_root: bool,
@@ -42,14 +41,15 @@ struct Process {
     running_since: Option<Instant>,
 }
 
-/// Selected fields of a thread's `stat` file.
-#[derive(Debug, PartialEq, Eq)]
-struct Stat {
-    name: String,
-    state: char,
-    threads: usize,
-    /// Whether the process handles [`WAKE`], which would otherwise kill it.
-    can_wake: bool,
+/// Where to send the signal for a wait.
+pub(crate) enum Recipient {
+    Thread(i32),
+    /// The thread waits for the seccomp supervisor, and a signal would abort its call.
+    Supervised,
+    /// The thread has exited.
+    Gone,
+    /// A signal would be needless or unsafe.
+    None,
 }
 
 impl Members {
@@ -64,7 +64,7 @@ impl Members {
             }
         }
         // The ID may belong to an unrelated process by now, which must never get a signal.
-        arrivals.retain(|it| !self.processes.contains_key(it) && maps_file(*it, inode));
+        arrivals.retain(|id| !self.processes.contains_key(id) && follows_clock(*id, inode));
         for id in roots.iter().chain(&arrivals) {
             self.processes.entry(*id).or_default();
         }
@@ -76,14 +76,14 @@ impl Members {
     /// Returns whether every thread sleeps, and none has run since the previous call.
     ///
     /// # Errors
-    /// Fails if a sleeping process does not follow the clock.
-    pub(crate) fn are_asleep(&mut self) -> Result<bool, Obstacle> {
+    /// Fails if a sleeping process does not follow the clock whose table has this `inode`.
+    pub(crate) fn are_asleep(&mut self, inode: u64) -> Result<bool, Obstacle> {
         if self.have_run() {
             return Ok(false);
         }
         let (mut children, mut obstacle) = (Vec::new(), None);
         for (id, process) in &mut self.processes {
-            match process.is_asleep(*id, &mut children) {
+            match process.is_asleep(*id, inode, &mut children) {
                 Ok(true) => {}
                 Ok(false) => return Ok(false),
                 Err(error) => obstacle = Some(error),
@@ -106,8 +106,7 @@ impl Members {
     pub(crate) fn longest_run(&mut self, now: Instant) -> Duration {
         let runs = self.processes.iter_mut().filter_map(|(id, process)| {
             let threads = process.has_run.then(|| open_threads(*id));
-            let mut stats =
-                (threads.iter().flatten()).filter_map(|(it, _)| Stat::parse(&read(it)?));
+            let mut stats = threads.iter().flatten().filter_map(Thread::stat);
             let since = process.running_since.unwrap_or(now);
             process.running_since = stats.any(|it| it.state == 'R').then_some(since);
             Some(now - process.running_since?)
@@ -147,20 +146,52 @@ impl Members {
         self.processes.get(&process).is_some_and(|it| it.is_stopped)
     }
 
-    /// Returns whether it is safe to send [`WAKE`] to a process now.
-    pub(crate) fn can_wake(&self, process: i32) -> bool {
-        let process = self.processes.get(&process);
-        let thread = process.and_then(|it| it.threads.first());
-        let stat = thread.and_then(|(stat, _)| Stat::parse(&read(stat)?));
-        stat.is_some_and(|it| it.can_wake)
+    pub(crate) fn recipient(&self, wait: &Wait) -> Recipient {
+        let Some(process) = self.processes.get(&wait.process) else {
+            return Recipient::None;
+        };
+        let owner = process
+            .threads
+            .iter()
+            .filter(|thread| Some(thread.id()) == wait.thread);
+        // Any thread can update a timer.
+        let others = process.threads.iter().filter(|_| wait.is_timer);
+        for thread in owner.chain(others) {
+            let Some(signals) = Signals::of(thread.id()) else {
+                continue;
+            };
+            // The signal would kill a program without the library, and pile up in a suspended one.
+            if !signals.handles_wake || (signals.has_pending_wake && !wait.is_timer) {
+                return Recipient::None;
+            }
+            if thread.is_supervised() {
+                return Recipient::Supervised;
+            }
+            return Recipient::Thread(thread.id());
+        }
+        // A thread that is not listed yet has started after the last step, so its timeout is right.
+        let is_gone = wait.thread.is_some_and(|id| Signals::of(id).is_none());
+        if is_gone && !wait.is_timer {
+            Recipient::Gone
+        } else {
+            Recipient::None
+        }
     }
 }
 
 impl Process {
     /// Also adds the process's children to `children`, if it may have new ones.
-    fn is_asleep(&mut self, id: i32, children: &mut Vec<i32>) -> Result<bool, Obstacle> {
-        let stats = self.threads.iter();
-        let stats: Option<Vec<Stat>> = stats.map(|(it, _)| Stat::parse(&read(it)?)).collect();
+    fn is_asleep(
+        &mut self,
+        id: i32,
+        inode: u64,
+        children: &mut Vec<i32>,
+    ) -> Result<bool, Obstacle> {
+        // This comes before the states, which then show a thread that has just got its answer.
+        if self.has_run && self.threads.iter().any(Thread::is_supervised) {
+            return Ok(false);
+        }
+        let stats: Option<Vec<Stat>> = self.threads.iter().map(Thread::stat).collect();
         let Some(stats) = stats.filter(|all| all.first().is_some_and(|it| it.threads == all.len()))
         else {
             // A thread that starts in between changes the count, so it is found next time.
@@ -172,60 +203,38 @@ impl Process {
             return Ok(false);
         }
         if self.has_run {
-            for list in self.threads.iter().filter_map(|(_, it)| read(it)) {
-                children.extend(list.split(' ').filter_map(|it| it.parse::<i32>().ok()));
-            }
+            children.extend(self.threads.iter().flat_map(Thread::children));
         }
-        let Some(main) = stats.into_iter().find(|it| it.state != 'Z') else {
+        let mut threads = self.threads.iter().zip(stats);
+        let Some((thread, main)) = threads.find(|(_, stat)| stat.state != 'Z') else {
             // The harness is about to restart its own child.
             return Ok(!self.is_root);
         };
         self.is_stopped = matches!(main.state, 'T' | 't');
-        if !main.can_wake {
-            return Err(Obstacle::NotLoaded(main.name));
-        }
-        if self.follows_as.as_ref() != Some(&main.name) {
+        if self.follows_as.as_ref() != Some(&main.program) {
             if kill(Pid::from_raw(id), None) == Err(Errno::EPERM) {
-                return Err(Obstacle::OtherUser(main.name));
+                return Err(Obstacle::OtherUser(main.program.name));
             }
-            // Go handles every signal, and its programs that use C load the library in vain.
+            // Go programs that use C load the library in vain.
             if is_go(id) {
-                return Err(Obstacle::Go(main.name));
+                return Err(Obstacle::Go(main.program.name));
             }
-            self.follows_as = Some(main.name);
+            if !follows_clock(thread.id(), inode) {
+                // It may have woken since its state was read, to exit or to load another program.
+                if thread.stat().as_ref() != Some(&main) {
+                    return Ok(false);
+                }
+                return Err(Obstacle::NotLoaded(main.program.name));
+            }
+            self.follows_as = Some(main.program);
         }
         Ok(true)
     }
 }
 
-impl Stat {
-    fn parse(line: &str) -> Option<Self> {
-        // The name is in parentheses, and can itself contain spaces and parentheses.
-        let (name, rest) = line.split_once('(')?.1.rsplit_once(") ")?;
-        // proc_pid_stat(5) numbers these fields 3, 20 and 34.
-        let mut fields = rest.split_ascii_whitespace();
-        Some(Self {
-            name: name.to_owned(),
-            state: fields.next()?.chars().next()?,
-            threads: fields.nth(16)?.parse().ok()?,
-            can_wake: fields.nth(13)?.parse::<u64>().ok()? >> (WAKE - 1) & 1 == 1,
-        })
-    }
-}
-
-fn read(file: &File) -> Option<String> {
-    let mut buffer = [0; 4096];
-    let count = file.read_at(&mut buffer, 0).ok()?;
-    Some(String::from_utf8_lossy(&buffer[..count]).into_owned())
-}
-
-fn open_threads(process: i32) -> Vec<(File, File)> {
-    let entries = fs::read_dir(format!("/proc/{process}/task"));
-    let threads = entries.into_iter().flatten().flatten().filter_map(|entry| {
-        let open = |name| File::open(entry.path().join(name)).ok();
-        Some((open("stat")?, open("children")?))
-    });
-    threads.collect()
+fn open_threads(process: i32) -> Vec<Thread> {
+    let ids = list_ids(&format!("/proc/{process}/task"));
+    ids.filter_map(|id| Thread::open(process, id)).collect()
 }
 
 /// Returns the numbers among the names in a directory of `/proc`.
@@ -258,14 +267,20 @@ fn innermost_id(status: &str) -> Option<i32> {
     ids.split_ascii_whitespace().next_back()?.parse().ok()
 }
 
-fn maps_file(process: i32, inode: u64) -> bool {
-    let (maps, inode) = (
-        fs::read_to_string(format!("/proc/{process}/maps")),
-        inode.to_string(),
-    );
+/// Returns whether the process of `thread` has joined the table with this `inode`.
+fn follows_clock(thread: i32, inode: u64) -> bool {
+    let inode = inode.to_string();
     let is_table = |line: &str| line.split_ascii_whitespace().nth(4) == Some(&inode);
-    // `rw-s` marks the few mappings that are shared.
-    maps.is_ok_and(|all| all.lines().filter(|it| it.contains("rw-s")).any(is_table))
+    let has_table = match fs::read(format!("/proc/{thread}/maps")) {
+        // `rw-s` marks the few mappings that are shared.
+        Ok(maps) if !maps.is_empty() => String::from_utf8_lossy(&maps)
+            .lines()
+            .any(|line| line.contains("rw-s") && is_table(line)),
+        // Root in a container cannot read the mappings of another user, such as PostgreSQL's, and
+        // an exiting process has none. The handler is then the only evidence.
+        _ => true,
+    };
+    has_table && Signals::of(thread).is_some_and(|signals| signals.handles_wake)
 }
 
 fn is_go(process: i32) -> bool {
@@ -288,20 +303,6 @@ mod tests {
         let (start, second) = (Instant::now(), Duration::from_secs(1));
         assert_eq!(members.longest_run(start), Duration::ZERO);
         assert_eq!(members.longest_run(start + second), second);
-    }
-
-    #[test]
-    fn parses_the_state_of_a_thread() {
-        let line = "71 (a (b) c) S 1 71 71 0 -1 4194304 88 0 0 0 0 0 0 0 20 0 3 0 5512 5603328 225 \
-            18446744073709551615 1 1 0 0 0 0 0 4096 32770 1 0 0 17 1 0 0 0 0 0";
-        let expected = Stat {
-            name: "a (b) c".to_owned(),
-            state: 'S',
-            threads: 3,
-            can_wake: true,
-        };
-        assert_eq!(Stat::parse(line), Some(expected));
-        assert!(!Stat::parse(&line.replace("32770", "2")).unwrap().can_wake);
     }
 
     #[test]

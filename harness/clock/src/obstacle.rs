@@ -6,8 +6,8 @@ pub enum Obstacle {
     #[error("`{0}` is a Go program, which reads the time directly from the kernel")]
     Go(String),
     #[error(
-        "`{0}` has not loaded the clock library; it is linked statically, or it was started \
-         without `LD_PRELOAD` and `REHEARSE_CLOCK`"
+        "`{0}` has not loaded the clock library; it is linked statically or with musl, or it was \
+         started as another user or without `LD_PRELOAD` and `REHEARSE_CLOCK`"
     )]
     NotLoaded(String),
     #[error("the server of `{0}` does not follow the clock")]

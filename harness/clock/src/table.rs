@@ -2,7 +2,7 @@
 
 #![expect(
     unsafe_code,
-    reason = "no crate offers shared atomics or `tgkill` safely"
+    reason = "no crate offers shared atomics or `rt_tgsigqueueinfo` safely"
 )]
 
 use std::fs::File;
@@ -16,14 +16,14 @@ use std::time::Duration;
 
 use nix::libc;
 
-/// The number of `SIGSTKFLT`, which is `WAKE` in `clock.c`.
-pub(crate) const WAKE: i32 = 16;
+/// `WAKE` in `wake.c`: a signal that glibc keeps programs from using.
+pub(crate) const WAKE: i32 = 32;
 const ALARM_OFFER: i64 = -1;
 const CAPACITY: usize = 1024;
 /// The kernel's IDs have at most 22 bits.
 const ID_BITS: u32 = 24;
 
-/// `struct table` in `clock.c`.
+/// `struct table` in `clock.h`.
 #[repr(C)]
 struct Layout {
     offset: AtomicI64,
@@ -34,11 +34,13 @@ struct Layout {
     overflowed: AtomicI64,
     /// [`ALARM_OFFER`], the process that has accepted the offer, or zero.
     alarm: AtomicI64,
+    /// Until this time, the kernel is about to send the signal of an overdue timer.
+    busy_until: AtomicI64,
     /// The device number of the harness's `/proc`.
     proc_device: AtomicI64,
     arrivals: [AtomicI64; CAPACITY],
-    /// The thread, process, deadline and length of each wait.
-    waits: [[AtomicI64; 4]; CAPACITY],
+    /// The thread, process, deadline and length of each wait, and whether it is a timer.
+    waits: [[AtomicI64; 5]; CAPACITY],
 }
 
 /// How a process or a thread names itself in the table.
@@ -66,11 +68,14 @@ pub(crate) struct Wait {
     index: usize,
     /// The entry's `thread`, as the library wrote it.
     owner: i64,
-    pub(crate) thread: i32,
+    /// `None` for a thread in a container that is gone or not known yet.
+    pub(crate) thread: Option<i32>,
     pub(crate) process: i32,
     /// The end of the wait, as in [`Table::now`].
     pub(crate) deadline: Duration,
     pub(crate) length: Duration,
+    /// Whether it is a timer in the kernel, which outlives the thread that has set it.
+    pub(crate) is_timer: bool,
 }
 
 pub(crate) struct Table(*mut Layout);
@@ -130,6 +135,10 @@ impl Table {
         self.layout().overflowed.load(SeqCst) != 0
     }
 
+    pub(crate) fn is_timer_firing(&self) -> bool {
+        self.now() < duration(&self.layout().busy_until)
+    }
+
     /// Offers to send `SIGALRM` for the next thread that is woken, if its alarm is due.
     pub(crate) fn offer_alarm(&self) {
         self.layout().alarm.store(ALARM_OFFER, SeqCst);
@@ -150,21 +159,22 @@ impl Table {
             .collect()
     }
 
-    /// Returns the waits of the threads whose IDs `resolve` knows.
+    /// Returns the waits of the processes whose IDs `resolve` knows.
     pub(crate) fn waits(&self, resolve: impl Fn(Id) -> Option<i32>) -> Vec<Wait> {
         let used = self.layout().waits.iter().take(number(&self.layout().used));
         let waits = used.enumerate().filter_map(|(index, entry)| {
-            let [thread, process, deadline, length] = entry;
+            let [thread, process, deadline, length, is_timer] = entry;
             // The library writes the deadline last, so it shows that the entry is complete.
             let deadline = Some(duration(deadline)).filter(|it| !it.is_zero())?;
             let owner = thread.load(SeqCst);
             Some(Wait {
                 index,
                 owner,
-                thread: resolve(Id::parse(owner))?,
+                thread: resolve(Id::parse(owner)),
                 process: resolve(Id::parse(process.load(SeqCst)))?,
                 deadline,
                 length: duration(length),
+                is_timer: is_timer.load(SeqCst) != 0,
             })
         });
         waits.collect()
@@ -172,7 +182,7 @@ impl Table {
 
     /// Frees the entry of a thread that no longer exists.
     pub(crate) fn remove(&self, wait: &Wait) {
-        let [thread, _, deadline, _] = &self.layout().waits[wait.index];
+        let [thread, _, deadline, ..] = &self.layout().waits[wait.index];
         if thread.load(SeqCst) == wait.owner {
             deadline.store(0, SeqCst);
             thread.store(0, SeqCst);
@@ -213,11 +223,16 @@ pub(crate) fn cpu_time(process: i32) -> Option<Duration> {
     read_clock((!process << 3) | 2)
 }
 
-/// Makes a thread compute its timeout again. Returns `false` if the thread is gone.
-pub(crate) fn wake(wait: &Wait) -> bool {
+/// Makes a `thread` of the wait's process compute its timeout again.
+pub(crate) fn wake(wait: &Wait, thread: i32) {
     #[cfg(target_os = "linux")]
-    // SAFETY: The call takes only numbers.
-    return unsafe { libc::syscall(libc::SYS_tgkill, wait.process, wait.thread, WAKE) } == 0;
-    #[cfg(not(target_os = "linux"))]
-    false
+    {
+        // A `siginfo_t` with `si_code` and `si_value`, for which `libc` has no setter.
+        let mut info = [0_i32; 32];
+        info[2] = libc::SI_QUEUE;
+        info[6] = i32::try_from(wait.index).expect("the table is small");
+        let call = libc::SYS_rt_tgsigqueueinfo;
+        // SAFETY: The kernel only reads `info`, which has the size of a `siginfo_t`.
+        unsafe { libc::syscall(call, wait.process, thread, WAKE, info.as_ptr()) };
+    }
 }

@@ -4,17 +4,17 @@
  * The data itself is never recorded. The interpreters are found at run time, and only their C
  * interfaces are called, so no code of the application runs here. Those interfaces do allocate.
  */
-#include "common.h"
+#include "stacks.h"
 
 #include <netinet/in.h>
+#include <pthread.h>
 #include <sys/mman.h>
-#include <sys/uio.h>
 
 #define MAX_LINE 65536
 #define MAX_FRAMES 256
 #define CO_COROUTINE 0x80
 
-#define SYMBOL(name) ({ static void *found; found ? found : (found = dlsym(RTLD_DEFAULT, #name)); })
+#define SYMBOL(name) ({ static void *found; found ? found : (found = find_symbol(#name)); })
 /* Every argument and result of these interfaces fits in a register. */
 #define CALL(name, ...) invoke(SYMBOL(name), (void *[5]){__VA_ARGS__})
 #define NUMBER(value) ((int)(intptr_t)(value))
@@ -24,15 +24,23 @@ struct line { char *text; int length; };
 
 static char path[PATH_MAX];
 
-static void *invoke(void *function, void **it) {
-    return ((void *(*)(void *, void *, void *, void *, void *))function)(it[0], it[1], it[2], it[3], it[4]);
+static void *find_symbol(const char *name) {
+    void *address = dlsym(RTLD_DEFAULT, name);
+    if (!address) dlerror(); /* The program must not get our error. */
+    return address;
+}
+
+static void *invoke(void *address, void **arguments) {
+    void *(*function)(void *, void *, void *, void *, void *) = address;
+    return function(arguments[0], arguments[1], arguments[2], arguments[3], arguments[4]);
 }
 
 /* Adds a whole item or nothing, and keeps room for the newline. */
 __attribute__((format(printf, 2, 3))) static void add(struct line *line, const char *format, ...) {
     va_list list;
     va_start(list, format);
-    int room = MAX_LINE - line->length, length = vsnprintf(line->text + line->length, room, format, list);
+    int room = MAX_LINE - line->length;
+    int length = vsnprintf(line->text + line->length, room, format, list);
     va_end(list);
     if (length > 0 && length < room) line->length += length;
 }
@@ -43,8 +51,10 @@ static void add_frame(struct line *line, const char *file, int number, const cha
 
 /* Returns whether the frame is a coroutine's. */
 static int add_python_frame(struct line *line, void *frame, int number) {
-    void *code = CALL(PyFrame_GetCode, frame), *file = CALL(PyObject_GetAttrString, code, "co_filename");
-    void *name = CALL(PyObject_GetAttrString, code, "co_name"), *flags = CALL(PyObject_GetAttrString, code, "co_flags");
+    void *code = CALL(PyFrame_GetCode, frame);
+    void *file = CALL(PyObject_GetAttrString, code, "co_filename");
+    void *name = CALL(PyObject_GetAttrString, code, "co_name");
+    void *flags = CALL(PyObject_GetAttrString, code, "co_flags");
     if (file && name) add_frame(line, CALL(PyUnicode_AsUTF8, file), number, CALL(PyUnicode_AsUTF8, name));
     int is_coroutine = flags && NUMBER(CALL(PyLong_AsLong, flags)) & CO_COROUTINE;
     void *owned[] = {code, file, name, flags};
@@ -54,7 +64,8 @@ static int add_python_frame(struct line *line, void *frame, int number) {
 
 /* hooks/sitecustomize.py keeps a tuple of frames and their lines for each task and each job of a pool. */
 static void add_python_origin(struct line *line, int is_task) {
-    void *holder = CALL(PySys_GetObject, is_task ? "_rehearse_task" : "_rehearse_job"), *origin = NULL;
+    void *holder = CALL(PySys_GetObject, is_task ? "_rehearse_task" : "_rehearse_job");
+    void *origin = NULL;
     if (holder && is_task) CALL(PyContextVar_Get, holder, NULL, &origin);
     else if (holder) origin = CALL(PyObject_GetAttrString, holder, "origin");
     if (!origin) return;
@@ -70,7 +81,8 @@ static void add_python_origin(struct line *line, int is_task) {
 
 static void add_python(struct line *line) {
     if (!CALL(PyGILState_GetThisThreadState, NULL)) return;
-    void *lock = CALL(PyGILState_Ensure, NULL), *error[3];
+    void *lock = CALL(PyGILState_Ensure, NULL);
+    void *error[3];
     CALL(PyErr_Fetch, error, error + 1, error + 2);
     int is_task = 0;
     for (void *frame = CALL(PyThreadState_GetFrame, CALL(PyThreadState_Get, NULL)), *caller; frame; frame = caller) {
@@ -91,7 +103,8 @@ static void add_ruby(struct line *line) {
     int count = NUMBER(CALL(rb_profile_frames, WORD(0), WORD(MAX_FRAMES), frames, numbers));
     for (int index = 0; index < count; index++) {
         if (!numbers[index]) continue;
-        void *file = CALL(rb_profile_frame_path, frames[index]), *name = CALL(rb_profile_frame_base_label, frames[index]);
+        void *file = CALL(rb_profile_frame_path, frames[index]);
+        void *name = CALL(rb_profile_frame_base_label, frames[index]);
         /* `nil` is 4 or 8, depending on the version. */
         if ((uintptr_t)file > 8 && (uintptr_t)name > 8)
             add_frame(line, CALL(rb_string_value_ptr, &file), numbers[index], CALL(rb_string_value_ptr, &name));
@@ -105,13 +118,15 @@ enum { GET_ENV = 6, FIND_CLASS = 6, EXCEPTION_CLEAR = 17, PUSH_FRAME = 19, POP_F
 #define JNI(position, ...) invoke((*(void ***)java)[position], (void *[5]){java, __VA_ARGS__})
 
 static void add_java(struct line *line) {
-    void *java = NULL, *thread = NULL;
+    void *java = NULL;
+    void *thread = NULL;
     int count = 0;
     CALL(JNI_GetCreatedJavaVMs, &java, WORD(1), &count);
     if (!count || NUMBER(JNI(GET_ENV, &thread, WORD(JNI_1_8)))) return;
     java = thread;
     if (NUMBER(JNI(EXCEPTION_CHECK, NULL)) & 0xff || NUMBER(JNI(PUSH_FRAME, WORD(8)))) return;
-    void *throwable = JNI(FIND_CLASS, "java/lang/Throwable"), *arrays = JNI(FIND_CLASS, "java/util/Arrays");
+    void *throwable = JNI(FIND_CLASS, "java/lang/Throwable");
+    void *arrays = JNI(FIND_CLASS, "java/util/Arrays");
     void *get = JNI(GET_METHOD, throwable, "getStackTrace", "()[Ljava/lang/StackTraceElement;");
     void *print = JNI(GET_STATIC, arrays, "toString", "([Ljava/lang/Object;)Ljava/lang/String;");
     void *here = JNI(NEW_OBJECT, throwable, JNI(GET_METHOD, throwable, "<init>", "()V"), NULL);
@@ -132,7 +147,8 @@ static int64_t position_of(int file) {
     /* The end of `struct tcp_info` in Linux 4.19, which older headers lack. */
     struct { char before[144]; uint32_t unsent; char between[52]; uint64_t sent, resent; } info;
     socklen_t size = sizeof info;
-    int saved = errno, failed = getsockopt(file, IPPROTO_TCP, 11 /* TCP_INFO */, &info, &size);
+    int saved = errno;
+    int failed = getsockopt(file, IPPROTO_TCP, 11 /* TCP_INFO */, &info, &size);
     errno = saved;
     return failed || size < sizeof info ? -1 : (int64_t)(info.sent - info.resent + info.unsent);
 }
@@ -158,29 +174,20 @@ static void record(int file, int64_t start, ssize_t count) {
 
 THREAD_LOCAL int is_recording;
 
-/* The constructor finds the next function, because signal handlers write and `dlsym` is not safe there. */
-#define DEFINE_WRITE(name, parameters, arguments) \
-    static __typeof__(name) *next_##name; \
-    __attribute__((constructor)) static void find_##name(void) { next_##name = dlsym(RTLD_NEXT, #name); } \
-    ssize_t name parameters { \
-        if (!next_##name) find_##name(); \
-        int64_t start = *path && !is_recording ? position_of(file) : -1; \
-        ssize_t count = next_##name arguments; \
-        if (start < 0 || count <= 0) return count; \
-        int saved = errno; \
-        is_recording = 1; \
-        record(file, start, count); \
-        is_recording = 0; \
-        errno = saved; \
-        return count; \
-    }
+int64_t before_write(int file) { return *path && !is_recording ? position_of(file) : -1; }
 
-DEFINE_WRITE(write, (int file, const void *data, size_t size), (file, data, size))
-DEFINE_WRITE(writev, (int file, const struct iovec *parts, int size), (file, parts, size))
-DEFINE_WRITE(send, (int file, const void *data, size_t size, int flags), (file, data, size, flags))
-DEFINE_WRITE(sendmsg, (int file, const struct msghdr *message, int flags), (file, message, flags))
-DEFINE_WRITE(sendto, (int file, const void *data, size_t size, int flags, __CONST_SOCKADDR_ARG to, socklen_t length),
-             (file, data, size, flags, to, length))
+void after_write(int file, int64_t start, ssize_t count) {
+    if (start < 0 || count <= 0) return;
+    int saved = errno;
+    /* The bytes are sent, so the program must get its result. */
+    int cancel_state;
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state);
+    is_recording = 1;
+    record(file, start, count);
+    is_recording = 0;
+    pthread_setcancelstate(cancel_state, NULL);
+    errno = saved;
+}
 
 __attribute__((constructor)) static void start(void) {
     /* A server may overwrite its environment with its process title. */

@@ -20,7 +20,8 @@ static const char *trusted(const char *path, const char *mode) {
 
 FILE *fopen(const char *path, const char *mode) { return NEXT(fopen)(trusted(path, mode), mode); }
 
-FILE *fopen64(const char *path, const char *mode) { return NEXT(fopen64)(trusted(path, mode), mode); }
+/* On a 64-bit system this is the same function, and recent versions of musl have only the first name. */
+FILE *fopen64(const char *path, const char *mode) { return fopen(path, mode); }
 
 __attribute__((constructor)) static void start(void) {
     /* A server may overwrite its environment with its process title. */

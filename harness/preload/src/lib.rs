@@ -3,7 +3,7 @@
 //!
 //! | Part | Job | The harness's side |
 //! |---|---|---|
-//! | `c/clock.c` | Follows a clock that skips time | The `clock` crate |
+//! | `c/clock.h` and the files that it lists | Follows a clock that skips time | The `clock` crate |
 //! | `c/trust.c` | Trusts the certificates of the proxies | [`Library::trust`] |
 //! | `c/stacks.c`, `hooks/` | Records the stack of each write to a socket | [`stacks`] |
 //!

@@ -24,6 +24,10 @@ pub enum Requirement {
     Chromium,
     /// An editor with a client for language servers.
     Neovim,
+    /// The compiler `musl-gcc`.
+    Musl,
+    /// Node.js and `npm`.
+    Node,
     /// Permission to create PID namespaces.
     Namespaces,
     /// Python and a package index, for the example systems written in Python.
@@ -41,6 +45,8 @@ impl Requirement {
             Self::Musl => "musl",
             Self::Chromium => "chromium",
             Self::Neovim => "neovim",
+            Self::Musl => "musl",
+            Self::Node => "node",
             Self::Namespaces => "namespaces",
             Self::Packages => "packages",
         }
@@ -83,6 +89,15 @@ pub fn chromium() -> Option<&'static str> {
             .report_missing(format!("none of {} was found", candidates.join(", ")));
     }
     found
+}
+
+/// Returns whether `npm` is installed. If not, reports the test as skipped.
+pub fn node() -> bool {
+    let result = Command::new("npm").arg("--version").output();
+    if let Err(error) = &result {
+        Requirement::Node.report_missing(error);
+    }
+    result.is_ok()
 }
 
 /// Returns whether `rabbitmq-server` is installed. If not, reports the test as skipped.

@@ -12,7 +12,7 @@ use crate::python::{PythonFixture, copy_dir, output_text};
 
 const CASES: PythonFixture = PythonFixture {
     directory: "cases",
-    imports: "import celery, psycopg2, redis",
+    imports: "import celery, confluent_kafka, psycopg2, redis",
 };
 /// The directory with the modules that the programs of several cases import.
 const SHARED: &str = "shared";
@@ -30,6 +30,7 @@ fn assert_holds(test: &str) {
     let case = CASES.source().join(test.replace('_', "-"));
     let has_servers = needs::redis()
         && (!case.join("Dockerfile").exists() || needs::docker() && needs::musl())
+        && (test != "signal_exit_meets_the_clock" || needs::node())
         && (!test.ends_with("rabbitmq") || needs::rabbitmq())
         && (!test.ends_with("containers") || needs::docker());
     if test.starts_with("mysql_") {
@@ -194,6 +195,9 @@ cases! {
     unrelated_container_logs_in,
     compose_static_worker,
     container_reaches_host,
+    clock_c11_wait,
+    jump_out_of_wait,
+    signal_exit_meets_the_clock,
     init_same_container_port,
     init_wrong_variable_kinds,
     prepare_needs_redis,

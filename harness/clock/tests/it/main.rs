@@ -1,5 +1,7 @@
 //! Checks the table of runtimes in `docs/concepts/time.md`. A runtime that is not installed is skipped.
 
+mod libc;
+
 use std::io::{ErrorKind, Read as _};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -107,6 +109,8 @@ start=$(date +%s)
 sleep 1800
 echo $((($(date +%s) - start) / 3600))";
     node: "node", "a.js", "
+// The package `signal-exit`, which `npx` uses, does this too.
+for (const name in require('os').constants.signals) try { process.on(name, () => process.exit(1)) } catch {}
 const start = Date.now();
 setTimeout(() => console.log(Math.round((Date.now() - start) / 3.6e6)), 3.6e6);";
     ruby: "ruby", "a.rb", "

@@ -1,0 +1,148 @@
+//! What `/proc` tells about one thread.
+
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
+
+use crate::table::WAKE;
+
+/// The files stay open, because they are read thousands of times, and because an open file cannot
+/// refer to a later thread with the same ID.
+pub(crate) struct Thread {
+    id: i32,
+    stat: File,
+    children: File,
+    /// The kernel's function in which the thread sleeps. A kernel without symbols lacks this file.
+    wchan: Option<File>,
+}
+
+/// Selected fields of a thread's `stat` file.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Stat {
+    pub(crate) program: Program,
+    pub(crate) state: char,
+    pub(crate) threads: usize,
+}
+
+/// Tells apart the programs that one process runs with `exec`.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Program {
+    pub(crate) name: String,
+    /// The address of its stack, which also changes if a program runs itself with other variables.
+    stack: u64,
+}
+
+/// What a thread's `status` file tells about [`WAKE`].
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Signals {
+    pub(crate) handles_wake: bool,
+    pub(crate) has_pending_wake: bool,
+}
+
+impl Thread {
+    pub(crate) fn open(process: i32, id: i32) -> Option<Self> {
+        let open = |name| File::open(format!("/proc/{process}/task/{id}/{name}")).ok();
+        Some(Self {
+            id,
+            stat: open("stat")?,
+            children: open("children")?,
+            wchan: open("wchan"),
+        })
+    }
+
+    pub(crate) fn id(&self) -> i32 {
+        self.id
+    }
+
+    pub(crate) fn stat(&self) -> Option<Stat> {
+        Stat::parse(&read(&self.stat)?)
+    }
+
+    pub(crate) fn children(&self) -> Vec<i32> {
+        let list = read(&self.children).unwrap_or_default();
+        list.split(' ').filter_map(|id| id.parse().ok()).collect()
+    }
+
+    /// Returns whether the thread sleeps until the seccomp supervisor answers its system call.
+    pub(crate) fn is_supervised(&self) -> bool {
+        // The function is `seccomp_do_user_notification`, unless the compiler has inlined it.
+        let function = self.wchan.as_ref().and_then(read);
+        function.is_some_and(|name| name.contains("seccomp"))
+    }
+}
+
+impl Stat {
+    fn parse(line: &str) -> Option<Self> {
+        // The name is in parentheses, and can itself contain spaces and parentheses.
+        let (name, rest) = line.split_once('(')?.1.rsplit_once(") ")?;
+        // proc_pid_stat(5) numbers these fields 3, 20 and 28.
+        let mut fields = rest.split_ascii_whitespace();
+        Some(Self {
+            state: fields.next()?.chars().next()?,
+            threads: fields.nth(16)?.parse().ok()?,
+            program: Program {
+                name: name.to_owned(),
+                stack: fields.nth(7)?.parse().ok()?,
+            },
+        })
+    }
+}
+
+impl Signals {
+    /// Returns `None` if the thread has exited.
+    pub(crate) fn of(thread: i32) -> Option<Self> {
+        let status = std::fs::read(format!("/proc/{thread}/status")).ok()?;
+        Self::parse(&String::from_utf8_lossy(&status))
+    }
+
+    fn parse(status: &str) -> Option<Self> {
+        let field = |name: &str| status.lines().find_map(|line| line.strip_prefix(name));
+        let has_wake = |name| {
+            let signals = u64::from_str_radix(field(name)?, 16).ok()?;
+            Some(signals & (1 << (WAKE - 1)) != 0)
+        };
+        if field("State:\t")?.starts_with('Z') {
+            return None;
+        }
+        Some(Self {
+            handles_wake: has_wake("SigCgt:\t")?,
+            has_pending_wake: has_wake("SigPnd:\t")?,
+        })
+    }
+}
+
+fn read(file: &File) -> Option<String> {
+    let mut buffer = [0; 4096];
+    let count = file.read_at(&mut buffer, 0).ok()?;
+    Some(String::from_utf8_lossy(&buffer[..count]).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_the_state_of_a_thread() {
+        let line = "71 (a (b) c) S 1 71 71 0 -1 4194304 88 0 0 0 0 0 0 0 20 0 3 0 5512 5603328 225 \
+            18446744073709551615 1 1 9000 0 0 0 0 4096 32770 1 0 0 17 1 0 0 0 0 0";
+        let expected = Stat {
+            program: Program {
+                name: "a (b) c".to_owned(),
+                stack: 9000,
+            },
+            state: 'S',
+            threads: 3,
+        };
+        assert_eq!(Stat::parse(line), Some(expected));
+    }
+
+    #[test]
+    fn parses_the_signals_of_a_living_thread() {
+        let status = "State:\tS\nSigPnd:\t0000000100008000\nSigCgt:\t0000000080000002\n";
+        let expected = Signals {
+            handles_wake: true,
+            has_pending_wake: false,
+        };
+        assert_eq!(Signals::parse(status), Some(expected));
+        assert_eq!(Signals::parse(&status.replace("\tS", "\tZ")), None);
+    }
+}
