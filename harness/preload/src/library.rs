@@ -7,6 +7,10 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+use nix::unistd::{AccessFlags, access};
+
+/// The characters that separate, expand or quote in `LD_PRELOAD`, `PYTHONPATH` or `NODE_OPTIONS`.
+const SPECIAL: [char; 7] = [' ', '\t', '\n', ':', '$', '"', '\\'];
 const CONTENT: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/preload.so"));
 
 /// Environment variables, by name.
@@ -22,13 +26,28 @@ impl Library {
     /// Writes the library into `directory`, which every process of the run must be able to search.
     ///
     /// # Errors
-    /// Fails if the platform is not supported, or the file cannot be written.
+    /// Fails if the platform is not supported, the file cannot be written, or programs could not
+    /// load it from there. The loader itself would only print a warning.
     pub fn install(directory: PathBuf) -> io::Result<Self> {
         if CONTENT.is_empty() {
             return Err(io::Error::other("it needs glibc on x86-64 or ARM64"));
         }
         let library = Self { directory };
+        let unusable = |reason| {
+            let directory = library.directory.display();
+            io::Error::other(format!(
+                "{directory} {reason} (set TMPDIR to another directory)"
+            ))
+        };
+        if library
+            .directory
+            .to_str()
+            .is_none_or(|path| path.contains(SPECIAL))
+        {
+            return Err(unusable("has a character that `LD_PRELOAD` cannot hold"));
+        }
         write(&library.file(), CONTENT, 0o755)?;
+        access(&library.file(), AccessFlags::X_OK).map_err(|_| unusable("is mounted `noexec`"))?;
         Ok(library)
     }
 
@@ -91,6 +110,20 @@ pub(crate) fn create_directory(path: &Path, mode: u32) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn refuses_a_path_that_the_loader_would_misread() {
+        for (suffix, is_usable) in [
+            ("a b", false),
+            ("a:b", false),
+            ("$LIB", false),
+            ("a-b", true),
+        ] {
+            let directory = tempfile::TempDir::with_suffix(suffix).unwrap();
+            let result = Library::install(directory.path().to_owned());
+            assert_eq!(result.is_ok(), is_usable, "{suffix}");
+        }
+    }
 
     #[test]
     fn is_preloaded_once_after_other_libraries() {

@@ -52,7 +52,7 @@ mod watchdog;
 pub use capture::flush_log;
 pub use child::spawn::Account;
 pub use child::{Child, ProcessSpec, ProcessState, SignalError, StartError};
-pub use data_base::{default_base, default_bases};
+pub use data_base::{default_base, default_bases, library_bases};
 pub use descendant::{Descendant, DescendantError};
 pub use driver::{
     ContainerSettings, Driver, DriverError, OpenFuture, Placement, PlacementError, Port,

@@ -357,7 +357,11 @@ fn is_removable(path: &Path, record: &Path) -> bool {
         Some(Path::new("/dev/shm")),
     ];
     let parent = path.parent().and_then(|parent| parent.canonicalize().ok());
-    let mut bases = bases.into_iter().flatten();
+    let library_bases = crate::library_bases();
+    let mut bases = bases
+        .into_iter()
+        .flatten()
+        .chain(library_bases.iter().map(PathBuf::as_path));
     bases.any(|base| base.canonicalize().is_ok_and(|base| Some(base) == parent))
         && PrivateDir::open(path).is_ok()
 }

@@ -196,6 +196,7 @@ cases! {
     compose_static_worker,
     container_reaches_host,
     clock_c11_wait,
+    library_files,
     jump_out_of_wait,
     signal_exit_meets_the_clock,
     init_same_container_port,

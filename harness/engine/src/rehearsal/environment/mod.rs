@@ -454,9 +454,22 @@ impl Environment {
     }
 }
 
+/// Installs the library in the first directory from which programs can load it.
 fn install_library(registry: &Registry) -> Result<Library, String> {
+    let mut reasons = Vec::new();
+    for base in deployment::library_bases() {
+        match install_library_in(registry, &base) {
+            Ok(library) => return Ok(library),
+            Err(reason) => reasons.push(reason),
+        }
+    }
+    reasons.dedup();
+    Err(reasons.join("; "))
+}
+
+fn install_library_in(registry: &Registry, base: &Path) -> Result<Library, String> {
     // The run's own directory is private, but PostgreSQL may run as another user.
-    let directory = registry.create_directory(&std::env::temp_dir(), "clock");
+    let directory = registry.create_directory(base, "clock");
     let directory = directory.map_err(|error| error.to_string())?;
     PrivateDir::create_searchable(&directory).map_err(|error| error.to_string())?;
     Library::install(directory).map_err(|error| error.to_string())
