@@ -92,9 +92,12 @@ impl Clock {
                 "the kernel does not list a process's children",
             ));
         }
-        let path = library.directory().join(name);
+        let path = library.private_directory().join(name);
+        let table = Table::create(&path)?;
+        // A container or PostgreSQL can run as any user. The directories restrict the access.
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o666))?;
         Ok(Self {
-            table: Table::create(&path)?,
+            table,
             inode: fs::metadata(&path)?.ino(),
             library: library.clone(),
             path,
@@ -116,16 +119,9 @@ impl Clock {
     /// # Errors
     /// Fails if the table cannot be shared.
     pub fn attach_database(&self, name: &str, owner: Option<u32>) -> io::Result<()> {
-        fs::hard_link(&self.path, self.library.directory().join(name))?;
-        chown(&self.path, owner, None)
-    }
-
-    /// Lets processes follow this clock whatever user they run as, as they do in containers.
-    ///
-    /// # Errors
-    /// Fails if the table cannot be shared.
-    pub fn share(&self) -> io::Result<()> {
-        fs::set_permissions(&self.path, fs::Permissions::from_mode(0o666))
+        let directory = self.library.database_directory();
+        fs::hard_link(&self.path, directory.join(name))?;
+        chown(directory, owner, None)
     }
 
     /// Returns the file of the table, which a container must have at the same path.

@@ -36,6 +36,14 @@ function format({ file, line, column, name }) {
   return `${file.startsWith("file:") ? fileURLToPath(file) : file}\x1f${line}\x1f${name}\x1e`;
 }
 
+function record(line) {
+  try {
+    fs.appendFileSync(process.env.REHEARSE_STACKS, line);
+  } catch {
+    // A process that has become another user cannot reach the file, and must go on without it.
+  }
+}
+
 for (const method of ["write", "end"]) {
   const original = net.Socket.prototype[method];
   net.Socket.prototype[method] = function (...parameters) {
@@ -45,7 +53,7 @@ for (const method of ["write", "end"]) {
     const stack = `${sites.map(format).join("")}\x1e${origin.map(format).join("")}`;
     // One callback can flush the commands of several callers, and only the first has scheduled it.
     const callback = origin.length ? hooks.executionAsyncId() : 0;
-    const save = () => fs.appendFileSync(process.env.REHEARSE_STACKS,
+    const save = () => record(
       `${this.localPort} ${this.remotePort} ${this.encrypted ? "tls" : "wire"} ${start} ${end} ${callback} ${stack}\n`);
     if (this.connecting) this.once("connect", save);
     else save();

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
-use std::fs::{self, Permissions};
-use std::io;
-use std::os::unix::fs::PermissionsExt as _;
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use nix::unistd::{AccessFlags, access};
@@ -48,6 +48,8 @@ impl Library {
         }
         write(&library.file(), CONTENT, 0o755)?;
         access(&library.file(), AccessFlags::X_OK).map_err(|_| unusable("is mounted `noexec`"))?;
+        create_directory(&library.private_directory(), 0o700)?;
+        create_directory(&library.database_directory(), 0o700)?;
         Ok(library)
     }
 
@@ -57,6 +59,18 @@ impl Library {
 
     pub fn directory(&self) -> &Path {
         &self.directory
+    }
+
+    /// Returns the directory for the files that processes write. Those files let any user write,
+    /// because an image can run as any user. This directory keeps the other users of the machine
+    /// out, and a container's mount does not pass through it.
+    pub fn private_directory(&self) -> PathBuf {
+        self.directory.join("private")
+    }
+
+    /// Like [`Self::private_directory`], for the account of the PostgreSQL server.
+    pub fn database_directory(&self) -> PathBuf {
+        self.directory.join("databases")
     }
 
     /// Adds the library to the variables of a process, after any that it preloads already.
@@ -81,7 +95,7 @@ impl Library {
     /// was shared under the name of its database, if there is one.
     pub fn database_variables(&self) -> Variables {
         let mut variables =
-            Variables::from([("REHEARSE_CLOCKS".into(), self.directory.clone().into())]);
+            Variables::from([("REHEARSE_CLOCKS".into(), self.database_directory().into())]);
         self.preload(&mut variables);
         variables
     }
@@ -97,13 +111,16 @@ pub(crate) fn append(list: &mut OsString, separator: &str, item: &OsStr) {
 
 /// Writes a file whose `mode` does not depend on the umask.
 pub(crate) fn write(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    fs::write(path, content)?;
+    // With a wider mode at first, another user could open the file in between.
+    let mut options = File::options();
+    options.write(true).create(true).truncate(true).mode(mode);
+    options.open(path)?.write_all(content)?;
     fs::set_permissions(path, Permissions::from_mode(mode))
 }
 
 /// Creates a directory whose `mode` does not depend on the umask.
 pub(crate) fn create_directory(path: &Path, mode: u32) -> io::Result<()> {
-    fs::create_dir(path)?;
+    DirBuilder::new().mode(mode).create(path)?;
     fs::set_permissions(path, Permissions::from_mode(mode))
 }
 

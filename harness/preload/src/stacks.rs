@@ -16,7 +16,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::io;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use crate::library::{Library, Variables, append, create_directory, write};
 
@@ -63,7 +63,9 @@ pub struct Position {
 #[derive(Debug)]
 pub struct Recorder {
     library: Library,
-    directory: PathBuf,
+    /// Every user can read these, because Node does not start without its hook.
+    hooks: PathBuf,
+    stacks: PathBuf,
 }
 
 /// The writes of one process.
@@ -78,22 +80,29 @@ struct Write {
 }
 
 impl Recorder {
-    /// Installs the hooks under a `name` that is unique in the run and hard to guess.
+    /// Installs the hooks under a `name` that is unique in the run.
     ///
     /// # Errors
     /// Fails if a file cannot be written.
     pub fn create(library: &Library, name: &str) -> io::Result<Self> {
-        let directory = library.directory().join(name);
-        create_directory(&directory, 0o755)?;
+        let hooks = library.directory().join(name);
+        let stacks = library.private_directory().join(name);
+        create_directory(&hooks, 0o755)?;
+        create_directory(&stacks, 0o755)?;
         for (file, content) in [PYTHON_HOOK, NODE_HOOK] {
-            write(&directory.join(file), content.as_bytes(), 0o644)?;
+            write(&hooks.join(file), content.as_bytes(), 0o644)?;
         }
         let library = library.clone();
-        Ok(Self { library, directory })
+        Ok(Self {
+            library,
+            hooks,
+            stacks,
+        })
     }
 
-    pub fn directory(&self) -> &Path {
-        &self.directory
+    /// Returns the directories that a container must have at the same paths.
+    pub fn directories(&self) -> [PathBuf; 2] {
+        [self.hooks.clone(), self.stacks.clone()]
     }
 
     /// Adds the variables that make `process` record its writes. `packages` are the installed
@@ -107,18 +116,18 @@ impl Recorder {
         packages: &[String],
         variables: &mut Variables,
     ) -> io::Result<()> {
-        let file = self.directory.join(process);
+        let file = self.stacks.join(process);
         write(&file, b"", 0o622)?;
         self.library.preload(variables);
         variables.insert("REHEARSE_STACKS".into(), file.into());
         variables.insert("REHEARSE_PACKAGES".into(), packages.join(" ").into());
         // The hook comes first, and then loads the program's own `sitecustomize`.
-        let mut path = OsString::from(&self.directory);
+        let mut path = OsString::from(&self.hooks);
         if let Some(own) = variables.remove(&OsString::from("PYTHONPATH")) {
             append(&mut path, ":", &own);
         }
         variables.insert("PYTHONPATH".into(), path);
-        let hook = self.directory.join(NODE_HOOK.0);
+        let hook = self.hooks.join(NODE_HOOK.0);
         let options = format!("--enable-source-maps --require \"{}\"", hook.display());
         append(
             variables.entry("NODE_OPTIONS".into()).or_default(),
@@ -130,7 +139,7 @@ impl Recorder {
 
     /// Returns what `process` has recorded so far.
     pub fn read(&self, process: &str) -> Writes {
-        let bytes = fs::read(self.directory.join(process)).unwrap_or_default();
+        let bytes = fs::read(self.stacks.join(process)).unwrap_or_default();
         Writes::parse(&String::from_utf8_lossy(&bytes))
     }
 }
@@ -138,7 +147,9 @@ impl Recorder {
 impl Drop for Recorder {
     fn drop(&mut self) {
         // The run's final cleanup removes the parent directory in any case.
-        let _ = fs::remove_dir_all(&self.directory);
+        for directory in self.directories() {
+            let _ = fs::remove_dir_all(directory);
+        }
     }
 }
 

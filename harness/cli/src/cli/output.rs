@@ -1,5 +1,7 @@
 //! The report options and report files that `run`, `explore` and `merge` share.
 
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -94,7 +96,12 @@ fn check_report_paths(
 
 /// Checks that the reports directory is writable, so that a long run does not fail at the very end.
 pub(super) fn check_writable(reports: &Path) -> Result<(), CommandError> {
-    let result = std::fs::create_dir_all(reports).and_then(|()| {
+    // Whatever the umask is, no other user may replace a run's directory.
+    let created = DirBuilder::new()
+        .recursive(true)
+        .mode(0o755)
+        .create(reports);
+    let result = created.and_then(|()| {
         let mut probe = tempfile::tempfile_in(reports)?;
         std::io::Write::write_all(&mut probe, b"write test")
     });

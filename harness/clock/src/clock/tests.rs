@@ -1,6 +1,8 @@
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 
+use rehearsal_preload::stacks::Recorder;
+
 use super::*;
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -73,6 +75,32 @@ async fn does_not_skip_while_a_process_computes_or_the_clock_is_held() {
         clock.skip(end, &mut program).await.unwrap();
         assert_eq!(clock.skipped(), Duration::ZERO, "{script}");
     }
+}
+
+/// Returns the files under `path` that a user can change who is neither their owner nor root.
+fn open_to_others(path: &Path) -> Vec<PathBuf> {
+    let mode = path.metadata().unwrap().mode();
+    let mut found = Vec::from_iter((mode & 0o022 != 0).then(|| path.to_owned()));
+    if path.is_dir() && mode & 0o011 != 0 {
+        for entry in fs::read_dir(path).unwrap() {
+            found.extend(open_to_others(&entry.unwrap().path()));
+        }
+    }
+    found
+}
+
+#[test]
+fn other_users_can_change_no_file_of_the_library() {
+    let directory = tempfile::tempdir().unwrap();
+    fs::set_permissions(&directory, fs::Permissions::from_mode(0o711)).unwrap();
+    let library = Library::install(directory.path().to_owned()).unwrap();
+    let clock = Clock::new(&library, "one").unwrap();
+    clock.attach_database("shop", None).unwrap();
+    let recorder = Recorder::create(&library, "stacks").unwrap();
+    recorder
+        .attach("worker", &[], &mut Variables::new())
+        .unwrap();
+    assert_eq!(open_to_others(directory.path()), Vec::<PathBuf>::new());
 }
 
 /// Allows one step, and then finds work.

@@ -66,9 +66,6 @@ impl Authority {
         let roots = rustls_native_certs::load_native_certs().certs;
         let bundle: String = std::iter::once(&root).chain(&roots).map(pem).collect();
         fs::create_dir_all(directory)?;
-        // Make the certificates readable by everyone, because the processes under test may run as
-        // any user.
-        fs::set_permissions(directory, Permissions::from_mode(0o755))?;
         for (name, content) in [
             (CA_FILE, pem(&root).into_bytes()),
             (BUNDLE_FILE, bundle.into_bytes()),
@@ -80,6 +77,9 @@ impl Authority {
             fs::write(directory.join(name), content)?;
             fs::set_permissions(directory.join(name), Permissions::from_mode(0o644))?;
         }
+        // Make the certificates readable by everyone, because the processes under test may run as
+        // any user. This comes last, because the umask may have let others write to the files.
+        fs::set_permissions(directory, Permissions::from_mode(0o755))?;
         Ok(Self {
             issuer,
             config,

@@ -232,10 +232,6 @@ impl Environment {
         if let Some(image) = self.network.incompatible_images().first() {
             return Err(Obstacle::Image(image.clone()));
         }
-        if self.network.has_containers() {
-            let shared = clock.share();
-            shared.map_err(|error| Obstacle::Unavailable(error.to_string()))?;
-        }
         Ok(clock)
     }
 

@@ -338,7 +338,7 @@ impl Redirects {
                 .clone()
                 .unwrap_or_else(|| vec![manifest.name.clone()]);
             recorder.attach(&spec.name, &packages, &mut spec.environment)?;
-            settings.shared.push(recorder.directory().to_owned());
+            settings.shared.extend(recorder.directories());
         }
         Ok(())
     }
