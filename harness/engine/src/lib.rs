@@ -2,6 +2,7 @@
 //! calls with messages, injects faults, and waits until the system is idle.
 
 pub mod encryption;
+mod external_record;
 pub mod fault;
 pub mod protocols;
 pub mod rehearsal;

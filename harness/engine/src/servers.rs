@@ -14,12 +14,13 @@ use rehearsal_proxy::dependency::container;
 use rehearsal_proxy::dependency::external::ExternalServer;
 use rehearsal_proxy::dependency::server::{ManagedServer, Server};
 use rehearsal_proxy::dependency::stub::Stub;
+use rehearsal_proxy::dependency::{Account, ClientPorts, ClockScope, Lease, RunNames};
 use rehearsal_proxy::dependency::{
     AddressOnly, DatabaseTemplate, LeaseRequest, ProgressFn, Provider, RunResources, ServerContext,
 };
-use rehearsal_proxy::dependency::{ClientPorts, ClockScope, Lease};
 
 use super::encryption::Encryption;
+use crate::external_record::ExternalRecord;
 use crate::protocols::runtime;
 
 /// The servers that all rehearsals of a run share. Also holds the providers, which can start a
@@ -36,6 +37,8 @@ pub(crate) struct Servers {
     started: Vec<Arc<dyn ManagedServer>>,
     /// The template databases that the run created on shared servers.
     templates: Vec<Box<dyn DatabaseTemplate>>,
+    /// The external servers on which the run has to clean up.
+    external: Vec<(DependencyName, ExternalRecord)>,
     /// The dependencies whose dedicated servers start with a copy of the prepared data.
     saved: OnceLock<BTreeSet<DependencyName>>,
 }
@@ -76,6 +79,7 @@ impl Servers {
             shared: BTreeMap::new(),
             started: Vec::new(),
             templates: Vec::new(),
+            external: Vec::new(),
             saved: OnceLock::new(),
         }
     }
@@ -86,10 +90,7 @@ impl Servers {
         let manifest = Arc::clone(&self.context.manifest);
         for (name, dependency) in &manifest.dependencies {
             let server: Arc<dyn Server> = match &dependency.provide {
-                Provide::External { url } => {
-                    let address = self.encryption.address(name, url)?;
-                    Arc::new(ExternalServer::from_url(address, url))
-                }
+                Provide::External { url } => Arc::new(self.open_external(name, url, report).await?),
                 provide if !self.providers[name].is_shared(provide) => continue,
                 _ => match self.find_embedded(name) {
                     Some(server) => server,
@@ -105,6 +106,48 @@ impl Servers {
             }
         }
         Ok(())
+    }
+
+    /// Creates the system's account on an external server, and removes those of killed runs.
+    async fn open_external(
+        &mut self,
+        name: &DependencyName,
+        url: &str,
+        report: &ProgressFn,
+    ) -> Result<ExternalServer, ProvideError> {
+        let registry = &self.context.registry;
+        let address = self.encryption.address(name, url)?;
+        let account = Account::generate(registry.run().as_str(), name);
+        let server = ExternalServer::from_url(address, url).with_account(account.clone());
+        let provider = &self.providers[name];
+        let context = self.server_context(name, None);
+        // The watchdog removes the run's own directory, so the record is beside it.
+        let directory = registry.directory().with_file_name("");
+        let identity = self.context.relays.server_address(address).to_string();
+        let names = RunNames {
+            prefix: format!("{}-", registry.run()),
+            user: account.user.clone(),
+        };
+        let record = ExternalRecord::create(&directory, &identity, names)
+            .map_err(|error| context.error(error))?;
+        if let Err(error) = provider.create_account(&context, &server, &account).await {
+            record.remove();
+            return Err(error);
+        }
+        for abandoned in ExternalRecord::abandoned(&directory, &identity) {
+            match provider
+                .remove_run(&context, &server, abandoned.names())
+                .await
+            {
+                Ok(()) => abandoned.remove(),
+                Err(error) => report(&format!(
+                    "cannot clean up after an interrupted run: {error}"
+                )),
+            }
+        }
+        drop(context);
+        self.external.push((name.clone(), record));
+        Ok(server)
     }
 
     /// Saves the prepared data of the shared servers, so that dedicated servers can start with it.
@@ -340,13 +383,25 @@ impl Servers {
         self.started.iter().filter_map(|server| server.version())
     }
 
-    /// Removes the templates and stops the servers that the run started. Errors are ignored,
-    /// because the run's final cleanup removes and reports any leftovers.
-    pub(crate) async fn close(&self) {
+    /// Removes the templates and stops the servers that the run started. Returns only the errors
+    /// of external servers, because the run's final cleanup removes and reports other leftovers.
+    pub(crate) async fn close(&self) -> Vec<String> {
         for template in &self.templates {
             let _ = template.remove().await;
         }
         futures::future::join_all(self.started.iter().map(|server| server.stop())).await;
+        let mut errors = Vec::new();
+        for (name, record) in &self.external {
+            let context = self.server_context(name, None);
+            match self.providers[name]
+                .remove_run(&context, &*self.shared[name], record.names())
+                .await
+            {
+                Ok(()) => record.remove(),
+                Err(error) => errors.push(error.to_string()),
+            }
+        }
+        errors
     }
 }
 

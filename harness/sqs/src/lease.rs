@@ -88,7 +88,10 @@ impl LeasedQueues {
             address,
             client: queue_client(address),
             queues: IndexMap::new(),
-            names: Arc::new(QueueNames::with_prefix(&request.tag)),
+            names: Arc::new(match request.server.account() {
+                Some(_) => QueueNames::confined_to(&request.tag),
+                None => QueueNames::with_prefix(&request.tag),
+            }),
             has_admin_api,
             on_shared_server: request.shared,
         };

@@ -21,14 +21,14 @@ use rehearsal_proxy::dependency::Expiry;
 use rehearsal_proxy::dependency::ProtocolRuntime;
 use rehearsal_proxy::dependency::server::read_log;
 use rehearsal_proxy::dependency::{
-    ClientPorts, ClockScope, ConnectionLog, ContainerSpec, Lease, LeaseRequest, Login,
-    ManagedServer, ProvideError, Provider, QueueCounts, QueueFailure, Queues, Server,
+    Account, ClientPorts, ClockScope, ConnectionLog, ContainerSpec, Lease, LeaseRequest, Login,
+    ManagedServer, ProvideError, Provider, QueueCounts, QueueFailure, Queues, RunNames, Server,
     ServerContext, UndeclaredQueue,
 };
 use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 
 use self::server::RabbitServer;
-use crate::proxy::{AmqpCredentials, Broker, Management, open_with_view};
+use crate::proxy::{AmqpCredentials, Broker, Management, VHOST_PREFIX, open_with_view};
 
 pub(crate) struct AmqpProvider {
     pub(crate) queues: IndexMap<String, AmqpQueue>,
@@ -36,7 +36,22 @@ pub(crate) struct AmqpProvider {
     pub(crate) management_port: Option<u16>,
 }
 
+fn administrator(server: &dyn Server) -> AmqpCredentials {
+    let login = server.login();
+    AmqpCredentials {
+        user: login.user.unwrap_or_else(|| "guest".to_owned()),
+        password: login.password.unwrap_or_else(|| "guest".to_owned()),
+    }
+}
+
 impl AmqpProvider {
+    fn management(&self, context: &ServerContext<'_>, server: &dyn Server) -> Management {
+        Management {
+            address: self.management_address(context, server),
+            credentials: administrator(server),
+        }
+    }
+
     /// Returns the management API address of a shared server.
     fn management_address(&self, context: &ServerContext<'_>, server: &dyn Server) -> SocketAddr {
         let embedded = (server as &dyn Any).downcast_ref::<RabbitServer>();
@@ -99,25 +114,46 @@ impl Provider for AmqpProvider {
         }
     }
 
+    fn create_account<'a>(
+        &'a self,
+        context: &'a ServerContext<'a>,
+        server: &'a dyn Server,
+        account: &'a Account,
+    ) -> BoxFuture<'a, Result<(), ProvideError>> {
+        Box::pin(async move {
+            self.management(context, server)
+                .create_account(account)
+                .await
+                .map_err(|error| context.error(error))
+        })
+    }
+
+    fn remove_run<'a>(
+        &'a self,
+        context: &'a ServerContext<'a>,
+        server: &'a dyn Server,
+        names: &'a RunNames,
+    ) -> BoxFuture<'a, Result<(), ProvideError>> {
+        Box::pin(async move {
+            self.management(context, server)
+                .remove_run(names)
+                .await
+                .map_err(|error| context.error(error))
+        })
+    }
+
     fn lease<'a>(
         &'a self,
         context: &'a ServerContext<'a>,
         request: LeaseRequest<'a>,
     ) -> BoxFuture<'a, Result<Box<dyn Lease>, ProvideError>> {
-        let login = request.server.login();
-        let lease_credentials = AmqpCredentials {
-            user: login.user.unwrap_or_else(|| "guest".to_owned()),
-            password: login.password.unwrap_or_else(|| "guest".to_owned()),
+        let lease_credentials = match request.server.account().cloned() {
+            Some(Account { user, password }) => AmqpCredentials { user, password },
+            None => administrator(request.server),
         };
         let vhost = request.shared.then(|| {
-            let management = Management {
-                address: self.management_address(context, request.server),
-                credentials: lease_credentials.clone(),
-            };
-            (
-                management,
-                format!("rehearse-{}-{}", request.tag, context.name),
-            )
+            let name = format!("{VHOST_PREFIX}{}-{}", request.tag, context.name);
+            (self.management(context, request.server), name)
         });
         let endpoint = (request.server.address(), lease_credentials);
         Box::pin(async {

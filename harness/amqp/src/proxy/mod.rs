@@ -53,7 +53,7 @@ use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 pub use self::call::{AmqpReply, AmqpRequest, Operation};
 pub(crate) use self::client::AmqpCredentials;
 pub use self::client::BrokerError;
-pub(crate) use self::management::Management;
+pub(crate) use self::management::{Management, VHOST_PREFIX};
 pub(crate) use self::service::Broker;
 pub(crate) use self::view::BrokerView;
 

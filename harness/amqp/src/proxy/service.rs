@@ -87,7 +87,9 @@ impl Broker {
 
     async fn prepare(&self) -> Result<(), BrokerError> {
         if let Some(management) = &self.management {
-            management.create(&self.vhost).await?;
+            management
+                .create(&self.vhost, &self.credentials.user)
+                .await?;
         }
         let mut client = self.client().await?;
         for queue in self.queues.values().filter(|queue| queue.declare) {

@@ -32,13 +32,16 @@ impl BypassAudit {
         }
     }
 
-    /// Records a harness error for each dependency that was reached without a proxy. Only the
-    /// first call checks.
+    /// Records a harness error for each dependency that was reached without a proxy, and the
+    /// refusals that no proxy saw. Only the first call checks.
     pub(super) async fn record_bypasses(&self) {
         if self.has_checked.swap(true, Ordering::Relaxed) {
             return;
         }
         for (name, provided) in &self.dependencies.provided {
+            for reason in provided.lease.refusals(name).await {
+                self.coordinator.history().append(Event::Refused { reason });
+            }
             let reason = match provided.clients().await {
                 Ok(Some(client_ports)) => {
                     let proxy_ports = self.coordinator.processes().proxy_ports(name);

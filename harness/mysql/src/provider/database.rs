@@ -56,7 +56,7 @@ impl Database {
         let mut name = template.name.clone();
         if request.shared {
             name = format!("{}-{}", request.tag, context.name);
-            template.administer("create database", &name).await?;
+            template.create_database(&name).await?;
         }
         let login = template.login_to(&name);
         let reading = async {
@@ -83,7 +83,7 @@ impl Database {
         };
         let config = &context.resources.manifest.dependencies[context.name].config;
         let tables = MySqlTables {
-            pool: Arc::new(Pool::new(template.address, login.clone(), LIMIT_LOCK_WAITS)),
+            pool: Arc::new(Pool::new(template.address, login, LIMIT_LOCK_WAITS)),
             queues: config
                 .downcast::<SqlConfig>()
                 .queues
@@ -92,9 +92,9 @@ impl Database {
                 .collect(),
         };
         let shared = Shared {
-            login,
             watcher: Arc::new(TableWatcher::new(context, Box::new(tables))),
             has_other_engines: Arc::new(start.has_other_engines.into()),
+            ..template.shared(&name)
         };
         Ok(Self {
             template,

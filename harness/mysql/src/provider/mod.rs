@@ -18,8 +18,8 @@ use std::sync::{Arc, OnceLock};
 use futures::future::BoxFuture;
 use rehearsal_manifest::Provide;
 use rehearsal_proxy::dependency::{
-    ClockScope, ContainerSpec, DatabaseTemplate, Lease, LeaseRequest, Login, ManagedServer,
-    ProvideError, Provider, Server, ServerContext,
+    Account, ClockScope, ContainerSpec, DatabaseTemplate, Lease, LeaseRequest, Login,
+    ManagedServer, ProvideError, Provider, RunNames, Server, ServerContext,
 };
 
 use self::database::Database;
@@ -115,6 +115,24 @@ impl Provider for MySqlProvider {
                 .set(saved.map_err(ProvideError::Database)?)
                 .is_ok())
         })
+    }
+
+    fn create_account<'a>(
+        &'a self,
+        context: &'a ServerContext<'a>,
+        server: &'a dyn Server,
+        account: &'a Account,
+    ) -> BoxFuture<'a, Result<(), ProvideError>> {
+        Box::pin(async move { Template::new(context, server).create_account(account).await })
+    }
+
+    fn remove_run<'a>(
+        &'a self,
+        context: &'a ServerContext<'a>,
+        server: &'a dyn Server,
+        names: &'a RunNames,
+    ) -> BoxFuture<'a, Result<(), ProvideError>> {
+        Box::pin(async move { Template::new(context, server).remove_run(names).await })
     }
 
     fn lease<'a>(

@@ -18,6 +18,7 @@ use rehearsal_sql::table::TableWatcher;
 use rehearsal_sql::{SqlReply, SqlRequest};
 
 use super::Shared;
+use super::confinement::report_denial;
 use super::greeting::log_both_in;
 use super::session::{Exchange, Session};
 use crate::packet::{self, Malformed, command};
@@ -64,6 +65,8 @@ struct Connection {
     server: BufferedSocket,
     session: Session,
     watcher: Arc<TableWatcher>,
+    /// See [`Shared::is_confined`].
+    is_confined: bool,
     /// The part of a response that the client has not got yet.
     output: BytesMut,
     /// The sequence number with which the client expects its response to start.
@@ -124,6 +127,7 @@ pub(super) async fn serve(
         session,
         watcher,
         output,
+        is_confined: shared.is_confined,
         sequence: 1,
         outstanding: None,
         last_call: None,
@@ -412,6 +416,11 @@ impl Connection {
             .outstanding
             .take()
             .expect("a response belongs to a command");
+        if self.is_confined
+            && let Some(error) = &exchange.response.error
+        {
+            report_denial(&self.context.proxy, error);
+        }
         let mut status = None;
         if exchange.response.error.is_some() && !self.session.commits_by_itself() {
             status = self.ask(command::PING).await;

@@ -12,6 +12,7 @@ use rehearsal_proxy::intercept::socket::BufferedSocket;
 use rehearsal_proxy::tls::Authority;
 
 use super::Shared;
+use super::confinement::report_denial;
 use super::session::Session;
 use crate::login::{
     Challenge, LOGIN_FLAGS, Login, SCRAMBLE_ACCEPTED, SESSION_FLAGS, SHA2_PLUGIN, log_in,
@@ -183,6 +184,9 @@ pub(super) async fn log_both_in(
     let mut response = Response::to(command::PING, 0);
     response.push(&result)?;
     if let Some(error) = response.error {
+        if shared.is_confined {
+            report_denial(&context.proxy, &error);
+        }
         return Err(io::Error::other(error.message));
     }
     let status = response

@@ -7,6 +7,7 @@
 //! | `session` | Finds the statements in a command, and which of them a response has made durable. |
 //! | `connection` | Forwards commands and responses, and injects faults. |
 
+mod confinement;
 mod connection;
 mod greeting;
 mod session;
@@ -26,6 +27,8 @@ use crate::login::Login;
 #[derive(Clone)]
 pub(crate) struct Shared {
     pub(crate) login: Login,
+    /// Whether `login` is the run's account on an external server.
+    pub(crate) is_confined: bool,
     pub(crate) watcher: Arc<TableWatcher>,
     /// Whether the database may have a table whose writes are durable at once, such as MyISAM's. A
     /// trigger can reach it from any write.
@@ -36,6 +39,7 @@ impl Shared {
     pub(crate) fn new(login: Login) -> Self {
         Self {
             login,
+            is_confined: false,
             watcher: Arc::default(),
             has_other_engines: Arc::default(),
         }

@@ -81,8 +81,8 @@ impl Database {
     ) -> Result<Self, ProvideError> {
         let name = format!("{}-{}", request.tag, template.dependency);
         let statement = format!(
-            "CREATE DATABASE {} TEMPLATE {} STRATEGY file_copy",
-            quote_identifier(&name),
+            "{} TEMPLATE {} STRATEGY file_copy",
+            template.create_statement(&name),
             quote_identifier(&template.name)
         );
         let action = "create the rehearsal's database";

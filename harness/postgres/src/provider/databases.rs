@@ -13,8 +13,8 @@ use rehearsal_manifest::Provide;
 use rehearsal_manifest::protocol::sql::TableQueue;
 use rehearsal_proxy::dependency::server::running_pid;
 use rehearsal_proxy::dependency::{
-    BuiltinImage, ClockScope, ConnectionLog, ContainerSpec, DatabaseTemplate, Lease, LeaseRequest,
-    Login, ManagedServer, ProvideError, Provider, Server, ServerContext,
+    Account, BuiltinImage, ClockScope, ConnectionLog, ContainerSpec, DatabaseTemplate, Lease,
+    LeaseRequest, Login, ManagedServer, ProvideError, Provider, RunNames, Server, ServerContext,
 };
 use tokio::sync::OnceCell;
 
@@ -145,6 +145,32 @@ impl Provider for PgProvider {
                 return Ok(false);
             };
             Ok(self.prepared.set(server.save_data().await?).is_ok())
+        })
+    }
+
+    fn create_account<'a>(
+        &'a self,
+        context: &'a ServerContext<'a>,
+        server: &'a dyn Server,
+        account: &'a Account,
+    ) -> BoxFuture<'a, Result<(), ProvideError>> {
+        Box::pin(async move {
+            TemplateDatabase::new(context, server)
+                .create_account(account)
+                .await
+        })
+    }
+
+    fn remove_run<'a>(
+        &'a self,
+        context: &'a ServerContext<'a>,
+        server: &'a dyn Server,
+        names: &'a RunNames,
+    ) -> BoxFuture<'a, Result<(), ProvideError>> {
+        Box::pin(async move {
+            TemplateDatabase::new(context, server)
+                .remove_run(names)
+                .await
         })
     }
 

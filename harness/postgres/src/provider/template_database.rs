@@ -11,7 +11,9 @@ use rehearsal_core::ids::DependencyName;
 use rehearsal_core::url::encode;
 use rehearsal_manifest::{Manifest, Provide, QueryError};
 use rehearsal_proxy::dependency::server::CONTAINER_START_TIMEOUT;
-use rehearsal_proxy::dependency::{DatabaseTemplate, ProvideError, Server, ServerContext};
+use rehearsal_proxy::dependency::{
+    Account, DatabaseTemplate, ProvideError, RunNames, Server, ServerContext,
+};
 use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgSslMode};
 use sqlx::{AssertSqlSafe, Connection, Executor};
@@ -41,6 +43,8 @@ pub struct TemplateDatabase {
     admin_database: String,
     pub(super) name: String,
     in_container: bool,
+    account: Option<Account>,
+    extensions: Vec<String>,
 }
 
 impl TemplateDatabase {
@@ -54,15 +58,82 @@ impl TemplateDatabase {
             password: login.password.unwrap_or_default(),
             admin_database: login.path.unwrap_or_else(|| "postgres".to_owned()),
             name: template_name(context.resources.registry.run().as_str(), context.name),
+            account: server.account().cloned(),
+            extensions: context.resources.manifest.dependencies[context.name]
+                .extensions
+                .clone(),
             in_container: matches!(context.provide(), Provide::Container { .. }),
         }
     }
 
+    /// Returns the login that the system gets.
     pub(super) fn login(&self) -> Login {
+        let (user, password) = match &self.account {
+            Some(account) => (&account.user, &account.password),
+            None => (&self.user, &self.password),
+        };
         Login {
-            user: self.user.clone(),
-            password: self.password.clone(),
+            user: user.clone(),
+            password: password.clone(),
+            is_confined: self.account.is_some(),
         }
+    }
+
+    /// Returns the statement that creates a database for the system.
+    pub(super) fn create_statement(&self, database: &str) -> String {
+        let owner = quote_identifier(&self.login().user);
+        format!(
+            "CREATE DATABASE {} OWNER {owner}",
+            quote_identifier(database)
+        )
+    }
+
+    pub(super) async fn create_account(&self, account: &Account) -> Result<(), ProvideError> {
+        let Account { user, password } = account;
+        let connected = connect(&self.options(&self.admin_database)).await;
+        let mut connection = connected.map_err(|cause| self.error("log in", &cause))?;
+        // Unless it is a superuser, only a member of the role can give it a database and read its tables.
+        let statements =
+            format!("CREATE ROLE {user} LOGIN PASSWORD '{password}'; GRANT {user} TO CURRENT_USER");
+        let created = connection.execute(AssertSqlSafe(statements)).await;
+        let _ = connection.close().await;
+        created.map(drop).map_err(|cause| ProvideError::Account {
+            dependency: self.dependency.clone(),
+            rights: "CREATEROLE and CREATEDB",
+            reason: describe_error(&cause),
+        })
+    }
+
+    pub(super) async fn remove_run(&self, names: &RunNames) -> Result<(), ProvideError> {
+        let removing = async {
+            let mut connection = connect(&self.options(&self.admin_database)).await?;
+            let owned = "SELECT datname::text FROM pg_database \
+                WHERE pg_get_userbyid(datdba) = $1 AND starts_with(datname, $2)";
+            let owned = sqlx::query_scalar(owned)
+                .bind(&names.user)
+                .bind(&names.prefix);
+            let databases: Vec<String> = owned.fetch_all(&mut connection).await?;
+            for database in databases {
+                let statement =
+                    format!("DROP DATABASE {} WITH (FORCE)", quote_identifier(&database));
+                connection.execute(AssertSqlSafe(statement)).await?;
+            }
+            let statement = format!("DROP ROLE IF EXISTS {}", quote_identifier(&names.user));
+            connection.execute(AssertSqlSafe(statement)).await?;
+            connection.close().await
+        };
+        let action = format!("drop the role `{}`", names.user);
+        removing.await.map_err(|cause| self.error(&action, &cause))
+    }
+
+    async fn create_extension(&self, name: &str) -> Result<(), sqlx::Error> {
+        let mut connection = connect(&self.options(&self.name)).await?;
+        let statement = format!(
+            "CREATE EXTENSION IF NOT EXISTS {} CASCADE",
+            quote_identifier(name)
+        );
+        connection.execute(AssertSqlSafe(statement)).await?;
+        connection.close().await
     }
 
     pub(super) fn options(&self, database: &str) -> PgConnectOptions {
@@ -83,12 +154,14 @@ impl TemplateDatabase {
         database: &str,
         address: SocketAddr,
     ) -> Vec<(String, String)> {
-        let (user, password) = (encode(&self.user), encode(&self.password));
+        let login = self.login();
+        let user = encode(&login.user);
+        let password = encode(&login.password);
         let url = format!("postgres://{user}:{password}@{address}/{database}");
         let parts = [
             ("url", url.as_str()),
-            ("user", &self.user),
-            ("password", &self.password),
+            ("user", &login.user),
+            ("password", &login.password),
             ("name", database),
         ];
         parts
@@ -167,9 +240,21 @@ impl DatabaseTemplate for TemplateDatabase {
             if self.in_container {
                 self.wait_until_ready().await?;
             }
-            let statement = format!("CREATE DATABASE {}", quote_identifier(&self.name));
+            let statement = self.create_statement(&self.name);
             self.execute_admin("create the template database", statement)
-                .await
+                .await?;
+            for name in &self.extensions {
+                let created = self.create_extension(name).await;
+                created.map_err(|cause| ProvideError::Server {
+                    dependency: self.dependency.clone(),
+                    source: format!(
+                        "cannot create the extension `{name}`: {}",
+                        describe_error(&cause)
+                    )
+                    .into(),
+                })?;
+            }
+            Ok(())
         })
     }
 

@@ -59,12 +59,12 @@ use rehearsal_proxy::intercept::{
     Call, CloseMode, ConnectionContext, Reply, ReplyAction, Request, RequestAction,
 };
 
-use super::Login;
 use super::copy::{CopyContext, CopyIn};
 use super::frame::{self, HEADER_LEN, MalformedPg, lossy};
 use super::round_trip::{PgSession, Progress, RoundTrip};
 use super::segment::{Segment, SegmentEnd, Segmenter};
 use super::startup::{CancelKeyGuard, CancelKeys};
+use super::{Login, confinement};
 use super::{SqlError, SqlReply, TransactionStatus};
 use rehearsal_sql::table::TableWatcher;
 
@@ -97,6 +97,8 @@ pub(super) struct PgConnection {
     pub(super) session: PgSession,
     pub(super) outstanding: Option<Outstanding>,
     pub(super) watcher: Arc<TableWatcher>,
+    /// See [`Login::is_confined`].
+    pub(super) is_confined: bool,
     /// The number of parsed but undelivered bytes at the start of `upstream.buffer`.
     scanned: usize,
     segmenter: Segmenter,
@@ -121,6 +123,7 @@ impl PgConnection {
             session: PgSession::default(),
             outstanding: None,
             watcher,
+            is_confined: false,
             scanned: 0,
             segmenter: Segmenter::default(),
             waits_after_flush: false,
@@ -208,6 +211,13 @@ impl PgConnection {
                 self.scanned += length;
                 if tag == b'A' {
                     self.report_notify(&self.upstream.buffer[start + HEADER_LEN..self.scanned]);
+                }
+                if tag == b'E'
+                    && self.is_confined
+                    && let Some((reason, hint)) =
+                        confinement::denial(&self.upstream.buffer[start + HEADER_LEN..self.scanned])
+                {
+                    self.context.proxy.report_denied(&reason, hint);
                 }
                 Ok(Some((tag, start + HEADER_LEN..self.scanned)))
             }
@@ -586,7 +596,7 @@ impl PgConnection {
         }
         let mut earlier = self.take_scanned();
         earlier.truncate(earlier.len() - request.len() - HEADER_LEN);
-        let Some(Login { user, password }) = login else {
+        let Some(Login { user, password, .. }) = login else {
             frame::put(&mut earlier, b'R', |body| body.put_u32(CLEARTEXT));
             self.deliver_instead(&earlier).await?;
             let password = self.read_password().await?;

@@ -75,6 +75,7 @@
 //! error.
 
 mod columns;
+mod confinement;
 mod connection;
 mod copy;
 mod copy_rows;

@@ -25,6 +25,8 @@ pub struct DatabaseState {
 pub(crate) struct Login {
     pub(crate) user: String,
     pub(crate) password: String,
+    /// Whether the server is external, so that clients may use no other user or database.
+    pub(crate) is_confined: bool,
 }
 
 impl std::fmt::Debug for Login {

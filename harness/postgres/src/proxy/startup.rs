@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use rehearsal_core::call::Extent;
 use rehearsal_core::sql::search_path_schema;
 use rehearsal_proxy::intercept::socket::{BufferedSocket, close_reason};
@@ -14,9 +14,10 @@ use rehearsal_proxy::intercept::{ConnectionContext, ProxyContext};
 use rehearsal_proxy::tls::Stream;
 
 use super::connection::{CloseReason, PgConnection, reject};
-use super::frame::{Body, MalformedPg, lossy};
+use super::frame::{Body, MalformedPg, lossy, put_error};
 use super::round_trip::RowHandling;
 use super::shared::DatabaseState;
+use super::{SqlError, confinement};
 
 const SSL_REQUEST: u32 = 80_877_103;
 
@@ -132,12 +133,19 @@ pub(super) async fn serve(
         (Some(login), Some(database)) => with_login(&startup, &login.user, database),
         _ => startup,
     };
+    let confined = shared.login.as_ref().filter(|login| login.is_confined);
+    if let (Some(own), Some(database)) = (confined, &shared.database)
+        && let Some(reason) = confinement::foreign_login(&startup[8..], &own.user, database)
+    {
+        return deny(&mut client, &context, &reason).await;
+    }
     let mut connection = PgConnection::new(
         context,
         client,
         BufferedSocket::new(upstream),
         shared.watcher.clone(),
     );
+    connection.is_confined = confined.is_some();
     let proxy = &connection.context.proxy;
     if proxy.interceptor.needs_reply_bodies(&proxy.dependency) {
         connection.session.rows = RowHandling::Kept;
@@ -163,6 +171,20 @@ pub(super) async fn serve(
         Ok(()) => "the client disconnected".to_owned(),
         Err(end) => connection.close(end).await,
     }
+}
+
+/// Refuses a login to an external server. Returns why the connection has ended.
+async fn deny(client: &mut BufferedSocket, context: &ConnectionContext, reason: &str) -> String {
+    context.proxy.report_denied(reason, confinement::LOGIN_HINT);
+    let error = SqlError {
+        code: confinement::INSUFFICIENT_PRIVILEGE.to_owned(),
+        message: format!("the proxy rejected the client: {reason}"),
+    };
+    let mut response = BytesMut::new();
+    put_error(&mut response, "FATAL", &error);
+    // The connection ends either way.
+    let _ = client.stream.write(&response).await;
+    error.message
 }
 
 /// Discards client data until the client disconnects or the proxy closes.

@@ -64,6 +64,16 @@ pub enum ProvideError {
         dependency: DependencyName,
         variable: &'static str,
     },
+    /// The user in the URL of an external server cannot set up the system's account.
+    #[error(
+        "cannot give the system its own account on `{dependency}`: {reason}; the account keeps it \
+         from changing other data, so grant {rights} to the user in `url`, or use `provide: embedded`"
+    )]
+    Account {
+        dependency: DependencyName,
+        rights: &'static str,
+        reason: String,
+    },
     /// An administrative SQL statement failed.
     #[error(
         "cannot {action} for `{dependency}` at {address}: {reason}; check that the server is \

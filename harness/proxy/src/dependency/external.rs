@@ -4,21 +4,59 @@
 use std::net::{SocketAddr, ToSocketAddrs};
 
 use rehearsal_core::ids::DependencyName;
+use rehearsal_core::redact::redactor;
+use rehearsal_core::text::hex;
 use rehearsal_core::url::decode;
 use rehearsal_manifest::protocol;
+use sha2::{Digest as _, Sha256};
 
 use super::error::ProvideError;
 use super::server::{Login, Server};
 
+/// The login that the system gets on an external server, instead of the one in the manifest. It has
+/// rights only to what the run creates.
+#[derive(Clone)]
+pub struct Account {
+    pub user: String,
+    pub password: String,
+}
+
+impl Account {
+    /// Chooses a name and a password.
+    pub fn generate(run: &str, dependency: &DependencyName) -> Self {
+        // The suffix satisfies servers that require several kinds of characters.
+        let password = format!("{}-Rh1", uuid::Uuid::new_v4().simple());
+        redactor().add_password(&password);
+        // MySQL allows only 32 characters, so the name has a hash and not the ID of the run.
+        let hash = hex(&Sha256::digest(format!("{run}/{dependency}")));
+        let user = format!("rehearse_{}", &hash[..16]);
+        Self { user, password }
+    }
+}
+
+/// The names by which a provider finds what one run has created on an external server.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub struct RunNames {
+    /// The start of the tag of each lease, and of the name of each template.
+    pub prefix: String,
+    /// The name of the [`Account`].
+    pub user: String,
+}
+
 pub struct ExternalServer {
     address: SocketAddr,
     login: Login,
+    account: Option<Account>,
 }
 
 impl ExternalServer {
     pub fn new(address: SocketAddr) -> Self {
         let login = Login::default();
-        Self { address, login }
+        Self {
+            address,
+            login,
+            account: None,
+        }
     }
 
     /// Describes the server at `address`, taking the credentials from `url`.
@@ -32,7 +70,19 @@ impl ExternalServer {
                 .map(str::to_owned),
         });
         let login = login.unwrap_or_default();
-        Self { address, login }
+        Self {
+            address,
+            login,
+            account: None,
+        }
+    }
+
+    #[must_use]
+    pub fn with_account(self, account: Account) -> Self {
+        Self {
+            account: Some(account),
+            ..self
+        }
     }
 }
 
@@ -43,6 +93,10 @@ impl Server for ExternalServer {
 
     fn login(&self) -> Login {
         self.login.clone()
+    }
+
+    fn account(&self) -> Option<&Account> {
+        self.account.as_ref()
     }
 }
 

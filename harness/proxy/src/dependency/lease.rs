@@ -55,6 +55,11 @@ pub trait Lease: Send + Sync {
         })
     }
 
+    /// Describes the calls that an external server has refused without a proxy seeing it.
+    fn refusals<'a>(&'a self, _dependency: &'a DependencyName) -> BoxFuture<'a, Vec<String>> {
+        Box::pin(async { Vec::new() })
+    }
+
     /// Sends a request that succeeds only if the server is ready to serve this lease. An open port
     /// is not enough, because a restarted server may still be loading its data.
     fn ping(&self) -> BoxFuture<'_, Result<(), String>> {

@@ -21,6 +21,7 @@ pub mod stub;
 
 pub use self::container::{BuiltinImage, ContainerSpec};
 pub use self::error::ProvideError;
+pub use self::external::{Account, RunNames};
 pub use self::lease::{
     ClientPorts, Expiry, Lease, MessageTimer, QueryFailure, QueueCounts, QueueFailure, Queues,
     RedriveStep, SqlDatabase, StoredWork, UndeclaredQueue,

@@ -17,6 +17,7 @@ use rehearsal_process::container::Engine;
 
 use super::container::ContainerSpec;
 use super::error::ProvideError;
+use super::external::{Account, RunNames};
 use super::lease::Lease;
 use super::server::{ManagedServer, Server};
 use crate::intercept::{Proxy, ProxyContext};
@@ -48,6 +49,27 @@ pub trait Provider: Send + Sync {
     /// Returns the settings for the server's container. `password` is generated for each run.
     fn container_spec(&self, _context: &ServerContext<'_>, _password: &str) -> ContainerSpec {
         ContainerSpec::default()
+    }
+
+    /// Creates the system's account on an external server, without any rights yet.
+    fn create_account<'a>(
+        &'a self,
+        _context: &'a ServerContext<'a>,
+        _server: &'a dyn Server,
+        _account: &'a Account,
+    ) -> BoxFuture<'a, Result<(), ProvideError>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Removes the account of a run from an external server, with everything that it still owns.
+    /// That run has either finished or been killed.
+    fn remove_run<'a>(
+        &'a self,
+        _context: &'a ServerContext<'a>,
+        _server: &'a dyn Server,
+        _names: &'a RunNames,
+    ) -> BoxFuture<'a, Result<(), ProvideError>> {
+        Box::pin(async { Ok(()) })
     }
 
     /// Returns the template database, if the protocol has one. The manifest's `prepare` commands

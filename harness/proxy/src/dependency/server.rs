@@ -11,6 +11,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rehearsal_process::{Child, Logs, flush_log, procfs};
 
+use super::external::Account;
+
 /// The time allowed for a containerized server to start.
 pub const CONTAINER_START_TIMEOUT: Duration = Duration::from_mins(1);
 /// The interval for checking whether SIGSTOP has suspended a process.
@@ -24,6 +26,11 @@ pub trait Server: Any + Send + Sync {
 
     fn login(&self) -> Login {
         Login::default()
+    }
+
+    /// Returns the system's account if this is an external server, which may hold other data.
+    fn account(&self) -> Option<&Account> {
+        None
     }
 
     /// Returns the server's own record of connections, which is independent of the proxies.

@@ -95,6 +95,15 @@ impl ProxyContext {
         ));
     }
 
+    /// Reports a call that was refused because it reaches beyond the run's part of an external
+    /// server. `hint` says how the system can stay inside that part.
+    pub fn report_denied(&self, reason: &str, hint: &str) {
+        self.report_refusal(&format_args!(
+            "{reason}; on an external server, the system may use only what the run has created; \
+             {hint}, or use `provide: embedded`"
+        ));
+    }
+
     /// Accepts a client's TLS handshake.
     pub async fn accept(&self, authority: &Authority, client: &mut Stream) -> io::Result<()> {
         let accepted = Box::pin(authority.accept(client)).await;

@@ -1,7 +1,8 @@
 //! An interceptor for calls that are not part of a rehearsal.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use futures::future::BoxFuture;
 use rehearsal_core::call::{Extent, Side};
@@ -9,11 +10,12 @@ use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName};
 
 use super::{Call, Interceptor, Reply, ReplyAction, RequestAction};
 
-/// Forwards everything and records nothing.
+/// Forwards everything and records only refusals.
 #[derive(Default)]
 pub struct Passthrough {
     next_id: AtomicU64,
     accepts_any_login: bool,
+    refusals: Mutex<BTreeSet<String>>,
 }
 
 impl Passthrough {
@@ -23,6 +25,14 @@ impl Passthrough {
             accepts_any_login,
             ..Self::default()
         }
+    }
+
+    /// Returns the reasons that [`Interceptor::on_connection_error`] has got.
+    pub fn refusals(&self) -> BTreeSet<String> {
+        self.refusals
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 }
 
@@ -37,6 +47,11 @@ impl Interceptor for Passthrough {
 
     fn accepts_any_login(&self, _: &DependencyName) -> bool {
         self.accepts_any_login
+    }
+
+    fn on_connection_error(&self, reason: &str) {
+        let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
+        refusals.insert(reason.to_owned());
     }
 
     fn on_disconnect(&self, _: ConnectionId, _: &str) {}

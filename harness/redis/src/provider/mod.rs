@@ -18,7 +18,7 @@ use rehearsal_proxy::dependency::ProtocolRuntime;
 use rehearsal_proxy::dependency::server::read_log;
 use rehearsal_proxy::dependency::{
     ClientPorts, ClockScope, ConnectionLog, ContainerSpec, Lease, LeaseRequest, Login,
-    ManagedServer, ProvideError, Provider, QueueCounts, QueueFailure, Queues, Server,
+    ManagedServer, ProvideError, Provider, QueueCounts, QueueFailure, Queues, RunNames, Server,
     ServerContext, StoredWork,
 };
 use rehearsal_proxy::intercept::{Proxy, ProxyContext};
@@ -28,6 +28,15 @@ use crate::proxy::{ConnectionSettings, RedisService, open_with_view};
 
 pub(crate) struct RedisProvider {
     pub(crate) queues: IndexMap<String, RedisQueue>,
+}
+
+fn connection_settings(server: &dyn Server) -> ConnectionSettings {
+    let login = server.login();
+    ConnectionSettings {
+        user: login.user,
+        password: login.password,
+        database: 0,
+    }
 }
 
 impl Provider for RedisProvider {
@@ -74,17 +83,38 @@ impl Provider for RedisProvider {
         }
     }
 
+    /// The database of a killed run is not emptied, because another program may be using it by now.
+    fn remove_run<'a>(
+        &'a self,
+        context: &'a ServerContext<'a>,
+        server: &'a dyn Server,
+        names: &'a RunNames,
+    ) -> BoxFuture<'a, Result<(), ProvideError>> {
+        Box::pin(async move {
+            let is_own = server.account().is_some_and(|own| own.user == names.user);
+            if is_own {
+                // Each lease has removed its own user.
+                return Ok(());
+            }
+            let service = RedisService::new(
+                server.address(),
+                connection_settings(server),
+                IndexMap::new(),
+            );
+            service
+                .remove_accounts(&names.user)
+                .await
+                .map_err(|error| context.error(error))
+        })
+    }
+
     fn lease<'a>(
         &'a self,
         context: &'a ServerContext<'a>,
         request: LeaseRequest<'a>,
     ) -> BoxFuture<'a, Result<Box<dyn Lease>, ProvideError>> {
-        let (address, login) = (request.server.address(), request.server.login());
-        let settings = ConnectionSettings {
-            user: login.user,
-            password: login.password,
-            database: 0,
-        };
+        let address = request.server.address();
+        let settings = connection_settings(request.server);
         Box::pin(async move {
             let queues = self.queues.clone();
             if !request.shared {
@@ -92,11 +122,17 @@ impl Provider for RedisProvider {
                 return Ok(Box::new(service.with_time(context.time.clone())) as _);
             }
             let claimed = RedisService::claim(address, &settings, queues, &request.tag).await;
-            let service = claimed.map_err(|source| ProvideError::Claim {
+            let mut service = claimed.map_err(|source| ProvideError::Claim {
                 dependency: context.name.clone(),
                 address: context.resources.relays.server_address(address),
                 source: source.into(),
             })?;
+            if let Some(account) = request.server.account()
+                && let Err(error) = service.create_account(account, &request.tag).await
+            {
+                let _ = service.release().await;
+                return Err(context.error(error));
+            }
             Ok(Box::new(service) as _)
         })
     }
@@ -132,6 +168,24 @@ impl Lease for RedisService {
         })
     }
 
+    fn refusals<'a>(&'a self, dependency: &'a DependencyName) -> BoxFuture<'a, Vec<String>> {
+        let describe = move |command| {
+            format!(
+                "`{dependency}` refused `{command}`; on an external server, the system may use only \
+                 what the run has created; remove the command, which may be in a script, or use \
+                 `provide: embedded`"
+            )
+        };
+        Box::pin(async move {
+            match self.denied_commands().await {
+                Ok(commands) => commands.into_iter().map(describe).collect(),
+                Err(error) => vec![format!(
+                    "cannot read the `ACL LOG` of `{dependency}`: {error}"
+                )],
+            }
+        })
+    }
+
     fn ping(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async {
             let reply = self.query(&[b"DBSIZE"]).await;
@@ -163,7 +217,8 @@ impl Lease for RedisService {
         Box::pin(open_with_view(
             context,
             Arc::clone(&self.view),
-            self.generated_password(),
+            self.proxy_password(),
+            self.confinement(),
         ))
     }
 }

@@ -22,6 +22,16 @@ pub(crate) struct ConnectionSettings {
     pub(crate) database: u32,
 }
 
+impl ConnectionSettings {
+    /// Returns the command that logs in, if there is a password.
+    pub(super) fn auth_command(&self) -> Option<Vec<&[u8]>> {
+        let mut args = vec![&b"AUTH"[..]];
+        args.extend(self.user.as_ref().map(String::as_bytes));
+        args.push(self.password.as_ref()?.as_bytes());
+        Some(args)
+    }
+}
+
 /// A direct connection from the harness to a server.
 pub(crate) struct RedisClient {
     socket: BufferedSocket,
@@ -64,10 +74,7 @@ impl RedisClient {
         &mut self,
         settings: &ConnectionSettings,
     ) -> Result<(), ClientError> {
-        if let Some(password) = &settings.password {
-            let mut args = vec![&b"AUTH"[..]];
-            args.extend(settings.user.as_ref().map(String::as_bytes));
-            args.push(password.as_bytes());
+        if let Some(args) = settings.auth_command() {
             self.query(&args).await?;
         }
         self.select(settings.database).await

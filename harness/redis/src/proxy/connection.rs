@@ -16,8 +16,9 @@ use rehearsal_proxy::intercept::{
 use rehearsal_proxy::tls::Stream;
 
 use super::call::{RedisReply, RedisRequest};
-use super::client::encode_command;
+use super::client::{ConnectionSettings, encode_command};
 use super::command::{Command, CommandParser};
+use super::confinement::Confinement;
 use super::script::Script;
 use super::session::{Handling, Session};
 use super::value::{MalformedResp, RespValue, Scanner};
@@ -74,6 +75,7 @@ pub(super) struct RedisConnection {
     commands: CommandParser,
     /// The password that the proxy uses to log in on this client's behalf.
     password: Option<Arc<str>>,
+    confinement: Option<Confinement>,
 }
 
 /// Serves a connection until both the client and the server have closed it. Returns the reason why
@@ -83,6 +85,7 @@ pub(super) async fn serve(
     context: ConnectionContext,
     view: Arc<QueueView>,
     password: Option<Arc<str>>,
+    confinement: Option<Confinement>,
 ) -> String {
     let password = match (password, client.local_addr()) {
         (Some(password), Ok(local)) => {
@@ -124,6 +127,7 @@ pub(super) async fn serve(
         view,
         commands: CommandParser::default(),
         password,
+        confinement,
     };
     match connection.run().await {
         Ok(never) => match never {},
@@ -151,6 +155,14 @@ impl RedisConnection {
                 // Commands that a killed process left in its socket do not count as calls.
                 if self.context.proxy.gate.is_closed() {
                     return Err(CloseReason::GateClosed);
+                }
+                if let (Some(confinement), Some(command)) = (&self.confinement, &command)
+                    && let Some((reason, hint)) = confinement.refusal(command)
+                {
+                    self.context.proxy.report_denied(&reason, hint);
+                    let error = format!("NOPERM the proxy rejected the client: {reason}");
+                    self.send_reply(&RedisReply::failed(error)).await?;
+                    continue;
                 }
                 match command.map(|command| self.session.classify(command)) {
                     Some(Handling::Call(request)) => {
@@ -218,7 +230,29 @@ impl RedisConnection {
         Ok(socket::wait_while_hanging(&self.context, &mut self.client, MAX_BUFFERED_BYTES).await?)
     }
 
+    /// Logs in to an external server, and selects the rehearsal's database. After a failure the
+    /// client would be the default user in database 0, so the connection then ends.
+    async fn confine(&mut self, login: &ConnectionSettings) -> Result<(), CloseReason> {
+        if login.password.is_some() && self.password.is_none() {
+            return Err(CloseReason::Client("is not part of the run".to_owned()));
+        }
+        let database = login.database.to_string();
+        let select = (login.database != 0).then(|| vec![&b"SELECT"[..], database.as_bytes()]);
+        for args in [login.auth_command(), select].into_iter().flatten() {
+            self.forward(&encode_command(&args)).await?;
+            if let Some(error) = self.read_reply().await?.1.error() {
+                self.context.proxy.report_refusal(&error);
+                return Err(CloseReason::Upstream(format!("refused the login: {error}")));
+            }
+        }
+        self.session.database = login.database;
+        Ok(())
+    }
+
     async fn log_in(&mut self) -> Result<(), CloseReason> {
+        if let Some(confinement) = self.confinement.clone() {
+            return self.confine(&confinement.login).await;
+        }
         if let Some(password) = self.password.clone() {
             self.forward(&encode_command(&[b"AUTH", password.as_bytes()]))
                 .await?;
@@ -233,7 +267,14 @@ impl RedisConnection {
         let password = self.password.as_ref()?;
         let mut args = vec![command.name.as_bytes()];
         args.extend(command.arguments.iter().map(|arg| &arg[..]));
+        let confined = self
+            .confinement
+            .as_ref()
+            .map(|confinement| &confinement.login);
         let user = match args[..] {
+            [b"AUTH", ..] if let Some(login) = confined => {
+                return Some(encode_command(&login.auth_command()?));
+            }
             [b"AUTH", _] => return Some(encode_command(&[b"AUTH", password.as_bytes()])),
             [b"AUTH", _, _] => 1,
             [b"HELLO", ..] => {
@@ -246,10 +287,13 @@ impl RedisConnection {
         let is_open = self
             .interceptor()
             .accepts_any_login(&self.context.proxy.dependency);
-        if args[user] != b"default" && !is_open {
+        if args[user] != b"default" && !is_open && confined.is_none() {
             return None;
         }
-        args[user..user + 2].copy_from_slice(&[b"default", password.as_bytes()]);
+        let own = confined
+            .and_then(|login| login.user.as_deref())
+            .unwrap_or("default");
+        args[user..user + 2].copy_from_slice(&[own.as_bytes(), password.as_bytes()]);
         Some(encode_command(&args))
     }
 

@@ -30,6 +30,7 @@
 mod call;
 mod client;
 mod command;
+mod confinement;
 mod connection;
 pub(crate) mod correlation;
 pub(crate) mod describe;
@@ -51,6 +52,7 @@ pub use self::call::{RedisReply, RedisRequest};
 pub use self::client::ClientError;
 pub(crate) use self::client::ConnectionSettings;
 pub use self::command::Command;
+use self::confinement::Confinement;
 pub use self::service::ClaimError;
 pub(crate) use self::service::RedisService;
 pub use self::value::RespValue;
@@ -66,11 +68,12 @@ use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 /// # Errors
 /// Fails if no port can be bound.
 pub async fn open(context: ProxyContext) -> io::Result<Proxy> {
-    open_with_view(context, Arc::default(), None).await
+    open_with_view(context, Arc::default(), None, None).await
 }
 
 /// Opens a proxy that tracks queue elements in `view`. If `password` is given, the proxy uses it to
-/// log in on behalf of each trusted client, such as a process that the harness started.
+/// log in on behalf of each trusted client, such as a process that the harness started. An external
+/// server needs a `confinement`.
 ///
 /// # Errors
 /// Fails if no port can be bound.
@@ -78,9 +81,16 @@ pub(crate) async fn open_with_view(
     context: ProxyContext,
     view: Arc<QueueView>,
     password: Option<Arc<str>>,
+    confinement: Option<Confinement>,
 ) -> io::Result<Proxy> {
     Proxy::open(context, move |client, connection| {
-        connection::serve(client, connection, Arc::clone(&view), password.clone())
+        connection::serve(
+            client,
+            connection,
+            Arc::clone(&view),
+            password.clone(),
+            confinement.clone(),
+        )
     })
     .await
 }

@@ -10,9 +10,10 @@ use rehearsal_clock::Time;
 use rehearsal_core::state::Record;
 use rehearsal_core::url::encode;
 use rehearsal_manifest::protocol::redis::{KeyKind, RedisQueue};
-use rehearsal_proxy::dependency::{Expiry, StoredWork};
+use rehearsal_proxy::dependency::{Account, Expiry, StoredWork};
 
 use super::client::{ClientError, ConnectionSettings, RedisClient};
+use super::confinement::{Confinement, account_rules, denied_commands};
 use super::state;
 use super::value::RespValue;
 use super::view::{OrphanAction, QueueView, number};
@@ -35,6 +36,8 @@ pub(crate) struct RedisService {
     /// Whether the database was reserved on an external server and must be emptied after the
     /// rehearsal.
     claimed: bool,
+    /// The system's own login on an external server.
+    account: Option<ConnectionSettings>,
 }
 
 /// A failure to reserve a database on an external server.
@@ -64,6 +67,7 @@ impl RedisService {
             ports: Mutex::default(),
             client: tokio::sync::Mutex::default(),
             claimed: false,
+            account: None,
         }
     }
 
@@ -112,19 +116,92 @@ impl RedisService {
         Err(ClaimError::NoneEmpty)
     }
 
+    /// Creates a user for the reserved database, if the server allows that. Its name is that of the
+    /// run's `account`, followed by `tag`.
+    pub(crate) async fn create_account(
+        &mut self,
+        account: &Account,
+        tag: &str,
+    ) -> Result<(), ClientError> {
+        let user = format!("{}-{tag}", account.user);
+        let database = self.settings.database;
+        let command = format!(
+            "ACL SETUSER {user} >{} {}",
+            account.password,
+            account_rules(database)
+        );
+        let args: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
+        match self.query(&args).await {
+            Ok(_) => {}
+            // Hosted servers often have no `ACL`. The proxy then refuses scripts.
+            Err(ClientError::ErrorReply(_)) => return Ok(()),
+            Err(error) => return Err(error),
+        }
+        self.account = Some(ConnectionSettings {
+            user: Some(user),
+            password: Some(account.password.clone()),
+            database,
+        });
+        Ok(())
+    }
+
+    /// Removes every user that [`Self::create_account`] has derived from the account named `user`.
+    pub(crate) async fn remove_accounts(&self, user: &str) -> Result<(), ClientError> {
+        let listed = match self.query(&[b"ACL", b"USERS"]).await {
+            Err(ClientError::ErrorReply(_)) => return Ok(()),
+            listed => listed?,
+        };
+        for item in listed.items() {
+            if let Some(name) = item.text()
+                && name.starts_with(user.as_bytes())
+            {
+                self.query(&[b"ACL", b"DELUSER", name]).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the commands that the server has refused. A script can hide such an error.
+    pub(crate) async fn denied_commands(&self) -> Result<Vec<String>, ClientError> {
+        let Some(ConnectionSettings {
+            user: Some(user), ..
+        }) = &self.account
+        else {
+            return Ok(Vec::new());
+        };
+        let log = self.query(&[b"ACL", b"LOG", b"1000"]).await?;
+        Ok(denied_commands(&log, user))
+    }
+
     /// Empties the database if it was reserved with [`Self::claim`].
     pub(crate) async fn release(&self) -> Result<(), ClientError> {
         if self.claimed {
             self.query(&[b"FLUSHDB"]).await?;
         }
+        if let Some(ConnectionSettings {
+            user: Some(user), ..
+        }) = &self.account
+        {
+            self.query(&[b"ACL", b"DELUSER", user.as_bytes()]).await?;
+        }
         Ok(())
     }
 
-    /// Returns the password if the harness started the server. The proxy logs in with this
-    /// password, so that processes need only a host and a port.
-    pub(crate) fn generated_password(&self) -> Option<Arc<str>> {
-        let password = self.settings.password.as_deref();
-        password.filter(|_| !self.claimed).map(Arc::from)
+    fn system_login(&self) -> &ConnectionSettings {
+        self.account.as_ref().unwrap_or(&self.settings)
+    }
+
+    /// Returns the password with which the proxy logs in, so that processes need only a host and a
+    /// port.
+    pub(crate) fn proxy_password(&self) -> Option<Arc<str>> {
+        self.system_login().password.as_deref().map(Arc::from)
+    }
+
+    pub(crate) fn confinement(&self) -> Option<Confinement> {
+        self.claimed.then(|| Confinement {
+            login: self.system_login().clone(),
+            has_account: self.account.is_some(),
+        })
     }
 
     /// Returns the URL for a client that connects to `address`.
@@ -133,8 +210,8 @@ impl RedisService {
             user,
             password,
             database,
-        } = &self.settings;
-        let login = match password.as_ref().filter(|_| self.claimed) {
+        } = self.system_login();
+        let login = match password.as_ref().filter(|_| self.account.is_some()) {
             Some(password) => format!(
                 "{}:{}@",
                 encode(user.as_deref().unwrap_or_default()),

@@ -101,7 +101,9 @@ impl Fixture {
             gate: gate.clone(),
             tls: Tls::default(),
         };
-        let proxy = open_with_view(context, Arc::default(), None).await.unwrap();
+        let proxy = open_with_view(context, Arc::default(), None, None)
+            .await
+            .unwrap();
         Some(Self {
             recorder,
             gate,

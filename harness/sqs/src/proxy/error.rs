@@ -126,6 +126,11 @@ pub(super) fn invalid_json(action: &str, error: &serde_json::Error) -> Rejection
     )
 }
 
+/// Rejects a request that reaches beyond the run's queues.
+pub(super) fn denied(reason: &str) -> Rejection {
+    rejection("AccessDeniedException", reason)
+}
+
 fn rejection(name: &str, text: &str) -> Rejection {
     let body = json!({"__type": format!("com.amazon.coral.service#{name}"), "message": text});
     let response = ResponseMessage::new(400, super::MEDIA_TYPE, body.to_string());

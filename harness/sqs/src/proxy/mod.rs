@@ -12,12 +12,14 @@
 //! proxy reads that header and does not pass it on to the client.
 //!
 //! Requests in the legacy query protocol are rejected with an explanation. Requests that are not
-//! SQS actions, such as health checks, are forwarded as plain HTTP calls.
+//! SQS actions, such as health checks, are forwarded as plain HTTP calls. An external server gets
+//! them only if they read.
 //!
 //! Requests to real AWS get a new signature before they are forwarded.
 
 mod batch;
 mod call;
+mod confinement;
 mod correlation;
 mod effects;
 mod error;
@@ -81,6 +83,7 @@ pub async fn open_with_signer(
                     Some(remote) => Origin::https(&remote.host),
                     None => Origin::http(connection.proxy.upstream),
                 },
+                context: ProxyContext::clone(&connection.proxy),
                 names,
                 signer,
             };
@@ -95,6 +98,7 @@ const MEDIA_TYPE: &str = "application/x-amz-json-1.0";
 
 /// The HTTP dialect for the SQS JSON protocol.
 struct SqsDialect {
+    context: ProxyContext,
     proxy: Origin,
     dependency: Origin,
     names: Arc<QueueNames>,
@@ -132,10 +136,34 @@ impl SqsDialect {
         };
         self.names.record_usage(queue, received);
     }
-}
 
-impl Dialect for SqsDialect {
-    fn parse_request(&self, message: &mut RequestMessage) -> Result<Request, Rejection> {
+    /// Checks that a parsed request changes nothing but the rehearsal's queues.
+    fn confine(
+        &self,
+        request: Request,
+        message: &mut RequestMessage,
+    ) -> Result<Request, Rejection> {
+        let Some(SqsRequest { action, body, .. }) = request.get() else {
+            // An emulator serves other services, such as S3, at the same address.
+            if rehearsal_proxy::http::is_read_only(&message.method) {
+                return Ok(request);
+            }
+            return Err(error::denied(&format!(
+                "`{}` is not an SQS action",
+                request.inner().describe()
+            )));
+        };
+        if let Some(queue) = confinement::foreign_queue(body, self.names.prefix()) {
+            return Err(error::denied(&format!(
+                "{action} names the queue `{queue}`"
+            )));
+        }
+        // Some servers take the queue from the path.
+        message.target = "/".into();
+        Ok(request)
+    }
+
+    fn read_request(&self, message: &mut RequestMessage) -> Result<Request, Rejection> {
         let Some(target) = message.headers.get("x-amz-target") else {
             return if is_query_protocol(message) {
                 Err(error::query_protocol())
@@ -161,6 +189,23 @@ impl Dialect for SqsDialect {
             action,
             body,
         }))
+    }
+}
+
+impl Dialect for SqsDialect {
+    fn parse_request(&self, message: &mut RequestMessage) -> Result<Request, Rejection> {
+        let parsed = self.read_request(message);
+        if !self.names.is_confined() {
+            return parsed;
+        }
+        let confined = parsed.and_then(|request| self.confine(request, message));
+        if let Err(rejection) = &confined {
+            self.context.report_denied(
+                &rejection.reason,
+                "send only SQS actions with the URLs of its own queues",
+            );
+        }
+        confined
     }
 
     fn sign(&self, message: &mut RequestMessage) {

@@ -21,6 +21,8 @@ const FIFO_SUFFIX: &str = ".fifo";
 pub struct QueueNames {
     /// The prefix of all server-side names. If it is empty, names are not rewritten.
     prefix: String,
+    /// Whether the server is external, so that requests for anything else must be refused.
+    is_confined: bool,
     seen: Mutex<SeenNames>,
 }
 
@@ -46,8 +48,20 @@ impl QueueNames {
     pub fn with_prefix(prefix: &str) -> Self {
         Self {
             prefix: format!("{prefix}-"),
-            seen: Mutex::default(),
+            ..Self::default()
         }
+    }
+
+    /// Like [`Self::with_prefix`], but for an external server.
+    pub(crate) fn confined_to(prefix: &str) -> Self {
+        Self {
+            is_confined: true,
+            ..Self::with_prefix(prefix)
+        }
+    }
+
+    pub(super) fn is_confined(&self) -> bool {
+        self.is_confined
     }
 
     fn seen(&self) -> MutexGuard<'_, SeenNames> {

@@ -62,7 +62,7 @@ pub enum EnvironmentError {
         manifest: String,
         source: UnknownPlaceholder,
     },
-    /// A `prepare` command used an undeclared address. `error` says how it ended, if it failed.
+    /// A `prepare` command was refused an address or a call. `error` says how it ended, if it failed.
     #[error("{refusals}{}", error.as_ref().map(|it| format!("\n{it}")).unwrap_or_default())]
     Refused {
         refusals: String,

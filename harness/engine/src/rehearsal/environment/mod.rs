@@ -314,21 +314,19 @@ impl Environment {
     pub async fn close(&self) -> Vec<String> {
         self.addresses.close().await;
         self.driver.close().await;
-        self.servers.close().await;
+        let mut errors = self.servers.close().await;
         let guard = self
             .guard
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .take();
-        match guard {
-            Some(guard) => {
-                let swept = guard.finish().await;
-                let removed = |leftover| format!("{leftover} (now removed)");
-                let killed = swept.killed.into_iter().map(removed);
-                killed.chain(swept.problems).collect()
-            }
-            None => Vec::new(),
+        if let Some(guard) = guard {
+            let swept = guard.finish().await;
+            let removed = |leftover| format!("{leftover} (now removed)");
+            errors.extend(swept.killed.into_iter().map(removed));
+            errors.extend(swept.problems);
         }
+        errors
     }
 
     /// Provisions every dependency for one rehearsal. If that fails for one dependency, the others

@@ -47,6 +47,8 @@ struct Provided {
     leases: Vec<(DependencyName, ProvisionedDependency)>,
     proxies: Vec<(Proxy, ProxyContext)>,
     values: BTreeMap<String, String>,
+    /// The interceptors of the proxies for external servers.
+    external: Vec<Arc<Passthrough>>,
 }
 
 /// No message exists yet.
@@ -95,13 +97,17 @@ impl Preparation<'_> {
             }
         }
         futures::future::join_all(provided.proxies.iter().map(|(it, _)| it.close())).await;
+        let mut denied =
+            Vec::from_iter(provided.external.iter().flat_map(|proxy| proxy.refusals()));
         let mut has_kept = false;
         for (name, lease) in &provided.leases {
+            denied.extend(lease.lease.refusals(name).await);
             has_kept |= replacement.is_none() && lease.lease.keep_prepared();
             // The run's final cleanup removes and reports any leftovers.
             lease.release(name).await;
         }
-        let refusals = redirects.refusals().join("\n");
+        denied.extend(redirects.refusals());
+        let refusals = denied.join("\n");
         if refusals.is_empty() {
             return result.map(|()| has_kept);
         }
@@ -133,9 +139,13 @@ impl Preparation<'_> {
             if !has_address && !is_given || matches!(dependency.provide, Provide::Process { .. }) {
                 continue;
             }
+            let interceptor = Arc::new(Passthrough::new(has_address));
+            if matches!(dependency.provide, Provide::External { .. }) {
+                provided.external.push(Arc::clone(&interceptor));
+            }
             let context = |server| ProxyContext {
                 listen_ip,
-                interceptor: Arc::new(Passthrough::new(has_address)),
+                interceptor: Arc::clone(&interceptor) as _,
                 ..encryption.prepare_relay(name, server)
             };
             let failed = |source| EnvironmentError::Relay {

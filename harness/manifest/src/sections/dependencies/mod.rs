@@ -29,6 +29,7 @@ use crate::keys::keys;
 use crate::presets::Library;
 use crate::protocol::amqp::AMQP;
 use crate::protocol::http::{HTTP, HttpConfig, Route};
+use crate::protocol::postgres::POSTGRES;
 use crate::protocol::redis::REDIS;
 use crate::protocol::s3::S3;
 use crate::protocol::sqs::SQS;
@@ -37,6 +38,7 @@ use crate::reader::context::Context;
 use crate::reader::placeholders::RESERVED;
 use crate::reader::table::Table;
 use crate::reader::value::{child_path, choice, named_entries, number, read_each, text};
+use crate::sections::explore::read_texts;
 use crate::values::noun::Noun;
 use crate::yaml::node::Node;
 use crate::yaml::source::Span;
@@ -52,6 +54,8 @@ pub struct Dependency {
     /// Whether the dependency's `url` may point to a host other than `localhost` or a loopback
     /// address.
     pub allow_external: bool,
+    /// The PostgreSQL extensions that the harness creates in the template database.
+    pub extensions: Vec<String>,
     pub tls: TlsOptions,
     /// The addresses that the application has for this dependency.
     pub addresses: Vec<Endpoint>,
@@ -190,6 +194,9 @@ keys! {
         default: Described("none, so processes need the placeholders"),
         example: "db:5432",
     }
+    /// For an external PostgreSQL server: the extensions that the user in `url` creates before
+    /// `prepare` runs. List those that only a superuser may create.
+    EXTENSIONS("extensions") { shape: List(&Text), default: Described("none"), example: "[postgis]" }
     /// The management API port of an external RabbitMQ server. The API must be on the same host as
     /// `url`. It is accessed over HTTPS if `url` starts with `amqps://`.
     MANAGEMENT_PORT("management_port") {
@@ -344,7 +351,16 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
         );
         choice(cx, node.span, key_path.to_owned(), written, &known).map(|it| it == "at-least-once")
     });
+    if protocol != POSTGRES || written != Some("external") {
+        table.reject(
+            cx,
+            &[DependencyKeys::EXTENSIONS],
+            "an external PostgreSQL server",
+        );
+    }
+    let extensions = read_texts(cx, &table, DependencyKeys::EXTENSIONS, |_, _, _| Some(()));
     Some(Dependency {
+        extensions: extensions?,
         is_at_least_once: is_at_least_once?,
         preset,
         recovery: recovery?,
