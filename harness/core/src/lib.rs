@@ -20,6 +20,7 @@ pub mod message_filter;
 pub mod normalized;
 pub mod private_dir;
 pub mod redact;
+pub mod secret;
 pub mod sql;
 pub mod state;
 pub mod text;

@@ -22,9 +22,13 @@ use base64::Engine as _;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use ring::hmac;
 
+use crate::secret::{
+    MASK, MIN_BARE_LEN, is_distinctive, is_secret_name, is_token, names_secret_url,
+    secret_parameters, url_parts,
+};
+
 /// The text that `explore` shows for a value that may vary. It is never replaced with a digest.
 const ANY: &str = "<any>";
-const MASK: &str = "***";
 const DIGEST_PREFIX: &str = "digest:";
 /// The marker for truncated text.
 const ELLIPSIS: &[u8] = "…".as_bytes();
@@ -32,16 +36,17 @@ const ELLIPSIS: &[u8] = "…".as_bytes();
 const DOTS: &[u8] = b"...";
 /// The prefix length, in bytes, that `State::filter` hashes. No pattern may be shorter.
 const MIN_PATTERN_LEN: usize = 3;
-/// The minimum length of a value that is masked wherever it appears. A shorter value is masked only
-/// in quotes or after its name, as in `password=abc`. The same minimum applies to truncated values.
-const MIN_BARE_LEN: usize = 6;
-/// Like `MIN_BARE_LEN`, but for lowercase words and numbers, which are more likely to occur by
-/// chance.
-const MIN_BARE_WORD_LEN: usize = 12;
 /// The most bytes that `Redactor::drain` holds back for a possibly incomplete secret.
 const MAX_PENDING: usize = 64 * 1024;
-/// The parameters of a presigned URL that grant access, in versions 4 and 2 of the signature.
-const SIGNATURE_PARAMETERS: [&str; 6] = [
+/// The texts that always come before a secret. Most are the parameters of a presigned URL, in versions
+/// 4 and 2 of the signature. A process may log the others before a proxy has seen their values.
+const SECRET_PREFIXES: [&str; 12] = [
+    "Bearer ",
+    "uthorization: Basic ",
+    "?access_token=",
+    "&access_token=",
+    "?api_key=",
+    "&api_key=",
     "X-Amz-Signature=",
     "X-Amz-Credential=",
     "X-Amz-Security-Token=",
@@ -95,14 +100,26 @@ struct State {
 }
 
 enum Rule {
-    Secret(String),
-    Digest(String),
+    /// A value that is known before any call has it. `labeled` also names its variable.
+    Secret { plain: String, labeled: String },
+    /// A value that was found in a call or a table.
+    Learned(String),
     /// The pattern is `://`.
     Url,
-    /// The pattern is one of [`SIGNATURE_PARAMETERS`].
+    /// The pattern is one of [`SECRET_PREFIXES`].
     Parameter,
     /// The pattern is a quoted member name.
     Member,
+}
+
+/// What a redacted text is used for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Display,
+    /// An ID that must be equal throughout one history. See [`Redactor::json_except`].
+    Identifier,
+    /// A key that must be equal in every run. See [`Redactor::stable`].
+    Key,
 }
 
 /// Whether the scanned input is complete.
@@ -130,7 +147,7 @@ impl Redactor {
     /// Registers a password to mask.
     pub fn add_password(&self, value: &str) {
         for name in ["password", "Password", "PASSWORD"] {
-            self.add_secret(name, value);
+            self.add_secret(name, value, None);
         }
     }
 
@@ -181,23 +198,88 @@ impl Redactor {
         state.names.keys().any(|source| *source != Source::Variable)
     }
 
-    /// Registers the secrets in an environment variable.
+    /// Registers the secrets in an environment variable: the passwords of URLs, and the value if the
+    /// variable was declared as sensitive.
     pub fn observe_variable(&self, name: &str, value: &str) {
         self.add_url_passwords(value);
         if self.names(Source::Variable).contains(name) {
-            self.add_secret(name, value);
             // Programs often print a private key or a certificate line by line, so register each
             // line too.
-            for line in value.lines().filter(|line| is_distinctive(line.trim())) {
-                self.add_secret(name, line.trim());
+            let lines = value
+                .lines()
+                .map(str::trim)
+                .filter(|line| is_distinctive(line));
+            for part in lines.chain(url_parts(value, true)).chain([value]) {
+                self.add_variable_part(name, part);
             }
         }
     }
 
-    /// Registers the value of a header, if the header was declared as sensitive.
+    /// Like [`Self::observe_variable`], but also recognizes a secret by its name or its form. Use this
+    /// only for a value that the user has written. A generated one can be a job ID.
+    pub fn guess_variable(&self, name: &str, value: &str) {
+        if is_secret_name(name) || is_token(value) {
+            self.add_name(Source::Variable, name);
+        }
+        self.observe_variable(name, value);
+        self.guess_url_parts(name, value);
+    }
+
+    /// Registers the secret parts of a URL in the variable `name`.
+    pub fn guess_url_parts(&self, name: &str, url: &str) {
+        for part in url_parts(url, names_secret_url(name)) {
+            self.add_variable_part(name, part);
+        }
+    }
+
+    fn add_variable_part(&self, name: &str, part: &str) {
+        // Masking a text twice must give the same result, so the label must not contain the secret.
+        let label = (!name.contains(part)).then_some(name);
+        self.add_secret(name, part, label);
+        self.add_secret(name, &percent_decode_str(part).decode_utf8_lossy(), label);
+    }
+
+    /// Registers the values of the secret parameters in the query of a request.
+    pub fn observe_query(&self, query: &str) {
+        for value in secret_parameters(query) {
+            self.add_sent(value);
+            self.add_sent(&percent_decode_str(value).decode_utf8_lossy());
+        }
+    }
+
+    fn add_credentials(&self, value: &str) {
+        let (scheme, token) = value.split_once(' ').unwrap_or(("", value));
+        // A list of parameters is a signature, which is new in each request and reveals no secret.
+        if token.contains(',') {
+            return;
+        }
+        self.add_sent(token);
+        if scheme.eq_ignore_ascii_case("basic")
+            && let Ok(login) = base64::engine::general_purpose::STANDARD.decode(token)
+            && let Some((user, password)) = String::from_utf8_lossy(&login).split_once(':')
+        {
+            // Some services take their key as the user.
+            self.add_sent(if password.is_empty() { user } else { password });
+        }
+    }
+
+    fn add_sent(&self, value: &str) {
+        if is_distinctive(value) && !self.read().patterns.contains_key(value.as_bytes()) {
+            let forms = encodings(value);
+            let mut state = self.write();
+            for form in forms {
+                state.insert(form, Rule::Learned(MASK.to_owned()));
+            }
+        }
+    }
+
+    /// Registers the value of a header, if the header was declared as sensitive or has credentials.
     pub fn observe_header(&self, name: &str, value: &str) {
         let declared = self.names(Source::Header);
-        if declared.iter().any(|it| it.eq_ignore_ascii_case(name)) {
+        if declared
+            .iter()
+            .any(|header| header.eq_ignore_ascii_case(name))
+        {
             self.add_digested(value);
             // Parts of the header can appear on their own, such as `abc` from `Bearer abc`, or `b`
             // and `d` from `a=b; c=d`.
@@ -205,6 +287,8 @@ impl Redactor {
             for part in parts.filter(|part| is_distinctive(part)) {
                 self.add_digested(part);
             }
+        } else if is_secret_name(name) {
+            self.add_credentials(value);
         }
     }
 
@@ -224,7 +308,7 @@ impl Redactor {
         let mut state = self.write();
         for form in forms {
             for quote in quotes {
-                let replacement = Rule::Digest(format!("{quote}{digest}{quote}"));
+                let replacement = Rule::Learned(format!("{quote}{digest}{quote}"));
                 state.insert(format!("{quote}{form}{quote}"), replacement);
             }
         }
@@ -241,12 +325,19 @@ impl Redactor {
     }
 
     pub fn text<'t>(&self, text: &'t str) -> Cow<'t, str> {
-        self.string(text, true)
+        self.string(text, Purpose::Display)
+    }
+
+    /// Redacts text that identifies a test or a finding. The result has no digests, and shows a
+    /// variable's value as `***(NAME)`. It therefore stays the same if a secret is replaced, and texts
+    /// with different variables stay different.
+    pub fn stable<'t>(&self, text: &'t str) -> Cow<'t, str> {
+        self.string(text, Purpose::Key)
     }
 
     /// Redacts the content of a call, which may be binary and may have been truncated.
     pub fn content<'c>(&self, content: &'c [u8]) -> Cow<'c, [u8]> {
-        self.scan(content, InputEnd::Truncated, true).0
+        self.scan(content, InputEnd::Truncated, Purpose::Display).0
     }
 
     /// Redacts the strings in JSON text. Its structure and numbers do not change.
@@ -266,7 +357,8 @@ impl Redactor {
             return Cow::Borrowed(json);
         }
         let mut redacted = String::with_capacity(json.len());
-        let (mut copied, mut at, mut depth, mut digests) = (0, 0, 0_usize, true);
+        let (mut copied, mut at, mut depth) = (0, 0, 0_usize);
+        let mut purpose = Purpose::Display;
         while let Some(byte) = bytes.get(at) {
             at += 1;
             match byte {
@@ -282,9 +374,13 @@ impl Redactor {
                         continue;
                     };
                     if depth == 1 && bytes.get(at) == Some(&b':') {
-                        digests = !identifiers.contains(&value.as_str());
+                        purpose = if identifiers.contains(&value.as_str()) {
+                            Purpose::Identifier
+                        } else {
+                            Purpose::Display
+                        };
                     }
-                    if let Cow::Owned(masked) = self.string(&value, digests) {
+                    if let Cow::Owned(masked) = self.string(&value, purpose) {
                         redacted.push_str(&json[copied..start]);
                         redacted.push_str(&serde_json::Value::from(masked).to_string());
                         copied = at;
@@ -305,7 +401,7 @@ impl Redactor {
         } else {
             InputEnd::Open
         };
-        let (redacted, consumed) = self.scan(pending, end, true);
+        let (redacted, consumed) = self.scan(pending, end, Purpose::Display);
         let redacted = redacted.into_owned();
         pending.drain(..consumed);
         redacted
@@ -313,7 +409,7 @@ impl Redactor {
 
     /// Registers a secret. If `value` is a common word such as `postgres`, it would also match
     /// ordinary text. It is then masked only after `name`, as in `PASSWORD=postgres`.
-    fn add_secret(&self, name: &str, value: &str) {
+    fn add_secret(&self, name: &str, value: &str, label: Option<&str>) {
         if value.is_empty() {
             return;
         }
@@ -326,7 +422,10 @@ impl Redactor {
         let mut state = self.write();
         for form in forms {
             for prefix in &prefixes {
-                let replacement = Rule::Secret(format!("{prefix}{MASK}"));
+                let plain = format!("{prefix}{MASK}");
+                let labeled =
+                    label.map_or_else(|| plain.clone(), |label| format!("{plain}({label})"));
+                let replacement = Rule::Secret { plain, labeled };
                 state.insert(format!("{prefix}{form}"), replacement);
             }
         }
@@ -336,17 +435,17 @@ impl Redactor {
         format!("{DIGEST_PREFIX}{}", &self.keyed_hash(value)[..16])
     }
 
-    fn string<'t>(&self, text: &'t str, digests: bool) -> Cow<'t, str> {
-        match self.scan(text.as_bytes(), InputEnd::Complete, digests).0 {
+    fn string<'t>(&self, text: &'t str, purpose: Purpose) -> Cow<'t, str> {
+        match self.scan(text.as_bytes(), InputEnd::Complete, purpose).0 {
             Cow::Borrowed(_) => Cow::Borrowed(text),
             Cow::Owned(bytes) => Cow::Owned(String::from_utf8_lossy(&bytes).into_owned()),
         }
     }
 
     /// Returns the redacted bytes and the number of input bytes that were consumed.
-    fn scan<'i>(&self, input: &'i [u8], end: InputEnd, digests: bool) -> (Cow<'i, [u8]>, usize) {
+    fn scan<'i>(&self, input: &'i [u8], end: InputEnd, purpose: Purpose) -> (Cow<'i, [u8]>, usize) {
         let mut values = Vec::new();
-        let scanned = self.scan_once(input, end, digests, &mut values);
+        let scanned = self.scan_once(input, end, purpose, &mut values);
         if values.is_empty() {
             return scanned;
         }
@@ -355,14 +454,14 @@ impl Redactor {
         }
         // The first scan found new sensitive values. Scan again, because they may also appear
         // elsewhere in this input.
-        self.scan_once(input, end, digests, &mut values)
+        self.scan_once(input, end, purpose, &mut values)
     }
 
     fn scan_once<'i>(
         &self,
         input: &'i [u8],
         end: InputEnd,
-        digests: bool,
+        purpose: Purpose,
         values: &mut Vec<String>,
     ) -> (Cow<'i, [u8]>, usize) {
         let state = self.read();
@@ -378,7 +477,7 @@ impl Redactor {
                 InputEnd::Open if rest.len() > MAX_PENDING => InputEnd::Truncated,
                 end => end,
             };
-            let (start, stop, replacement) = match state.find(rest, end, digests) {
+            let (start, stop, replacement) = match state.find(rest, end, purpose) {
                 Match::None => {
                     at += 1;
                     continue;
@@ -427,7 +526,7 @@ impl Default for State {
             names: BTreeMap::new(),
         };
         state.insert("://".to_owned(), Rule::Url);
-        for name in SIGNATURE_PARAMETERS {
+        for name in SECRET_PREFIXES {
             state.insert(name.to_owned(), Rule::Parameter);
         }
         state
@@ -439,8 +538,12 @@ impl State {
         let pattern = pattern.into_bytes();
         let bit = filter_bit(&pattern);
         self.filter[bit / 64] |= 1 << (bit % 64);
-        // A digest rule never replaces an existing rule, such as one for a password.
-        if !matches!(rule, Rule::Digest(_)) || !self.patterns.contains_key(&pattern) {
+        // A secret keeps its first label, and a learned value never replaces an existing rule.
+        let is_kept = matches!(
+            (self.patterns.get(&pattern), &rule),
+            (Some(Rule::Secret { .. }), _) | (Some(_), Rule::Learned(_))
+        );
+        if !is_kept {
             self.patterns.insert(pattern, rule);
         }
     }
@@ -456,8 +559,13 @@ impl State {
     }
 
     /// Finds the pattern that matches at the start of `rest`.
-    fn find(&self, rest: &[u8], end: InputEnd, digests: bool) -> Match<'_> {
-        let applies = |rule: &Rule| digests || !matches!(rule, Rule::Digest(_) | Rule::Member);
+    fn find(&self, rest: &[u8], end: InputEnd, purpose: Purpose) -> Match<'_> {
+        let applies = |rule: &Rule| match (rule, purpose) {
+            // A short value in quotes can equal a quoted name, and can be learned at any time.
+            (Rule::Learned(text), Purpose::Key) => !text.ends_with(['"', '\'']),
+            (Rule::Learned(_) | Rule::Member, _) => purpose == Purpose::Display,
+            _ => true,
+        };
         let after = self.patterns.range::<[u8], _>((Included(rest), Unbounded));
         let after = after.take(2).find(|(pattern, _)| pattern[..] != *rest);
         if end == InputEnd::Open && after.is_some_and(|(pattern, _)| pattern.starts_with(rest)) {
@@ -470,7 +578,7 @@ impl State {
             let is_truncated = rest[shared..].starts_with(ELLIPSIS)
                 || rest[shared..].starts_with(DOTS)
                 || (end == InputEnd::Truncated && shared == rest.len());
-            let is_value = matches!(rule, Rule::Secret(_) | Rule::Digest(_)) && applies(rule);
+            let is_value = matches!(rule, Rule::Secret { .. } | Rule::Learned(_)) && applies(rule);
             if is_value && (MIN_BARE_LEN..pattern.len()).contains(&shared) {
                 if is_truncated {
                     return Match::Replace(0, shared, MASK);
@@ -485,7 +593,13 @@ impl State {
             let shared = common_prefix(pattern, prefix);
             if shared == pattern.len() && applies(rule) {
                 return match rule {
-                    Rule::Secret(text) | Rule::Digest(text) => Match::Replace(0, shared, text),
+                    Rule::Secret { plain, .. } if purpose == Purpose::Display => {
+                        Match::Replace(0, shared, plain)
+                    }
+                    Rule::Learned(_) if purpose == Purpose::Key => Match::Replace(0, shared, MASK),
+                    Rule::Secret { labeled: text, .. } | Rule::Learned(text) => {
+                        Match::Replace(0, shared, text)
+                    }
                     Rule::Url => url_password(rest, end),
                     Rule::Parameter => parameter_value(rest, shared, end),
                     Rule::Member => member_value(rest, shared, end),
@@ -529,20 +643,6 @@ fn hex(bytes: &[u8]) -> String {
 
 fn common_prefix(one: &[u8], other: &[u8]) -> usize {
     one.iter().zip(other).take_while(|(a, b)| a == b).count()
-}
-
-/// Returns whether `value` is unlikely to occur by chance in unrelated text.
-fn is_distinctive(value: &str) -> bool {
-    let is_word = value
-        .bytes()
-        .all(|b| matches!(b, b'a'..=b'z' | b'_' | b'-'));
-    let is_number = value.bytes().all(|b| b.is_ascii_digit());
-    let shortest = if is_word || is_number {
-        MIN_BARE_WORD_LEN
-    } else {
-        MIN_BARE_LEN
-    };
-    value.len() >= shortest
 }
 
 /// Returns the encodings in which a value may appear in output.
@@ -725,6 +825,37 @@ mod tests {
             with_password("postgres").text("postgres://postgres:postgres@h PGPASSWORD=postgres"),
             "postgres://postgres:***@h PGPASSWORD=***"
         );
+    }
+
+    #[test]
+    fn masks_credentials_that_were_not_declared() {
+        let redactor = Redactor::default();
+        redactor.guess_variable("SMS_API_KEY", "Value1");
+        redactor.guess_variable("CHAT_WEBHOOK_URL", "https://h/hooks/Value2");
+        redactor.observe_header("authorization", "Basic dTpWYWx1ZTM=");
+        redactor.observe_query("id=Plain1&token=Value4");
+        redactor.observe_header("idempotency-key", "Plain2");
+        redactor.observe_variable("ORDER_KEY", "Plain3");
+        assert_eq!(
+            redactor.text("Value1 /hooks/Value2 Value3 Value4 Bearer Value5"),
+            "*** /hooks/*** *** *** Bearer ***"
+        );
+        assert_eq!(
+            redactor.text("Plain1 Plain2 Plain3"),
+            "Plain1 Plain2 Plain3"
+        );
+    }
+
+    #[test]
+    fn keys_depend_on_variables_and_not_on_their_values() {
+        let redactor = Redactor::default();
+        redactor.guess_variable("A_TOKEN", "Value1");
+        redactor.guess_variable("B_TOKEN", "Value2");
+        redactor.guess_variable("C_TOKEN", "Value1");
+        redactor.add_digested("Value3");
+        let key = "***(A_TOKEN)/***(B_TOKEN)/***";
+        assert_eq!(redactor.stable("Value1/Value2/Value3"), key);
+        assert_eq!(redactor.text(key), key);
     }
 
     #[test]

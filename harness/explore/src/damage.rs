@@ -153,7 +153,7 @@ pub(crate) fn extents(
             && window.example().test.messages == 1
             && window.key.kind != Mark::Inconclusive;
         if let Some(positions) = window.positions.as_ref().filter(|_| is_exact) {
-            let name = |it: &FlowCall| redactor().text(&short_name(&it.call)).into_owned();
+            let name = |it: &FlowCall| short_name(&it.call.masked());
             let effects = flow.effects(&window.key.process);
             let inside = &effects[*positions.start()..*positions.end()];
             extent.inside.extend(inside.iter().copied().map(name));
@@ -259,7 +259,7 @@ impl DamageKey {
             process: outcome.test.site.owner().to_owned(),
             action: outcome.test.kind.clone(),
             // An address can contain a secret, and the accepted findings are committed.
-            state: redactor().text(state).into_owned(),
+            state: redactor().stable(state).into_owned(),
             kind: if outcome.mark.is_failure() {
                 kind
             } else {

@@ -5,6 +5,7 @@ use std::fmt;
 use rehearsal_core::call::ReplyKind;
 use rehearsal_core::ids::{DependencyName, RoleName};
 use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_core::redact::redactor;
 use rehearsal_core::text::hex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -17,12 +18,20 @@ use crate::fault_kind::FaultKind;
 pub struct CrashPoint {
     /// The process that makes the call.
     pub process: RoleName,
+    #[serde(serialize_with = "serialize_masked")]
     pub call: NormalizedCall,
     /// The kind of reply after which the point lies, or `None` if it lies before the call.
     pub reply: Option<ReplyKind>,
     /// The number of the occurrence, counted from 1 since the start of the `phase`.
     pub nth: u32,
     pub phase: Phase,
+}
+
+fn serialize_masked<S: serde::Serializer>(
+    call: &NormalizedCall,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    call.masked().serialize(serializer)
 }
 
 /// The part of a rehearsal in which a crash point lies.
@@ -129,6 +138,7 @@ impl CrashPoint {
             || format!("\"{}\" on {}", self.call, self.call.dependency),
             |name| format!("\"{name}\""),
         );
+        let name = redactor().stable(&name);
         let has_reply = |kind| others().any(|it| it.call == self.call && it.reply == Some(kind));
         let reply = match self.reply {
             Some(ReplyKind::Empty)
@@ -158,6 +168,15 @@ impl CrashPoint {
 }
 
 impl Site {
+    /// Returns the site as saved results have it, which is without secrets.
+    fn masked(&self) -> Self {
+        let mut site = self.clone();
+        if let Self::Call(point) = &mut site {
+            point.call = point.call.masked();
+        }
+        site
+    }
+
     pub fn crash_point(&self) -> Option<&CrashPoint> {
         match self {
             Self::Call(point) => Some(point),
@@ -188,7 +207,9 @@ impl Site {
 impl TestCase {
     /// Returns the value that identifies this test in saved results and across shards.
     pub fn key(&self) -> TestKey {
-        let parts = self.parts().map(|it| (it.fault, it.site.clone(), it.every));
+        let parts = self
+            .parts()
+            .map(|it| (it.fault, it.site.masked(), it.every));
         TestKey(parts.collect(), self.load())
     }
 
@@ -220,7 +241,7 @@ impl TestCase {
     pub fn id(&self) -> String {
         let ids = self.parts().map(|part| {
             let outline = part.site.crash_point().map(|it| {
-                let name = it.call.names().swap_remove(0);
+                let name = it.call.masked().names().swap_remove(0);
                 (
                     &it.process,
                     &it.call.dependency,

@@ -11,6 +11,7 @@ use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use rehearsal_core::redact::redactor;
+use rehearsal_core::secret::mask_traceback;
 
 /// The largest size to which an unprivileged process can grow a pipe.
 const MAX_PIPE_SIZE: usize = 1 << 20;
@@ -41,7 +42,7 @@ impl LogWriter {
 
     fn write_pending(&mut self, finished: bool) -> io::Result<()> {
         let masked = redactor().drain(&mut self.pending, finished);
-        self.file.write_all(&masked)
+        self.file.write_all(&mask_traceback(&masked))
     }
 }
 

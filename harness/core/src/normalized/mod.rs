@@ -26,6 +26,7 @@ use serde::{Deserialize, Serialize};
 
 use self::tokenize::tokens;
 use crate::ids::DependencyName;
+use crate::redact::redactor;
 
 pub use self::pattern::SignaturePattern;
 pub use self::summary::SqlDetail;
@@ -73,6 +74,23 @@ impl NormalizedCall {
         let mut call = self.clone();
         if let Signature::Statements(sql) | Signature::Commit(sql) = &mut call.signature {
             *sql = statement::without_name_ids(sql);
+        }
+        call
+    }
+
+    /// Returns the call without secrets, in a form that is equal in every run.
+    #[must_use]
+    pub fn masked(&self) -> Self {
+        let mut call = self.clone();
+        let texts = match &mut call.signature {
+            Signature::Statements(text)
+            | Signature::Commit(text)
+            | Signature::Request { path: text, .. } => std::slice::from_mut(text),
+            Signature::Action { queue, .. } => queue.as_mut_slice(),
+            Signature::Commands(commands) => commands.as_mut_slice(),
+        };
+        for text in texts {
+            *text = redactor().stable(text).into_owned();
         }
         call
     }

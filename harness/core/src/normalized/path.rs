@@ -1,5 +1,6 @@
 //! Removes IDs from URL paths.
 
+use crate::secret::MASK;
 use crate::url::match_path;
 
 /// The placeholder for an ID.
@@ -36,13 +37,16 @@ fn without_id(segment: &str) -> &str {
 }
 
 /// Returns whether a path segment looks like an ID: it is `*`, is enclosed in braces, or contains a
-/// digit. API versions such as `v2` are not IDs.
+/// digit or a masked secret. API versions such as `v2` are not IDs.
 pub(crate) fn is_id(segment: &str) -> bool {
     let is_version = segment.strip_prefix(['v', 'V']).is_some_and(|rest| {
         !rest.is_empty() && rest.chars().all(|c| c.is_ascii_digit() || c == '.')
     });
     let is_braced = segment.starts_with('{') && segment.ends_with('}') && segment.len() >= 2;
-    segment == "*" || is_braced || (!is_version && segment.chars().any(|c| c.is_ascii_digit()))
+    segment == "*"
+        || segment.contains(MASK)
+        || is_braced
+        || (!is_version && segment.chars().any(|c| c.is_ascii_digit()))
 }
 
 #[cfg(test)]

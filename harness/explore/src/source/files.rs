@@ -6,6 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use rehearsal_core::redact::redactor;
+use rehearsal_core::secret::mask_literals;
 use rehearsal_engine::rehearsal::Frame;
 use rehearsal_manifest::Manifest;
 
@@ -144,8 +145,7 @@ impl Files {
             .lines()
             .nth((frame.line as usize).checked_sub(1)?)
             .unwrap_or_default();
-        let excerpt = redactor()
-            .text(excerpt.trim())
+        let excerpt = mask_literals(&redactor().text(excerpt.trim()))
             .chars()
             .take(MAX_EXCERPT_LEN)
             .collect();

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::normalized::path::without_ids;
+use rehearsal_core::redact::redactor;
 use rehearsal_core::url::{decode, match_path};
 use rehearsal_manifest::protocol::http::HttpConfig;
 use rehearsal_manifest::{Manifest, Provide};
@@ -56,14 +57,14 @@ pub(super) fn missing(
 }
 
 /// Replaces the IDs in a path with placeholders: `{message}` for a message name, `{job}` for a
-/// known ID, and `*` for any other.
+/// known ID, and `*` for any other ID or a secret.
 fn pattern(run: &ObservedRun, path: &str) -> String {
     let segments = path.split('/').map(|segment| {
         let text = decode(segment);
         match run.known_ids.get(&text) {
             Some(message) if text == message.as_str() => "{message}".to_owned(),
             Some(_) => "{job}".to_owned(),
-            None => without_ids(segment, []).replace("{}", "*"),
+            None => without_ids(&redactor().text(segment), []).replace("{}", "*"),
         }
     });
     segments.collect::<Vec<_>>().join("/")

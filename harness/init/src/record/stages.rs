@@ -184,7 +184,14 @@ fn candidate_for_call(
         inserts_into: None,
         is_queue_call: false,
     };
-    match &recorded.normalized.signature {
+    // The manifest must not get a secret. Only in a path can a wildcard always take its place.
+    let mut signature = recorded.normalized.masked().signature;
+    if let Signature::Request { path, .. } = &mut signature {
+        *path = manifest.normalize_path(&recorded.normalized.dependency, path);
+    } else if signature != recorded.normalized.signature {
+        return None;
+    }
+    match &signature {
         Signature::Action { action, queue } => {
             let queue = queue.as_ref()?;
             let action = action.strip_suffix("Batch").unwrap_or(action);

@@ -13,6 +13,7 @@ use indexmap::IndexMap;
 use rehearsal_core::ids::{DependencyName, RoleName, StageName};
 use rehearsal_core::normalized::Signature;
 use rehearsal_core::redact::Redactor;
+use rehearsal_core::secret::is_distinctive;
 use rehearsal_core::text::short_list;
 use rehearsal_core::url::match_path;
 
@@ -137,8 +138,7 @@ impl Manifest {
         })
     }
 
-    /// Tells `redactor` to mask the passwords in this manifest and the values listed under
-    /// `secrets`.
+    /// Tells `redactor` to mask the values listed under `secrets`, and those that it can recognize.
     pub fn register_secrets(&self, redactor: &Redactor) {
         for (source, name) in &self.secrets.0 {
             redactor.add_name(*source, name);
@@ -148,7 +148,7 @@ impl Manifest {
                 Provide::External { url } => redactor.add_url_passwords(url),
                 Provide::Container { environment, .. } => {
                     for (name, value) in environment {
-                        redactor.observe_variable(name, value);
+                        self.register_variable(redactor, name, value);
                     }
                 }
                 _ => {}
@@ -162,14 +162,40 @@ impl Manifest {
             let setting = self.settings.get(placeholder.strip_prefix("setting.")?);
             setting.map(|setting| setting.default.clone())
         };
+        let any_url = |placeholder: &str| {
+            default(placeholder).or_else(|| {
+                placeholder
+                    .ends_with("url")
+                    .then(|| "http://host".to_owned())
+            })
+        };
         for command in commands.chain(&self.prepare) {
             // Only `${setting.…}` placeholders can be filled in at this point. A variable that uses
             // any other placeholder is passed to the redactor later, when the process starts.
             for (name, template) in &command.environment {
                 if let Ok(value) = template.render(&default) {
-                    redactor.observe_variable(name, &value);
+                    self.register_variable(redactor, name, &value);
+                } else if let Ok(url) = template.render(&any_url) {
+                    redactor.guess_url_parts(name, &url);
                 }
             }
+        }
+    }
+
+    fn register_variable(&self, redactor: &Redactor, name: &str, value: &str) {
+        // Saved results refer to these names, so a guess must not mask them.
+        let dependencies = self.dependencies.keys().map(DependencyName::as_str);
+        let mut names = dependencies
+            .chain(self.processes.keys().map(RoleName::as_str))
+            .chain(self.stages.keys().map(StageName::as_str))
+            .chain(self.queues().map(|(_, queue)| queue.as_str()));
+        let is_queue = |dependency: &Dependency| dependency.config.find_queue(value).is_some();
+        let is_name =
+            names.any(|own| own.contains(value)) || self.dependencies.values().any(is_queue);
+        if is_name && is_distinctive(value) {
+            redactor.observe_variable(name, value);
+        } else {
+            redactor.guess_variable(name, value);
         }
     }
 

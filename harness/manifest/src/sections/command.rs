@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use rehearsal_core::redact::redactor;
+
 use crate::error::problem::ManifestErrorKind;
 use crate::keys::{ValueType, keys};
 use crate::reader::context::Context;
@@ -250,7 +252,13 @@ fn read_environment<'n>(
             let name = name.to_owned();
             cx.report(key, ManifestErrorKind::VariableName { name });
         }
-        let template = template(cx, value, &child_path(title, name), placeholders)?;
+        let Some(template) = template(cx, value, &child_path(title, name), placeholders) else {
+            // The error quotes the value, and a `$` is common in a password.
+            if let Value::Text(written) = &value.value {
+                redactor().guess_variable(name, written);
+            }
+            return None;
+        };
         check_variable(cx, value.span, name, &template)?;
         is_valid.then(|| (name.to_owned(), template))
     })

@@ -17,7 +17,7 @@ keys! {
     SecretsKeys: "secrets", "Values to keep out of reports";
 
     /// Environment variables whose values are replaced with `***`. This applies to every command
-    /// and container.
+    /// and container. Variables with the usual names, such as `*_TOKEN`, need not be listed.
     ENVIRONMENT("environment") {
         shape: List(&Text),
         default: Described("none"),

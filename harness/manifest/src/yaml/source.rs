@@ -1,5 +1,7 @@
 //! Finds locations in the source text of a manifest, and masks the secrets in that text.
 
+use rehearsal_core::secret::{is_secret_name, names_secret_url};
+
 /// A byte range in the file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Span {
@@ -88,7 +90,7 @@ impl<'t> Source<'t> {
         }
     }
 
-    /// Finds the values of the environment variables that are listed in the `secrets` section. This
+    /// Finds the values of the variables that `secrets` lists or that have the usual names. This
     /// method searches the raw text, so that it works even if the YAML cannot be parsed.
     fn secret_variables(&self, section_keys: &[&str]) -> Vec<Span> {
         let mut lines = self.text.lines();
@@ -114,7 +116,13 @@ impl<'t> Source<'t> {
             block = None;
             for (colon, _) in line.match_indices(": ") {
                 let key = line[..colon].rsplit([' ', '{', ',']).next();
-                if !key.is_some_and(|key| names.contains(&key.trim_matches(['"', '\'']))) {
+                let key = key.unwrap_or_default().trim_matches(['"', '\'']);
+                // A lowercase key is more likely the name of a process or a stage.
+                let is_variable = key.contains(|letter: char| letter.is_ascii_uppercase());
+                let is_secret = names.contains(&key)
+                    || is_variable
+                        && (is_secret_name(key) || names_secret_url(key) && line.contains("://"));
+                if !is_secret {
                     continue;
                 }
                 let rest = line[colon + 1..].trim_start();

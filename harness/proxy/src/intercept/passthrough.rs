@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use futures::future::BoxFuture;
 use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName};
+use rehearsal_core::redact::redactor;
 
 use super::{Call, Interceptor, Reply, ReplyAction, RequestAction};
 
@@ -56,7 +57,9 @@ impl Interceptor for Passthrough {
 
     fn on_disconnect(&self, _: ConnectionId, _: &str) {}
 
-    fn before(&self, _: Arc<Call>) -> BoxFuture<'static, RequestAction> {
+    fn before(&self, call: Arc<Call>) -> BoxFuture<'static, RequestAction> {
+        // A `prepare` command may print what it has sent.
+        call.request.inner().register_sensitive(redactor());
         Box::pin(async { RequestAction::Forward })
     }
 

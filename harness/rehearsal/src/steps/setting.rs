@@ -135,7 +135,7 @@ fn parse_instance_count(count: i64) -> Result<u32, StepError> {
 fn check_variable(name: &str, value: &str) -> StepResult {
     // If the value is a secret, register it for redaction now. Reports quote the step's text even
     // if no process ever starts.
-    redactor().observe_variable(name, value);
+    redactor().guess_variable(name, value);
     let is_valid_first = |first: char| first.is_ascii_alphabetic() || first == '_';
     let is_valid_char = |c: char| c.is_ascii_alphanumeric() || c == '_';
     if name.starts_with(is_valid_first) && name.chars().all(is_valid_char) {

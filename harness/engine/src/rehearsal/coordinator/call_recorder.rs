@@ -53,9 +53,7 @@ impl CallRecorder {
         normalized: &rehearsal_checker::history::Shared<NormalizedCall>,
     ) -> BTreeSet<MessageName> {
         let request = call.request.inner();
-        if redactor().has_digests() {
-            request.register_sensitive(redactor());
-        }
+        request.register_sensitive(redactor());
         let summary = request.describe();
         let (messages, attribution) = self.correlate(call);
         let has_id = attribution == Attribution::Id;
