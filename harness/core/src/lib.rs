@@ -12,6 +12,7 @@ pub mod call;
 pub mod driver;
 pub mod duration;
 pub mod endpoint;
+pub mod env_file;
 pub mod escape;
 pub mod excerpt;
 pub mod ids;

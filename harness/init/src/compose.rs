@@ -4,11 +4,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use indexmap::{IndexMap, IndexSet};
+use rehearsal_core::env_file::{Variables, parse_env_file, substitute};
 use serde_json::Value;
 
 use super::InitError;
 use super::draft::Environment;
-use super::substitute::{Variables, parse_env_file, substitute};
 
 /// Deeper chains of `include` or `extends` are treated as cycles.
 const MAX_DEPTH: usize = 16;
@@ -31,6 +31,8 @@ pub(super) struct Compose {
     pub(super) services: IndexMap<String, Service>,
     pub(super) profiles: Vec<String>,
     pub(super) notes: IndexSet<String>,
+    /// The env files that were read.
+    pub(super) env_files: IndexSet<PathBuf>,
     variables: Variables,
 }
 
@@ -275,6 +277,7 @@ impl Compose {
                     "read the example file {file}, because the real one is missing"
                 ));
             }
+            self.env_files.insert(file.into());
             Some(parse_env_file(&text, &self.variables))
         })
     }

@@ -3,8 +3,7 @@
 use std::fmt::Write as _;
 
 use indexmap::{IndexMap, IndexSet};
-
-use super::substitute::required_variables;
+use rehearsal_core::env_file::required_variables;
 
 pub(super) type Environment = IndexMap<String, String>;
 
@@ -23,6 +22,8 @@ pub struct Draft {
     pub(super) todos: Vec<Todo>,
     /// Decisions that the user should know about, but that need no edit.
     pub(super) notes: IndexSet<String>,
+    /// The secrets that must be saved beside the manifest, because no env file has them.
+    pub(super) secrets: Environment,
 }
 
 /// How a message is submitted.

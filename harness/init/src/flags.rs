@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use rehearsal_core::env_file::parse_env_file;
+
 use super::compose::split_words;
 use super::draft::{
     Draft, Environment, Listens, Process, Todo, has_placeholder, literal, manifest_name,
 };
 use super::services::is_command_gap;
-use super::substitute::parse_env_file;
 use super::unproxied::{OTHER_BROKERS, unproxied_message, unproxied_server};
 use super::{InitError, Options, inputs};
 

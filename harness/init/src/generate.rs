@@ -10,7 +10,7 @@ use rehearsal_manifest::Manifest;
 use super::draft::Draft;
 use super::error::{CreateError, InitError};
 use super::options::Options;
-use super::{compose, flags, library, services, submit};
+use super::{compose, flags, library, secrets, services, submit};
 
 /// The parts of a new manifest that need the user's attention.
 #[derive(Debug)]
@@ -40,7 +40,9 @@ pub fn create(
         )));
     }
     let root = path.parent().filter(|it| !it.as_os_str().is_empty());
-    let draft = generate(options, root.unwrap_or(Path::new(".")), env)?;
+    let root = root.unwrap_or(Path::new("."));
+    let draft = generate(options, root, env)?;
+    secrets::save(&draft.secrets, root)?;
     let text = draft.to_yaml();
     if let Err(error) = Manifest::parse(path, &text) {
         let problems: Vec<String> = error
@@ -88,11 +90,14 @@ pub fn generate(
             )
         })?);
     }
+    let mut env_files = options.env_file.clone();
     if files.is_empty() {
         draft.name = compose::directory_name(root);
     } else {
         draft.in_containers = options.driver != rehearsal_core::driver::PROCESSES;
-        services::convert(&compose::Compose::read(&files, env)?, root, &mut draft);
+        let compose = compose::Compose::read(&files, env)?;
+        services::convert(&compose, root, &mut draft);
+        env_files.extend(compose.env_files);
     }
     if let Some(name) = &options.name {
         draft.name.clone_from(name);
@@ -106,5 +111,6 @@ pub fn generate(
         None => submit::add(&mut draft, options.submit.as_deref(), &options.header)?,
     }
     draft.mark_gaps();
+    secrets::replace(&mut draft, root, &env_files, env);
     Ok(draft)
 }

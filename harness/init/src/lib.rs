@@ -15,9 +15,9 @@ mod library;
 mod listen;
 mod options;
 pub mod record;
+mod secrets;
 mod services;
 mod submit;
-mod substitute;
 mod unproxied;
 
 pub use draft::Draft;

@@ -217,7 +217,7 @@ impl Converter<'_> {
             files.extend(paths.filter(|it| it.is_file()));
         }
         for file in files {
-            let path = self.relative(&file);
+            let path = relative(self.root, &file);
             if file.extension().is_none_or(|it| it != "sql") {
                 self.draft.todos.push(Todo::Check(format!(
                     "{path} is not run; if it creates tables, add a command for it under `prepare`"
@@ -332,7 +332,7 @@ impl Converter<'_> {
         for (target, source) in &service.volumes {
             match (source, process.args.first_mut()) {
                 (Some(source), Some(program)) if program == target && is_binary(source) => {
-                    *program = self.relative(source);
+                    *program = relative(self.root, source);
                     process.image = None;
                 }
                 (Some(_), _) => lost.push(format!("the mount at {target}")),
@@ -394,27 +394,27 @@ impl Converter<'_> {
         let file = build
             .dockerfile
             .iter()
-            .map(|it| self.relative(&build.context.join(it)));
+            .map(|it| relative(self.root, &build.context.join(it)));
         words.extend(file.map(|file| format!("--file={file}")));
         words.extend(build.target.iter().map(|it| format!("--target={it}")));
         let arguments = build.arguments.iter();
         words.extend(arguments.map(|(name, value)| format!("--build-arg={name}={value}")));
-        words.push(self.relative(&build.context));
+        words.push(relative(self.root, &build.context));
         words.iter().map(|word| literal(word)).collect()
     }
+}
 
-    /// Returns a path that is valid in the manifest's directory.
-    fn relative(&self, path: &Path) -> String {
-        let (Ok(root), Ok(absolute)) = (fs::canonicalize(self.root), fs::canonicalize(path)) else {
-            return path.display().to_string();
-        };
-        let shared = root.ancestors().position(|it| absolute.starts_with(it));
-        let base = shared.and_then(|ups| Some((ups, root.ancestors().nth(ups)?)));
-        match base.and_then(|(ups, base)| Some((ups, absolute.strip_prefix(base).ok()?))) {
-            Some((0, rest)) => format!("./{}", rest.display()),
-            Some((ups @ 1..=2, rest)) => format!("{}{}", "../".repeat(ups), rest.display()),
-            _ => absolute.display().to_string(),
-        }
+/// Returns a path that is valid in the manifest's directory, `root`.
+pub(super) fn relative(root: &Path, path: &Path) -> String {
+    let (Ok(root), Ok(absolute)) = (fs::canonicalize(root), fs::canonicalize(path)) else {
+        return path.display().to_string();
+    };
+    let shared = root.ancestors().position(|it| absolute.starts_with(it));
+    let base = shared.and_then(|ups| Some((ups, root.ancestors().nth(ups)?)));
+    match base.and_then(|(ups, base)| Some((ups, absolute.strip_prefix(base).ok()?))) {
+        Some((0, rest)) => format!("./{}", rest.display()),
+        Some((ups @ 1..=2, rest)) => format!("{}{}", "../".repeat(ups), rest.display()),
+        _ => absolute.display().to_string(),
     }
 }
 

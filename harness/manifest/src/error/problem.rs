@@ -212,6 +212,11 @@ pub enum ManifestErrorKind {
     #[error("invalid environment variable name `{name}`")]
     #[diagnostic(help("use letters, digits, `_` and `.`; start with a letter or `_`"))]
     VariableName { name: String },
+    #[error("the variable `{name}` is not set")]
+    #[diagnostic(help(
+        "export it, or set it in the env file after `@`, whose path is relative to the manifest"
+    ))]
+    UnsetVariable { name: String },
     #[error("invalid header name `{name}`")]
     #[diagnostic(help("use letters, digits and `-`"))]
     HeaderName { name: String },

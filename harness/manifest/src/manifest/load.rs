@@ -254,6 +254,7 @@ pub(super) fn read_manifest<'n>(
         explore: explore?,
         mutants: mutants?,
         secrets: secrets?,
+        env_values: std::mem::take(&mut cx.env_values),
         limits: limits?,
         driver: driver?,
         unused_settings,

@@ -106,6 +106,8 @@ pub struct Manifest {
     pub lint_errors: Vec<String>,
     /// The names of the values that logs and reports must not contain.
     secrets: Secrets,
+    /// The names and values of the `${env.…}` placeholders.
+    env_values: Vec<(String, String)>,
     /// All SQL queries in the manifest. They are kept so that they can be validated against a
     /// database later.
     queries: Vec<Query>,
@@ -142,6 +144,9 @@ impl Manifest {
     pub fn register_secrets(&self, redactor: &Redactor) {
         for (source, name) in &self.secrets.0 {
             redactor.add_name(*source, name);
+        }
+        for (name, value) in &self.env_values {
+            self.register_variable(redactor, name, value);
         }
         for dependency in self.dependencies.values() {
             match &dependency.provide {

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use indexmap::IndexMap;
 
+use super::env;
 use super::placeholders::Placeholders;
 use super::query::Query;
 use super::tls::check_text;
@@ -14,7 +15,7 @@ use crate::presets::Library;
 use crate::protocol::Protocol;
 use crate::suggestion::nearest;
 use crate::values::noun::Noun;
-use crate::values::template::{Template, TemplateError};
+use crate::values::template::{Template, TemplateError, TemplatePart};
 use crate::yaml::source::{Source, Span};
 use rehearsal_core::endpoint::Endpoint;
 
@@ -31,6 +32,8 @@ pub(crate) struct Context<'n> {
     pub(crate) queries: Vec<Query>,
     /// The placeholders read so far.
     pub(crate) used_placeholders: BTreeSet<String>,
+    /// The names and values of the `${env.…}` placeholders read so far.
+    pub(crate) env_values: Vec<(String, String)>,
     /// The names of the table queues that have no `insert` key.
     pub(crate) queues_without_insert: BTreeSet<String>,
     /// The addresses read so far.
@@ -100,6 +103,7 @@ impl<'n> Context<'n> {
             names,
             problems: Vec::new(),
             queries: Vec::new(),
+            env_values: Vec::new(),
             used_placeholders: BTreeSet::new(),
             queues_without_insert: BTreeSet::new(),
             addresses: BTreeMap::new(),
@@ -238,7 +242,7 @@ impl<'n> Context<'n> {
         text: &str,
         placeholders: &Placeholders,
     ) -> Option<Template> {
-        let template = match Template::parse(text) {
+        let mut template = match Template::parse(text) {
             Ok(template) => template,
             Err(error) => {
                 let span = match error {
@@ -256,6 +260,19 @@ impl<'n> Context<'n> {
         };
         let before = self.problems.len();
         check_text(self, span, text, &template);
+        for part in &mut template.parts {
+            if let TemplatePart::Placeholder(name) = part
+                && let Some(reference) = placeholders.env_reference(name)
+            {
+                match env::look_up(reference, &self.root) {
+                    Ok((name, value)) => {
+                        *part = TemplatePart::Text(value.clone());
+                        self.env_values.push((name, value));
+                    }
+                    Err(kind) => return self.fail(self.source.narrow(span, name), *kind),
+                }
+            }
+        }
         for name in template.placeholders() {
             self.used_placeholders.insert(name.to_owned());
             if !placeholders.accepts(name) {

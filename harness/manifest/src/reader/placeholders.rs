@@ -8,6 +8,7 @@ use crate::suggestion::nearest;
 /// The built-in placeholder prefixes, which cannot be used as dependency names.
 pub(crate) const RESERVED: &[&str] = &[
     "root",
+    "env",
     "port",
     "listen",
     "setting",
@@ -33,6 +34,11 @@ pub(crate) struct Placeholders {
 impl Placeholders {
     pub(crate) fn for_build() -> Self {
         Self::default().with(&["root"])
+    }
+
+    /// Returns the rest of `name` if it starts with `env.`. Like `root`, it is only for commands.
+    pub(crate) fn env_reference<'t>(&self, name: &'t str) -> Option<&'t str> {
+        name.strip_prefix("env.").filter(|_| self.accepts("root"))
     }
 
     /// Returns the placeholders for `prepare` commands, which run before any process.

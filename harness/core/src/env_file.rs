@@ -3,14 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) type Variables = BTreeMap<String, String>;
+pub type Variables = BTreeMap<String, String>;
 
 /// Stands for the value of a required variable that is not set, followed by its name. The value
 /// often turns out to be unnecessary, as with the password of a database.
 const UNSET: &str = "TODO_";
 
 /// Returns the required variables that `text` still has no value for.
-pub(super) fn required_variables(text: &str) -> Vec<&str> {
+pub fn required_variables(text: &str) -> Vec<&str> {
     let names = text.split(UNSET).skip(1);
     let names = names.filter_map(|rest| rest.split_once("_HERE"));
     let names: BTreeSet<&str> = names.map(|(name, _)| name).collect();
@@ -22,7 +22,7 @@ pub(super) fn required_variables(text: &str) -> Vec<&str> {
 ///
 /// # Errors
 /// If the syntax is invalid.
-pub(super) fn substitute(text: &str, variables: &Variables) -> Result<String, String> {
+pub fn substitute(text: &str, variables: &Variables) -> Result<String, String> {
     let mut out = String::new();
     let mut rest = text;
     while let Some(at) = rest.find('$') {
@@ -99,15 +99,23 @@ fn expression(text: &str, variables: &Variables) -> Result<String, String> {
 }
 
 /// Parses the `NAME=value` lines of a `.env` file. Values can refer to earlier lines and to `outer`.
-pub(super) fn parse_env_file(text: &str, outer: &Variables) -> Variables {
+pub fn parse_env_file(text: &str, outer: &Variables) -> Variables {
     let (mut variables, mut visible) = (Variables::new(), outer.clone());
-    for line in text.lines() {
+    let mut lines = text.lines();
+    while let Some(line) = lines.next() {
         let line = line.trim();
         let line = line.strip_prefix("export ").unwrap_or(line);
         let Some((name, value)) = line.split_once('=').filter(|_| !line.starts_with('#')) else {
             continue;
         };
-        let value = value.trim();
+        let mut value = value.trim().to_owned();
+        // A quoted value, such as a private key, can continue on the next lines.
+        if let Some(quote @ ('"' | '\'')) = value.chars().next()
+            && !value[1..].contains(quote)
+            && let Some(last) = lines.clone().position(|line| line.contains(quote))
+        {
+            value.extend(lines.by_ref().take(last + 1).flat_map(|line| ["\n", line]));
+        }
         let quoted = |quote: char| {
             let inner = value.strip_prefix(quote)?;
             inner.find(quote).map(|end| &inner[..end])
@@ -128,6 +136,12 @@ pub(super) fn parse_env_file(text: &str, outer: &Variables) -> Variables {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn reads_a_value_with_several_lines() {
+        let variables = parse_env_file("A='x\ny=\nz'\nB=1", &Variables::new());
+        assert_eq!(Vec::from_iter(variables.values()), ["x\ny=\nz", "1"]);
+    }
 
     #[test]
     fn substitutes_variables() {
