@@ -215,4 +215,10 @@ cases! {
     s3_multipart_cleanup,
     s3_retry_drops_setting,
     s3_servers,
+    mysql_other_schema,
+    external_postgres,
+    external_redis,
+    external_rabbitmq,
+    external_sqs,
+    secrets_in_reports,
 }
