@@ -24,8 +24,7 @@ pub enum Requirement {
     Chromium,
     /// An editor with a client for language servers.
     Neovim,
-    /// The compiler `musl-gcc`.
-    Musl,
+    Go,
     /// Node.js and `npm`.
     Node,
     /// Permission to create PID namespaces.
@@ -45,7 +44,7 @@ impl Requirement {
             Self::Musl => "musl",
             Self::Chromium => "chromium",
             Self::Neovim => "neovim",
-            Self::Musl => "musl",
+            Self::Go => "go",
             Self::Node => "node",
             Self::Namespaces => "namespaces",
             Self::Packages => "packages",
@@ -59,6 +58,16 @@ impl Requirement {
     pub fn report_missing(self, reason: impl Display) {
         let required = std::env::var("REHEARSE_REQUIRE").unwrap_or_default();
         self.skip(&required, &reason.to_string());
+    }
+
+    /// Returns whether `probe` succeeds. If not, reports the test as skipped.
+    fn is_met_by(self, probe: &mut Command) -> bool {
+        match probe.output() {
+            Ok(output) if output.status.success() => return true,
+            Ok(output) => self.report_missing(String::from_utf8_lossy(&output.stderr)),
+            Err(error) => self.report_missing(error),
+        }
+        false
     }
 
     fn skip(self, required: &str, reason: &str) {
@@ -91,13 +100,19 @@ pub fn chromium() -> Option<&'static str> {
     found
 }
 
+/// Returns whether Go is installed. If not, reports the test as skipped.
+pub fn go() -> bool {
+    Requirement::Go.is_met_by(Command::new("go").arg("version"))
+}
+
+/// Returns whether this user can mount file systems. If not, reports the test as skipped.
+pub fn mounts() -> bool {
+    Requirement::Namespaces.is_met_by(Command::new("unshare").args(["--mount", "true"]))
+}
+
 /// Returns whether `npm` is installed. If not, reports the test as skipped.
 pub fn node() -> bool {
-    let result = Command::new("npm").arg("--version").output();
-    if let Err(error) = &result {
-        Requirement::Node.report_missing(error);
-    }
-    result.is_ok()
+    Requirement::Node.is_met_by(Command::new("npm").arg("--version"))
 }
 
 /// Returns whether `rabbitmq-server` is installed. If not, reports the test as skipped.
@@ -113,10 +128,7 @@ pub fn rabbitmq() -> bool {
 
 /// Returns whether `redis-server` is installed. If not, reports the test as skipped.
 pub fn redis() -> bool {
-    let result = Command::new("redis-server").arg("--version").output();
-    result
-        .map_err(|error| Requirement::Redis.report_missing(error))
-        .is_ok()
+    Requirement::Redis.is_met_by(Command::new("redis-server").arg("--version"))
 }
 
 /// Returns the first of `paths` that is missing, after it has reported the test as skipped.
@@ -128,30 +140,17 @@ pub fn missing_store<'a>(paths: &[&'a std::path::Path]) -> Option<&'a std::path:
 
 /// Returns whether `musl-gcc` is installed. If not, reports the test as skipped.
 pub fn musl() -> bool {
-    let result = Command::new("musl-gcc").arg("--version").output();
-    result
-        .map_err(|error| Requirement::Musl.report_missing(error))
-        .is_ok()
+    Requirement::Musl.is_met_by(Command::new("musl-gcc").arg("--version"))
 }
 
 /// Returns whether Neovim is installed. If not, reports the test as skipped.
 pub fn neovim() -> bool {
-    let result = Command::new("nvim").arg("--version").output();
-    result
-        .map_err(|error| Requirement::Neovim.report_missing(error))
-        .is_ok()
+    Requirement::Neovim.is_met_by(Command::new("nvim").arg("--version"))
 }
 
 /// Returns whether a container engine responds. If not, reports the test as skipped.
 pub fn docker() -> bool {
-    let result = Command::new("docker").arg("version").output();
-    let reason = match result {
-        Ok(output) if output.status.success() => return true,
-        Ok(output) => String::from_utf8_lossy(&output.stderr).into_owned(),
-        Err(error) => error.to_string(),
-    };
-    Requirement::Docker.report_missing(reason);
-    false
+    Requirement::Docker.is_met_by(Command::new("docker").arg("version"))
 }
 
 /// Unwraps `result`. If `is_missing` says that no container engine is available, reports the test

@@ -29,8 +29,11 @@ fn installed(program: &str) -> PathBuf {
 fn assert_holds(test: &str) {
     let case = CASES.source().join(test.replace('_', "-"));
     let has_servers = needs::redis()
-        && (!case.join("Dockerfile").exists() || needs::docker() && needs::musl())
-        && (test != "signal_exit_meets_the_clock" || needs::node())
+        && (!case.join("Dockerfile").exists() || needs::docker())
+        && (!case.join("worker.c").exists() || needs::musl())
+        && (!case.join("main.go").exists() || needs::go())
+        && (!case.join("noexec").exists() || needs::mounts())
+        && (!case.join("package.json").exists() || needs::node())
         && (!test.ends_with("rabbitmq") || needs::rabbitmq())
         && (!test.ends_with("containers") || needs::docker());
     if test.starts_with("mysql_") {
@@ -113,6 +116,16 @@ fn races_are_found_on_mysql() {
         ] {
             with_each_mysql(case, port_races);
         }
+    }
+}
+
+#[test]
+fn containment_works_inside_a_default_container() {
+    if needs::docker() && needs::musl() && needs::redis() {
+        run_case("wrapped_static_reaches_real_server", &[], |_, _| {
+            "1 ./in-container ./beside-servers 11092 /rehearse explore --fault kill --manifest wrapped.yaml > output.txt\n\
+             0 grep 'verdict: failed' output.txt".into()
+        });
     }
 }
 
