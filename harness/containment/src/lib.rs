@@ -36,7 +36,7 @@ pub use container::{Helper, LAUNCHER, LaunchError};
 pub use linux::{check, contain_launcher, contain_this_thread, needs_helper};
 pub use machine::Machine;
 pub use policy::{Table, Target};
-pub use scope::{Event, Report, Routes, Scope};
+pub use scope::{Event, FileUse, Report, Routes, Scope};
 pub use unavailable::Unavailable;
 
 /// Always fails. The crate builds on this platform only for the commands that start no process.

@@ -71,6 +71,8 @@ pub struct Table {
     pub is_isolated: bool,
     /// Where the connections to undeclared addresses go. Without it, they are refused.
     pub observer: Option<SocketAddr>,
+    /// Whether to note the files that a host process uses. That slows each `open` and `stat` down.
+    pub notes_files: bool,
 }
 
 impl Table {
@@ -85,6 +87,7 @@ impl Table {
             fixed_port: None,
             is_isolated: false,
             observer: None,
+            notes_files: false,
         }
     }
 }

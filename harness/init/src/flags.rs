@@ -1,7 +1,6 @@
 //! Adds the dependencies, processes and `prepare` commands that command-line options describe.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use rehearsal_core::env_file::parse_env_file;
 
@@ -11,7 +10,7 @@ use super::draft::{
 };
 use super::services::is_command_gap;
 use super::unproxied::{OTHER_BROKERS, unproxied_message, unproxied_server};
-use super::{InitError, Options, inputs};
+use super::{InitError, Options};
 
 pub(super) fn add_dependencies(draft: &mut Draft, options: &Options) -> Result<(), InitError> {
     match options.database.as_deref() {
@@ -114,11 +113,7 @@ pub(super) fn add_processes(
 }
 
 /// Adds each `--prepare`, which gets the image and the variables of the worker. Turns on the cache.
-pub(super) fn add_prepare(
-    draft: &mut Draft,
-    options: &Options,
-    root: &Path,
-) -> Result<(), InitError> {
+pub(super) fn add_prepare(draft: &mut Draft, options: &Options) -> Result<(), InitError> {
     for line in &options.prepare {
         draft
             .prepare
@@ -127,12 +122,6 @@ pub(super) fn add_prepare(
     if draft.prepare.is_empty() {
         return Ok(());
     }
-    let mut inputs = inputs::find(root);
-    draft.notes.insert(
-        "the prepared database is reused until a file in the commands or their `inputs` changes; \
-         add any other file that they read"
-            .to_owned(),
-    );
     for command in &mut draft.prepare {
         // No process is running yet.
         let of_process = ["${process.", "${port}", "${listen}", "${scratch}"];
@@ -146,8 +135,8 @@ pub(super) fn add_prepare(
             }));
             placeholder.is_none()
         });
-        // The inputs of all commands count together.
-        command.inputs = Some(std::mem::take(&mut inputs));
+        // This turns the cache on. The harness sees by itself which files a command reads.
+        command.inputs = Some(Vec::new());
     }
     Ok(())
 }

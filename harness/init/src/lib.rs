@@ -10,7 +10,6 @@ mod error;
 mod flags;
 mod generate;
 mod image;
-mod inputs;
 mod library;
 mod listen;
 mod options;

@@ -181,6 +181,7 @@ cases! {
     presigned_url_expires,
     init_fails_on_startup_job,
     tables_made_at_startup,
+    stale_prepare_cache,
     call_without_timeout,
     child_killed,
     lock_left_behind,

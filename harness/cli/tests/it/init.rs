@@ -193,7 +193,6 @@ fn commands_get_only_the_given_variables_and_a_cache() {
             "worker.py",
             "os.environ['DATABASE_URL']; os.environ['FROM_EMAIL']",
         ),
-        ("shop/migrations/1.py", ""),
         (".env", "SALT='a$b'"),
     ];
     let arguments = [
@@ -205,7 +204,7 @@ fn commands_get_only_the_given_variables_and_a_cache() {
         "--submit-command=sh enqueue ${message.key}",
     ];
     let parts = [
-        "&env1\n      SALT: \"a$$b\"\n      EMAIL_HOST: localhost\n    inputs: [shop/migrations]",
+        "&env1\n      SALT: \"a$$b\"\n      EMAIL_HOST: localhost\n    inputs: []",
         "\"${message.key}\"]\n    environment: *env1",
     ];
     assert_contains(&complete(&files, &arguments), &parts);

@@ -1,8 +1,10 @@
 //! Reaches into the thread that has made a system call. This needs the permission to trace it.
 
+use std::ffi::{CStr, OsStr};
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::os::fd::{OwnedFd, RawFd};
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
@@ -73,6 +75,25 @@ impl Caller {
         Ok(Address::parse(&bytes))
     }
 
+    /// Reads a path. Returns `None` if it is empty, or the kernel will reject it.
+    pub(super) fn read_path(&self, start: u64) -> Option<PathBuf> {
+        let mut bytes = [0; libc::PATH_MAX as usize];
+        // The read is short if the string is near the end of its mapping.
+        let length = self.memory.read_at(&mut bytes, start).ok()?;
+        let path = CStr::from_bytes_until_nul(&bytes[..length])
+            .ok()?
+            .to_bytes();
+        (!path.is_empty()).then(|| OsStr::from_bytes(path).into())
+    }
+
+    /// Returns the path of an open directory, or of the working directory for `AT_FDCWD`.
+    pub(super) fn directory(&self, descriptor: RawFd) -> io::Result<PathBuf> {
+        match descriptor {
+            libc::AT_FDCWD => fs::read_link(self.entry("cwd")),
+            _ => fs::read_link(self.entry(&format!("fd/{descriptor}"))),
+        }
+    }
+
     /// Writes as much of `bytes` as `buffer` holds, and returns that number.
     pub(super) fn write(&self, buffer: Buffer, bytes: &[u8]) -> io::Result<usize> {
         let length = bytes.len().min(buffer.length);
@@ -124,7 +145,7 @@ impl Caller {
                 });
             }
             UnixName::Path(path) if path.is_absolute() => path.clone(),
-            UnixName::Path(path) => fs::read_link(self.entry("cwd"))?.join(path),
+            UnixName::Path(path) => self.directory(libc::AT_FDCWD)?.join(path),
             UnixName::Abstract(name) => {
                 let table = fs::read(self.entry("net/unix"))?;
                 return Ok(UnixSocket {

@@ -8,6 +8,7 @@ use std::mem::offset_of;
 use nix::errno::Errno;
 use nix::libc::{self, c_int, c_long, seccomp_data, sock_filter};
 
+use super::files::FILE_CALLS;
 use super::sockets::Access;
 
 /// The `AUDIT_ARCH_*` value of this platform, from `linux/audit.h`.
@@ -83,6 +84,21 @@ fn rules(access: Access) -> Vec<(c_long, When, u32)> {
 
 /// Returns the filter as a classic BPF program, or `ENOSYS` on an unsupported architecture.
 pub(super) fn program(access: Access) -> nix::Result<Vec<sock_filter>> {
+    assemble(rules(access))
+}
+
+/// Like [`program`], but the supervisor also sees each call that names a file.
+pub(super) fn program_with_files(access: Access) -> nix::Result<Vec<sock_filter>> {
+    let mut rules = rules(access);
+    rules.extend(
+        FILE_CALLS
+            .iter()
+            .map(|call| (call.number, When::Always, NOTIFY)),
+    );
+    assemble(rules)
+}
+
+fn assemble(rules: Vec<(c_long, When, u32)>) -> nix::Result<Vec<sock_filter>> {
     let number = load(offset_of!(seccomp_data, nr));
     // This is the lower half, on a little-endian machine.
     let argument = |index| load(offset_of!(seccomp_data, args) + index * size_of::<u64>());
@@ -94,7 +110,7 @@ pub(super) fn program(access: Access) -> nix::Result<Vec<sock_filter>> {
         skip_unless(libc::BPF_JSET, X32_BIT, 1),
         finish(libc::SECCOMP_RET_KILL_PROCESS),
     ];
-    for (call, when, action) in rules(access) {
+    for (call, when, action) in rules {
         let mut body = match when {
             When::Always => Vec::new(),
             When::Equals(index, value) => {

@@ -3,6 +3,7 @@
 mod address;
 mod caller;
 mod datagrams;
+mod files;
 mod filter;
 mod inspector;
 mod launcher;
@@ -57,6 +58,11 @@ pub fn contain_this_thread(routes: Routes) -> io::Result<()> {
 }
 
 fn contain_with(routes: Routes, access: Access) -> io::Result<()> {
+    let filter = if routes.table().notes_files {
+        filter::program_with_files(access)?
+    } else {
+        filter::program(access)?
+    };
     let (sender, receiver) = mpsc::channel();
     // The supervisor starts first. Otherwise it would inherit the filter, and wait for itself.
     thread::Builder::new()
@@ -66,7 +72,7 @@ fn contain_with(routes: Routes, access: Access) -> io::Result<()> {
                 Supervisor::new(listener, routes, access, Inspector::Direct).run();
             }
         })?;
-    let listener = Listener::install(&filter::program(access)?)?;
+    let listener = Listener::install(&filter)?;
     sender.send(listener).map_err(io::Error::other)
 }
 

@@ -14,6 +14,7 @@ use socket2::Socket;
 use super::address::{self, Address, UnixName};
 use super::caller::{Buffer, Caller};
 use super::datagrams::{Datagrams, Message};
+use super::files::FileCall;
 use super::inspector::Inspector;
 use super::listener::{Listener, Reply, Request};
 use super::sockets::{self, Access, Sockets};
@@ -95,6 +96,9 @@ impl Supervisor {
     }
 
     fn answer(&mut self, request: &Request) {
+        if let Some(call) = FileCall::of(request) {
+            return self.note_file(call, request);
+        }
         let reply = match self.carry_out(request) {
             Ok(Some(reply)) => reply,
             Ok(None) => return,
@@ -113,6 +117,16 @@ impl Supervisor {
             },
         };
         self.shared.listener.reply(request, reply);
+    }
+
+    fn note_file(&self, call: &FileCall, request: &Request) {
+        let caller = Caller::open(request.thread, &self.inspector);
+        match caller.and_then(|caller| call.read(request, &caller)) {
+            Ok(Some((path, usage))) => self.shared.routes.record_file(path, usage),
+            Ok(None) => {}
+            Err(_) => self.shared.routes.record_unknown_file(),
+        }
+        self.shared.listener.reply(request, Reply::Continue);
     }
 
     /// Returns the reply, or `None` if this thread has none to give.

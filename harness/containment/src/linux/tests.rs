@@ -286,3 +286,32 @@ fn the_check_notices_another_supervisor() {
     });
     assert_eq!(nested.join().unwrap(), Err(Unavailable::Supervised));
 }
+
+#[test]
+fn notes_the_files_that_a_process_uses() {
+    use crate::scope::FileUse::{Checked, Read, Written};
+
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path().canonicalize().unwrap();
+    let scope = Scope::new(Arc::default());
+    let routes = scope.add(Table {
+        notes_files: true,
+        ..Table::new("test")
+    });
+    let script = format!(
+        "os.chdir('{}'); os.listdir(); os.path.exists('seeds'); open('log', 'a')",
+        root.display()
+    );
+    let process = thread::spawn(move || {
+        contain_this_thread(routes).unwrap();
+        python(&script);
+    });
+    process.join().unwrap();
+    let files = scope.files().unwrap();
+    assert_eq!(
+        ["", "seeds", "log"].map(|name| files[&root.join(name)]),
+        [Read, Checked, Written]
+    );
+    scope.add(Table::new("unwatched"));
+    assert_eq!(scope.files(), None);
+}

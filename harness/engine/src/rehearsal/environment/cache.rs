@@ -1,7 +1,8 @@
 //! Keeps the result of the `prepare` commands between runs.
 //!
 //! An entry is a copy of the database server's data directory, so it includes roles and passwords.
-//! The entry's name is a digest of everything that the commands are known to depend on.
+//! The entry's name is a digest of everything that the commands are known to depend on before they
+//! run. It is valid only while the files that they then used stay the same.
 //!
 //! An entry is written under a temporary name and then renamed. Runs hold a shared lock while they
 //! read or write entries, and eviction needs the exclusive lock.
@@ -11,8 +12,9 @@ use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use rehearsal_containment::FileUse;
 use rehearsal_core::ids::RunId;
 use rehearsal_core::private_dir::PrivateDir;
 use rehearsal_core::state::digest;
@@ -22,15 +24,15 @@ use rehearsal_process::{Registry, Variables, is_allowed};
 use sha2::{Digest as _, Sha256};
 
 use super::command::display_command;
+use super::used_files::{UsedFiles, is_ignored};
 
 const MAX_ENTRIES: usize = 8;
 /// Limits how old the timestamps in seeded rows can become.
 const MAX_AGE: Duration = Duration::from_hours(7 * 24);
-/// Directories that change although the inputs next to them do not.
-const IGNORED: [&str; 2] = [".git", "__pycache__"];
 
 const LOCK: &str = "lock";
 const DATA: &str = "data";
+const USED_FILES: &str = "used-files.json";
 /// The file in an entry that holds the ID of the run that wrote it, and the digest of its data.
 const RECORD: &str = "record";
 
@@ -40,6 +42,7 @@ pub(super) struct Cache {
     inputs: Inputs,
     inputs_digest: String,
     lock: File,
+    opened: SystemTime,
 }
 
 impl Cache {
@@ -81,6 +84,7 @@ impl Cache {
             inputs,
             inputs_digest,
             lock,
+            opened: SystemTime::now(),
         })
     }
 
@@ -92,6 +96,8 @@ impl Cache {
         if age(&self.entry) > MAX_AGE {
             return Err(io::Error::other("it has expired"));
         }
+        let used: UsedFiles = serde_json::from_slice(&fs::read(self.entry.join(USED_FILES))?)?;
+        used.check()?;
         let data = self.entry.join(DATA);
         let record = fs::read_to_string(self.entry.join(RECORD))?;
         match record.split_once(' ') {
@@ -108,7 +114,16 @@ impl Cache {
     }
 
     /// Creates the entry from the `data` that `run` has prepared, and evicts old entries.
-    pub(super) fn store(self, data: &Path, run: &RunId) -> io::Result<()> {
+    pub(super) fn store(
+        self,
+        data: &Path,
+        files: Option<BTreeMap<PathBuf, FileUse>>,
+        run: &RunId,
+    ) -> io::Result<()> {
+        let files = files.ok_or_else(|| {
+            io::Error::other("the harness cannot see which files the commands read")
+        })?;
+        let used = UsedFiles::new(files, &self.inputs.root, run.as_str(), self.opened)?;
         if self.inputs.digest()? != self.inputs_digest {
             return Err(io::Error::other("its `inputs` changed during `prepare`"));
         }
@@ -117,6 +132,7 @@ impl Cache {
             copy_tree(data, &unfinished.join(DATA))?;
             let record = format!("{run} {}", tree_digest(data)?);
             fs::write(unfinished.join(RECORD), record)?;
+            fs::write(unfinished.join(USED_FILES), serde_json::to_vec(&used)?)?;
             fs::rename(&unfinished, &self.entry)
         };
         if let Err(error) = write() {
@@ -247,10 +263,6 @@ impl Inputs {
     }
 }
 
-fn is_ignored(name: &OsStr) -> bool {
-    IGNORED.iter().any(|ignored| name == *ignored)
-}
-
 fn tree_digest(path: &Path) -> io::Result<String> {
     let mut listing = Vec::new();
     list(path, Path::new(""), &mut BTreeSet::new(), &mut listing)?;
@@ -304,8 +316,6 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::SystemTime;
-
     use super::*;
 
     #[test]

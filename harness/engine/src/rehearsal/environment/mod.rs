@@ -7,6 +7,7 @@ mod cache;
 mod command;
 mod error;
 mod prepare;
+mod used_files;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -214,12 +215,19 @@ impl Environment {
         if restored.is_ok() {
             return Ok(self.servers.save_prepared().await?);
         }
+        let mut redirects = Redirects::new(&self.network, false)?;
+        if cache.is_ok() {
+            redirects.note_files();
+        }
         // The cache has only databases, whose rows could then refer to objects that are gone.
-        let has_objects = self.preparation().run(None, "prepare.log").await?;
+        let has_objects = self
+            .preparation()
+            .run(None, &redirects, "prepare.log")
+            .await?;
         self.servers.save_prepared().await?;
         if let (Ok(cache), Some(data)) = (cache, self.servers.prepared_data())
             && !has_objects
-            && let Err(error) = cache.store(data, self.registry().run())
+            && let Err(error) = cache.store(data, redirects.files(), self.registry().run())
         {
             report(&format!("cannot cache the database: {error}"));
         }
@@ -397,7 +405,10 @@ impl Environment {
             {
                 template.create().await?;
                 let log = format!("prepare-{}.log", provision_request.number);
-                self.preparation().run(Some(&*template), &log).await?;
+                let redirects = Redirects::new(&self.network, false)?;
+                self.preparation()
+                    .run(Some(&*template), &redirects, &log)
+                    .await?;
             }
             self.servers
                 .lease(name, provision_request, provided)

@@ -84,15 +84,15 @@ impl Preparation<'_> {
     pub(super) async fn run(
         &self,
         replacement: Option<&dyn DatabaseTemplate>,
+        redirects: &Redirects,
         log: &str,
     ) -> Result<bool, EnvironmentError> {
-        let redirects = Redirects::new(self.network, false)?;
         let mut provided = Provided::default();
         let mut result = self.provide(replacement, &mut provided).await;
         for (command, number) in self.manifest.prepare.iter().zip(1..) {
             if result.is_ok() {
                 result = self
-                    .run_command((command, number), &provided, &redirects, log)
+                    .run_command((command, number), &provided, redirects, log)
                     .await;
             }
         }

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rehearsal_containment::{Event, Machine, Routes, Scope, Table, Target, Unavailable};
+use rehearsal_containment::{Event, FileUse, Machine, Routes, Scope, Table, Target, Unavailable};
 use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::{CallId, DependencyName, RoleName};
 use rehearsal_manifest::protocol::mysql::MYSQL;
@@ -141,6 +141,7 @@ pub(super) struct Network {
 pub(super) struct Redirects {
     network: Arc<Network>,
     scope: Scope,
+    notes_files: bool,
     recorder: Option<Recorder>,
 }
 
@@ -308,9 +309,20 @@ impl Redirects {
         let recorder = library.map(|library| Recorder::create(library, &name));
         Ok(Self {
             network: Arc::clone(network),
+            notes_files: false,
             scope: Scope::new(Arc::clone(&network.machine)),
             recorder: recorder.transpose()?,
         })
+    }
+
+    /// Makes the processes that start from now on note the files that they use.
+    pub(super) fn note_files(&mut self) {
+        self.notes_files = true;
+    }
+
+    /// See [`Scope::files`].
+    pub(super) fn files(&self) -> Option<BTreeMap<PathBuf, FileUse>> {
+        self.scope.files()
     }
 
     /// Gives a process its routes and the preloaded library.
@@ -351,7 +363,12 @@ impl Redirects {
             // A container does not descend from the harness, and so has other restrictions.
             Containment::Unavailable(_) => member.is_isolated,
         };
-        is_contained.then(|| self.scope.add(self.network.table(name, member)))
+        is_contained.then(|| {
+            self.scope.add(Table {
+                notes_files: self.notes_files,
+                ..self.network.table(name, member)
+            })
+        })
     }
 
     /// Describes each call that was refused without the manifest asking for that. Call this once,

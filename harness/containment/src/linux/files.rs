@@ -1,0 +1,79 @@
+//! Notes which files a process uses, for the cache of the `prepare` commands. Nothing is refused.
+
+use std::io;
+use std::path::PathBuf;
+
+use nix::libc::{self, c_long};
+
+use super::caller::Caller;
+use super::listener::Request;
+use crate::scope::FileUse;
+
+/// A system call that takes a path.
+pub(super) struct FileCall {
+    pub(super) number: c_long,
+    /// The index of the path among the arguments. If it is 1, a directory comes first.
+    path: usize,
+    /// Whether the flags of open(2) follow the path.
+    opens: bool,
+}
+
+const fn call(number: c_long, path: usize, opens: bool) -> FileCall {
+    FileCall {
+        number,
+        path,
+        opens,
+    }
+}
+
+/// `stat` counts too, because Python does not open a module whose compiled form is up to date.
+pub(super) const FILE_CALLS: &[FileCall] = &[
+    call(libc::SYS_openat, 1, true),
+    call(libc::SYS_openat2, 1, false),
+    call(libc::SYS_newfstatat, 1, false),
+    call(libc::SYS_statx, 1, false),
+    call(libc::SYS_faccessat, 1, false),
+    call(libc::SYS_faccessat2, 1, false),
+    call(libc::SYS_execve, 0, false),
+    #[cfg(target_arch = "x86_64")]
+    call(libc::SYS_open, 0, true),
+    #[cfg(target_arch = "x86_64")]
+    call(libc::SYS_stat, 0, false),
+    #[cfg(target_arch = "x86_64")]
+    call(libc::SYS_lstat, 0, false),
+    #[cfg(target_arch = "x86_64")]
+    call(libc::SYS_access, 0, false),
+];
+
+impl FileCall {
+    pub(super) fn of(request: &Request) -> Option<&'static Self> {
+        FILE_CALLS.iter().find(|call| call.number == request.call)
+    }
+
+    /// Returns the absolute path and its use, or `None` if the call names no file.
+    pub(super) fn read(
+        &self,
+        request: &Request,
+        caller: &Caller,
+    ) -> io::Result<Option<(PathBuf, FileUse)>> {
+        let Some(mut path) = caller.read_path(request.arguments[self.path]) else {
+            return Ok(None);
+        };
+        if path.is_relative() {
+            let directory = if self.path == 0 {
+                libc::AT_FDCWD
+            } else {
+                request.int(0)
+            };
+            path = caller.directory(directory)?.join(path);
+        }
+        let usage = if !self.opens {
+            FileUse::Checked
+        } else if request.int(self.path + 1) & libc::O_ACCMODE == libc::O_WRONLY {
+            FileUse::Written
+        } else {
+            FileUse::Read
+        };
+        Ok(Some((path, usage)))
+    }
+}
