@@ -232,11 +232,9 @@ fn masks_external_server_password() {
     let project = Project::new("external");
     let _redis = project.external_redis("rehearsal.yaml");
     let output = project.rehearse(&[]).output().unwrap();
-    assert!(
-        output_text(&output).contains("redis://:***@"),
-        "{}",
-        output_text(&output)
-    );
+    let printed = output_text(&output);
+    assert!(printed.contains("redis://rehearse_"), "{printed}");
+    assert!(printed.contains("-1:***@127.0.0.1"), "{printed}");
     project.assert_clean(&output);
     let run = fs::metadata(project.path("reports/latest")).unwrap();
     assert_eq!(run.mode() & 0o777, 0o700);
