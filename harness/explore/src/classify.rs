@@ -402,7 +402,6 @@ mod tests {
 
     use super::*;
     use crate::compare::Change;
-    use crate::compare::Change;
     use crate::compare::DifferenceKind::{Changed, Duplicate, Missing, Unexpected};
     use crate::for_tests::{comparison, damaged, difference, flow, manifest, queue, test};
 

@@ -200,7 +200,12 @@ mod tests {
     const SET_STATUS: &str = "update jobs set status = ?";
 
     fn writes(statements: &[&str]) -> Writes {
-        Writes::among(&Vec::from_iter(statements.iter().map(|sql| call(sql, 0))))
+        Writes::among(
+            &statements
+                .iter()
+                .map(|sql| call(sql, 0))
+                .collect::<Vec<_>>(),
+        )
     }
 
     /// Returns a job that has set its status to `busy`, and makes the calls `after` its error.

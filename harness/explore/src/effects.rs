@@ -85,7 +85,7 @@ impl Effects {
     pub(crate) fn add(&mut self, load: &Load, expected: &Expected, calls: &[AnsweredCall]) {
         let effect = |state: &str| Effect {
             kind: load.kind.clone(),
-            state: redactor().text(state).into_owned(),
+            state: redactor().stable(state).into_owned(),
             ..Effect::default()
         };
         let mut requests: BTreeMap<String, u32> = BTreeMap::new();

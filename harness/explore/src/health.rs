@@ -105,7 +105,7 @@ impl StackTrace {
         }
     }
 
-    /// Returns the route of the process's last request, if the stub answers it without a body.
+    /// Returns the route of the process's last request, if the stub answers it without any data.
     fn last_empty_reply(&self, manifest: &Manifest, calls: &[AnsweredCall]) -> Option<String> {
         let own = calls
             .iter()
@@ -126,7 +126,12 @@ impl StackTrace {
                 ["*", method].contains(&route.method.as_str())
                     && match_path(&route.path, path).is_some()
             })?;
-        let is_empty = !route.store && matches!(route.replies.first()?.body, ReplyBody::Empty);
+        let is_empty = !route.store
+            && match &route.replies.first()?.body {
+                ReplyBody::Empty => true,
+                ReplyBody::Text(text) => text == "{}",
+                ReplyBody::Message => false,
+            };
         is_empty.then(|| format!("route `{} {}` of `{service}`", route.method, route.path))
     }
 }
