@@ -140,7 +140,7 @@ mod tests {
     #[test]
     fn reads_a_value_with_several_lines() {
         let variables = parse_env_file("A='x\ny=\nz'\nB=1", &Variables::new());
-        assert_eq!(Vec::from_iter(variables.values()), ["x\ny=\nz", "1"]);
+        assert_eq!(variables.values().collect::<Vec<_>>(), ["x\ny=\nz", "1"]);
     }
 
     #[test]

@@ -187,14 +187,14 @@ pub fn mask_traceback(output: &[u8]) -> Cow<'_, [u8]> {
 fn ends_with_secret_name(code: &str) -> bool {
     // These letters are prefixes of Python's literals.
     let code = code.trim_end_matches(['b', 'f', 'r']).trim_end();
-    let named = match code.strip_suffix(',') {
+    let target = match code.strip_suffix(',') {
         Some(argument) if argument.ends_with(['"', '\'']) => argument,
         None if code.ends_with([':', '=', '>']) => code,
         _ => return false,
     };
-    let named = named.trim_end_matches([':', '=', '>', ' ', ']', '"', '\'']);
+    let target = target.trim_end_matches([':', '=', '>', ' ', ']', '"', '\'']);
     let mut names =
-        named.rsplit(|letter: char| !letter.is_ascii_alphanumeric() && !"-_".contains(letter));
+        target.rsplit(|letter: char| !letter.is_ascii_alphanumeric() && !"-_".contains(letter));
     names.next().is_some_and(is_secret_name)
 }
 

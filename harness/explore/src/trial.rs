@@ -419,15 +419,11 @@ impl<'a> Trial<'a> {
         let initial = deployment.state().await?;
         let submitted = deployment.now();
         let mut injected = injector.run(self.test, self.workload.load.messages).await?;
-        let at_error = injected.state_at_error.take();
-        let at_error = at_error
-            .map(|state| self.workload.compare(&state.since(&initial)))
-            .unwrap_or_default();
         let mut start = Start {
             initial: &initial,
             submitted,
             faults: injected.faults.clone(),
-            at_error: [at_error.differences, at_error.notes].concat(),
+            at_error: self.all_differences(injected.state_at_error.take(), &initial),
             followed_up: None,
         };
         let is_forgotten = || self.is_forgotten(deployment, &injected);
@@ -514,6 +510,15 @@ impl<'a> Trial<'a> {
             service.is_at_least_once.then(|| vec![request; hits])
         });
         repeats.flatten().collect()
+    }
+
+    /// Returns the differences of `state`, including those in keys that expire.
+    fn all_differences(&self, state: Option<State>, initial: &State) -> Vec<Difference> {
+        let Some(state) = state else {
+            return Vec::new();
+        };
+        let comparison = self.workload.compare(&state.since(initial));
+        [comparison.differences, comparison.notes].concat()
     }
 
     /// Returns what the job has done so far, if the fault keeps it from succeeding.

@@ -186,6 +186,17 @@ impl Service {
         self.store.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn validate(&self, operation: &Operation) -> Result<(), Failure> {
+        let now = self.time.wall_time();
+        if operation.expires.is_some_and(|end| end < now) {
+            return Err(Failure(403, "AccessDenied"));
+        }
+        if operation.key.len() > MAX_KEY_LEN {
+            return Err(Failure(400, "KeyTooLongError"));
+        }
+        Ok(())
+    }
+
     pub(crate) fn perform(&self, request: &Request) -> Result<Response, Failure> {
         let (operation, mut store) = (&request.operation, self.store());
         let Operation {
@@ -194,15 +205,7 @@ impl Service {
             key,
             ..
         } = operation;
-        if operation
-            .expires
-            .is_some_and(|end| end < self.time.wall_time())
-        {
-            return Err(Failure(403, "AccessDenied"));
-        }
-        if key.len() > MAX_KEY_LEN {
-            return Err(Failure(400, "KeyTooLongError"));
-        }
+        self.validate(operation)?;
         match *action {
             "ListBuckets" => {
                 let created = leaf("CreationDate", iso_time(SystemTime::UNIX_EPOCH));

@@ -103,15 +103,8 @@ pub(super) fn explore(
     );
     let printer = ProgressPrinter::new(suite.manifest(), sql, &rerun, gate.accepted.as_ref());
     let output = (printer, is_live.then_some(stream), sql);
-    let exploration = match run_tests(
-        &suite,
-        &info,
-        &request,
-        &done,
-        gate.accepted.is_some(),
-        output,
-        console,
-    ) {
+    let is_gated = gate.accepted.is_some();
+    let exploration = match run_tests(&suite, &info, &request, &done, is_gated, output, console) {
         Ok(exploration) => exploration,
         Err(error) => {
             let results = to_results(

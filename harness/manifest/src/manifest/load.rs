@@ -190,10 +190,7 @@ pub(super) fn read_manifest<'n>(
     let table = read_root(cx, file)?;
     let name = table.require_text(cx, RootKeys::NAME);
     let build = table.optional(cx, RootKeys::BUILD, read_build);
-    let prepare = table.optional(cx, RootKeys::PREPARE, |cx, node| {
-        let placeholders = Placeholders::for_prepare(&cx.names);
-        read_commands(cx, node, PREPARE, &placeholders)
-    });
+    let prepare = table.optional(cx, RootKeys::PREPARE, read_prepare);
     let dependencies = table.required(cx, RootKeys::DEPENDENCIES, read_dependencies);
     let processes = table.required(cx, RootKeys::PROCESSES, read_processes);
     let network = table.optional(cx, RootKeys::NETWORK, read_network);
@@ -278,6 +275,11 @@ fn read_source<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Option<Vec
     table.if_set(cx, RootKeys::SOURCE, |cx, _, _| {
         read_texts(cx, table, RootKeys::SOURCE, |_, _, _| Some(()))
     })
+}
+
+fn read_prepare<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Vec<Command>> {
+    let placeholders = Placeholders::for_prepare(&cx.names);
+    read_commands(cx, node, PREPARE, &placeholders)
 }
 
 fn read_build<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Vec<Command>> {

@@ -146,17 +146,7 @@ pub(super) async fn serve(
         shared.watcher.clone(),
     );
     connection.is_confined = confined.is_some();
-    let proxy = &connection.context.proxy;
-    if proxy.interceptor.needs_reply_bodies(&proxy.dependency) {
-        connection.session.rows = RowHandling::Kept;
-    } else if shared.watcher.has_queues() {
-        connection.session.rows = RowHandling::Parsed;
-    }
-    connection.session.other_database = shared.other_database(database(&startup[8..]));
-    connection
-        .session
-        .transaction
-        .begin_session(schema(&startup[8..]));
+    begin_session(&mut connection, &shared, &startup[8..]);
     connection.session.prepared = shared.prepared;
     let mut key = None;
     let end = match connection
@@ -171,6 +161,21 @@ pub(super) async fn serve(
         Ok(()) => "the client disconnected".to_owned(),
         Err(end) => connection.close(end).await,
     }
+}
+
+/// Sets up the session for the `parameters` of its startup packet.
+fn begin_session(connection: &mut PgConnection, shared: &DatabaseState, parameters: &[u8]) {
+    let proxy = &connection.context.proxy;
+    if proxy.interceptor.needs_reply_bodies(&proxy.dependency) {
+        connection.session.rows = RowHandling::Kept;
+    } else if shared.watcher.has_queues() {
+        connection.session.rows = RowHandling::Parsed;
+    }
+    connection.session.other_database = shared.other_database(database(parameters));
+    connection
+        .session
+        .transaction
+        .begin_session(schema(parameters));
 }
 
 /// Refuses a login to an external server. Returns why the connection has ended.

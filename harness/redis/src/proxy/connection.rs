@@ -159,9 +159,7 @@ impl RedisConnection {
                 if let (Some(confinement), Some(command)) = (&self.confinement, &command)
                     && let Some((reason, hint)) = confinement.refusal(command)
                 {
-                    self.context.proxy.report_denied(&reason, hint);
-                    let error = format!("NOPERM the proxy rejected the client: {reason}");
-                    self.send_reply(&RedisReply::failed(error)).await?;
+                    self.deny(&reason, hint).await?;
                     continue;
                 }
                 match command.map(|command| self.session.classify(command)) {
@@ -224,6 +222,12 @@ impl RedisConnection {
                 () = self.context.closing.cancelled() => return Err(CloseReason::Closing),
             }
         }
+    }
+
+    async fn deny(&mut self, reason: &str, hint: &str) -> Result<(), CloseReason> {
+        self.context.proxy.report_denied(reason, hint);
+        let error = format!("NOPERM the proxy rejected the client: {reason}");
+        self.send_reply(&RedisReply::failed(error)).await
     }
 
     async fn wait_while_hanging(&mut self) -> Result<bool, CloseReason> {

@@ -97,8 +97,11 @@ impl Preparation<'_> {
             }
         }
         futures::future::join_all(provided.proxies.iter().map(|(it, _)| it.close())).await;
-        let mut denied =
-            Vec::from_iter(provided.external.iter().flat_map(|proxy| proxy.refusals()));
+        let mut denied = provided
+            .external
+            .iter()
+            .flat_map(|proxy| proxy.refusals())
+            .collect::<Vec<_>>();
         let mut has_kept = false;
         for (name, lease) in &provided.leases {
             denied.extend(lease.lease.refusals(name).await);

@@ -339,11 +339,7 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
     let addresses = table.or_default(cx, DependencyKeys::ADDRESS, |cx, node, path| {
         read_endpoints(cx, node, path, protocol.syntax().port)
     });
-    // The application would choose the database by its number, and that one may hold real data.
-    if protocol == REDIS && written == Some("external") {
-        let applies_to = "a Redis server that the harness starts";
-        table.reject(cx, &[DependencyKeys::ADDRESS], applies_to);
-    }
+    reject_keys_by_provision(cx, &table, protocol, written == Some("external"));
     let is_at_least_once = table.or_default(cx, DependencyKeys::DELIVERY, |cx, node, key_path| {
         let (written, known) = (
             text(cx, node, key_path)?,
@@ -351,13 +347,6 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
         );
         choice(cx, node.span, key_path.to_owned(), written, &known).map(|it| it == "at-least-once")
     });
-    if protocol != POSTGRES || written != Some("external") {
-        table.reject(
-            cx,
-            &[DependencyKeys::EXTENSIONS],
-            "an external PostgreSQL server",
-        );
-    }
     let extensions = read_texts(cx, &table, DependencyKeys::EXTENSIONS, |_, _, _| Some(()));
     Some(Dependency {
         extensions: extensions?,
@@ -371,6 +360,23 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
         tls: tls?,
         addresses: addresses?,
     })
+}
+
+fn reject_keys_by_provision<'n>(
+    cx: &mut Context<'n>,
+    table: &Table<'n>,
+    protocol: &'static dyn Protocol,
+    is_external: bool,
+) {
+    // The application would choose the database by its number, and that one may hold real data.
+    if protocol == REDIS && is_external {
+        let applies_to = "a Redis server that the harness starts";
+        table.reject(cx, &[DependencyKeys::ADDRESS], applies_to);
+    }
+    if protocol != POSTGRES || !is_external {
+        let applies_to = "an external PostgreSQL server";
+        table.reject(cx, &[DependencyKeys::EXTENSIONS], applies_to);
+    }
 }
 
 fn reject_other_protocol_keys<'n>(
