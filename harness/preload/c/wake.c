@@ -1,8 +1,11 @@
 /* How a thread waits, and how the harness makes it compute its timeout again. See clock.h. */
 #include "clock.h"
 
+#include <execinfo.h>
 #include <pthread.h>
 #include <ucontext.h>
+
+#pragma weak backtrace
 
 /* glibc reserves this signal for `pthread_cancel`, and lets no program handle, ignore, block or await
  * it. Any other signal can be the program's: `npx`, for one, exits on nearly all of them. */
@@ -190,15 +193,38 @@ static void install_handler(void) {
     KERNEL(SYS_rt_sigaction, WAKE, (long)&action, 0, sizeof action.mask);
 }
 
-/* glibc installs its own handler during the first call. */
+/* glibc installs its own handler during the first `pthread_cancel`. Until ours is back, WAKE ends a wait
+ * with EINTR. A spare thread therefore makes that call, in a way that needs no other system call. */
+static void *cancel_first(void *unused) {
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, NULL);
+    /* This loads the unwinder, which would otherwise take milliseconds inside the call. */
+    backtrace(&unused, 1);
+    NEXT(pthread_cancel)(pthread_self());
+    install_handler();
+    return NULL;
+}
+
+static void prepare_cancellation(void) {
+    int state;
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
+    /* The spare thread must not take one of the program's signals. */
+    sigset_t all;
+    sigset_t mask;
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &mask);
+    pthread_t spare;
+    if (pthread_create(&spare, NULL, cancel_first, NULL) == 0) pthread_join(spare, NULL);
+    pthread_sigmask(SIG_SETMASK, &mask, NULL);
+    pthread_setcancelstate(state, NULL);
+}
+
 int pthread_cancel(pthread_t thread) {
     if (!table) return NEXT(pthread_cancel)(thread);
-    /* A thread that cancels itself must still get to restore ours. */
-    int type;
-    pthread_setcanceltype(PTHREAD_CANCEL_DEFERRED, &type);
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    pthread_once(&once, prepare_cancellation);
     int error = NEXT(pthread_cancel)(thread);
+    /* The spare thread may have failed to start. */
     install_handler();
-    pthread_setcanceltype(type, NULL);
     return error;
 }
 
