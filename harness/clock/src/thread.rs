@@ -64,7 +64,7 @@ impl Thread {
 
     /// Returns whether the thread sleeps until the seccomp supervisor answers its system call.
     pub(crate) fn is_supervised(&self) -> bool {
-        // The function is `seccomp_do_user_notification`, unless the compiler has inlined it.
+        // The name of the function depends on what the compiler has inlined.
         let function = self.wchan.as_ref().and_then(read);
         function.is_some_and(|name| name.contains("seccomp"))
     }

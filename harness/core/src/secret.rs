@@ -130,7 +130,7 @@ pub(crate) fn url_parts(url: &str, is_secret: bool) -> Vec<&str> {
             .map_or(parameter, |(_, value)| value)
     });
     let mut parts: Vec<&str> = path.split('/').chain(user).chain(values).collect();
-    // A word such as `notifications` is also in other routes.
+    // A word such as `subscriptions` is also in other routes.
     parts.retain(|part| {
         is_token(part) || is_secret && (!is_word(part) || part.len() >= MIN_TOKEN_LEN)
     });

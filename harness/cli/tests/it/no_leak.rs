@@ -9,6 +9,8 @@ const FORBIDDEN_WORDS: [&str; 2] = ["document", "notification"];
 
 /// Allowed because the Cucumber Messages format uses this name for a feature file.
 const CUCUMBER_EXCEPTION: &str = "gherkinDocument";
+/// Allowed because Redis has a subcommand with this name.
+const REDIS_EXCEPTION: &str = "MAINT_NOTIFICATIONS";
 /// Allowed in JavaScript files because they are part of the DOM API.
 const DOM_EXCEPTIONS: [&str; 2] = ["document.documentElement", "document."];
 
@@ -47,7 +49,9 @@ fn leaks_in(file: &Path) -> Vec<String> {
         .enumerate()
         .map(|(number, line)| (number + 1, line))
         .filter(|(_, line)| {
-            let mut line = line.replace(CUCUMBER_EXCEPTION, "");
+            let mut line = line
+                .replace(CUCUMBER_EXCEPTION, "")
+                .replace(REDIS_EXCEPTION, "");
             if file.extension().is_some_and(|extension| extension == "js") {
                 for word in DOM_EXCEPTIONS {
                     line = line.replace(word, "");

@@ -1,6 +1,6 @@
 //! The seccomp filter, which selects the system calls that the supervisor answers.
 //!
-//! It is assembled here because `seccompiler` has no action for user notifications, and `libseccomp`
+//! It is assembled here because `seccompiler` has no action that asks a supervisor, and `libseccomp`
 //! would make every user install a C library.
 
 use std::mem::offset_of;

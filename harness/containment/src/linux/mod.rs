@@ -1,4 +1,4 @@
-//! Enforces the policy with seccomp's user notifications. See `seccomp_unotify(2)`.
+//! Enforces the policy with a seccomp listener. See `seccomp_unotify(2)`.
 
 mod address;
 mod caller;

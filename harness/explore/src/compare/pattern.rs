@@ -282,7 +282,7 @@ impl Alphabet {
     }
 }
 
-/// Returns whether `text` is a document in Base64, with or without line breaks.
+/// Returns whether `text` is data in Base64, with or without line breaks.
 fn is_base64(text: &str) -> bool {
     /// A shorter text is an ID or a digest, whose length does not vary.
     const MIN_LEN: usize = 100;

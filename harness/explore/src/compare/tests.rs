@@ -435,11 +435,11 @@ fn state_or_count_that_varies_is_not_masked() {
 }
 
 #[test]
-fn a_base64_document_that_varies_is_masked_as_a_whole() {
-    let document = |id: &str, rest: &str| format!("{}\n{}\n", id.repeat(19), rest.repeat(19));
-    let one = document("MTIz", "SGVs");
-    let other = document("NDU2", "SGVs");
-    assert!(accepts(&*one, &*other, document("Nzg5", "ZWxs")));
+fn a_base64_text_that_varies_is_masked_as_a_whole() {
+    let encoded = |id: &str, rest: &str| format!("{}\n{}\n", id.repeat(19), rest.repeat(19));
+    let one = encoded("MTIz", "SGVs");
+    let other = encoded("NDU2", "SGVs");
+    assert!(accepts(&*one, &*other, encoded("Nzg5", "ZWxs")));
     assert!(!accepts(&*one, &*other, "pending"));
     assert!(!accepts(&*one, &*one, other));
 }
