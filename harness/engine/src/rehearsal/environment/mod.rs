@@ -118,6 +118,10 @@ impl Environment {
     ) -> Result<Self, EnvironmentError> {
         crate::protocols::check_enabled(&manifest)?;
         let containment = Containment::check(&manifest)?;
+        // The results repeat this, but by then the commands have run.
+        if let Some(warning) = containment.warning() {
+            report(&format!("warning: {warning}"));
+        }
         manifest.register_secrets(redactor());
         // Ignore errors here. If the directory is missing, writing the first log fails, and that
         // error includes the path.
