@@ -245,6 +245,22 @@ pub(super) fn describe_datagram(report: &Report) -> Option<String> {
     ))
 }
 
+/// Returns the ways to declare `address`. The one that reaches a real server comes last.
+fn advise_declaration(address: &str, protocol: &str) -> String {
+    let provide = match protocol {
+        "http" => "stub, routes: []",
+        "smtp" => "stub",
+        "sqs" => "embedded, queues: {}",
+        _ => "embedded",
+    };
+    format!(
+        "run `rehearse record --write`, or add a dependency or a `network` line to the manifest:\n  \
+         NAME: {{ protocol: {protocol}, provide: {provide}, address: \"{address}\" }}\n  \
+         network: {{ refuse: [\"{address}\"] }}   # to run without it\n  \
+         network: {{ allow: [\"{address}\"] }}    # to reach the real server"
+    )
+}
+
 /// Describes each refused address once, with the lines that would declare it.
 pub(super) fn describe_refusals(
     manifest: &Manifest,
@@ -283,26 +299,9 @@ pub(super) fn describe_refusals(
                 owners.join(" or ")
             ));
         }
-        let allow = format!(
-            "  network: {{ allow: [\"{address}\"] }}    # to reach the real server\n  network: {{ refuse: [\"{address}\"] }}   # to run without it"
-        );
-        let fix = match (listener, protocol.as_deref()) {
-            (Some((owner, port)), _) => format!("add `listens: {port}` to the process `{owner}`"),
-            (None, Some(protocol)) => {
-                let provide = match protocol {
-                    "http" => "stub, routes: []",
-                    "smtp" => "stub",
-                    "sqs" => "embedded, queues: {}",
-                    _ => "embedded",
-                };
-                format!(
-                    "run `rehearse record --write`, or add one of these lines to the manifest:\n  \
-                         NAME: {{ protocol: {protocol}, provide: {provide}, address: \"{address}\" }}   # under `dependencies`\n{allow}"
-                )
-            }
-            (None, None) => format!(
-                "if its protocol has a proxy, give a dependency this `address`; otherwise add one of these lines to the manifest:\n{allow}"
-            ),
+        let fix = match listener {
+            Some((owner, port)) => format!("add `listens: {port}` to the process `{owner}`"),
+            None => advise_declaration(address, protocol.as_deref().unwrap_or("PROTOCOL")),
         };
         Some(format!(
             "refused a connection from `{role}` to {address}, which the manifest does not declare; {fix}"
