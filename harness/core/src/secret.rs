@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn finds_the_parts_of_a_url() {
-        let url = "https://User77@h/notifications/T0Secret?id=Other99&api_key=Key1234";
+        let url = "https://User77@h/subscriptions/T0Secret?id=Other99&api_key=Key1234";
         assert_eq!(url_parts(url, false), ["Key1234"]);
         assert_eq!(url_parts(url, true)[..3], ["T0Secret", "User77", "Other99"]);
     }
