@@ -287,7 +287,9 @@ fn with_environment<T>(
     let mut prepare = suite.manifest().prepare.iter();
     let is_slow = prepare.any(|command| command.inputs.is_some());
     let mut print_progress = |event: &RunEvent| match event {
-        RunEvent::RunNote { text } if is_slow => console.borrow_mut().print(&format!("{text}\n")),
+        RunEvent::RunNote { text } if is_slow || text.starts_with("warning: ") => {
+            console.borrow_mut().print(&format!("{text}\n"));
+        }
         _ => {}
     };
     let (result, failure) = with_shared(suite, run, interrupt, &mut print_progress, |it| {
