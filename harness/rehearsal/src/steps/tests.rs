@@ -67,7 +67,7 @@ fn accepts_variants_of_counts_and_names() {
         "Then two messages were completed",
         "Then there is one dead letter",
         "Then no attempts are counted",
-        "Then all messages are completed",
+        "When M2 and M3 are submitted\nThen all messages are completed",
         "Then M1 is received twice",
         "Then M1 is quarantined as \"outcome unknown\"",
         "Then M1 is never replayed",
@@ -167,4 +167,24 @@ fn first_hint_is_a_step_that_means_the_same() {
         (first != Some(expected)).then(|| format!("{step}: {hints:?}"))
     });
     assert_eq!(wrong.collect::<Vec<_>>().join("\n"), "");
+}
+
+#[test]
+fn step_needs_its_message_to_be_submitted() {
+    let library = library();
+    for steps in [
+        "Given a duplicate of M1 is put on the queue jobs",
+        "When the worker is killed at processing of M2",
+        "When all messages are submitted\nAnd M3 has reached processing",
+    ] {
+        assert_eq!(plan(&library, steps), Ok(()));
+    }
+    for steps in [
+        "Given a duplicate of M2 is put on the queue jobs",
+        "When M2 has reached processing",
+        "When the delay of M2 expires",
+        "Then M3 finished as completed",
+    ] {
+        assert!(plan(&library, steps).is_err(), "{steps}");
+    }
 }

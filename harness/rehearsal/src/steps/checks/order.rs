@@ -7,7 +7,7 @@ use rehearsal_gherkin::{
     Arguments, Scenario, ScenarioIssue, StepCategory, StepDefinition, StepKind, Value,
 };
 
-use crate::steps::TOTALS_GROUP;
+use crate::steps::{DECLARE_MESSAGES, TOTALS_GROUP};
 
 /// A step of the scenario, with its definition.
 struct Used<'a> {
@@ -38,12 +38,22 @@ pub(in crate::steps) fn check(
         });
     let used: Vec<Used<'_>> = used.collect();
     let is_complete = used.len() == steps.len();
+    let can_submit = !is_complete || used.iter().any(|step| step.is(StepCategory::Submission));
     let issues = used.iter().enumerate().filter_map(|(index, step)| {
         let (earlier, later) = (&used[..index], &used[index + 1..]);
-        let (message, help) = (step.is_vacuous())
+        let mistake = (step.is_vacuous())
             .or_else(|| step.is_too_early(earlier, later))
-            .or_else(|| step.is_too_late(earlier, later).filter(|_| is_complete))?;
-        Some(ScenarioIssue::at_step(index, message, help))
+            .or_else(|| step.is_too_late(earlier, later).filter(|_| is_complete));
+        if let Some((message, help)) = mistake {
+            return Some(ScenarioIssue::at_step(index, message, help));
+        }
+        // Without any submission, the scenario as a whole gets an error.
+        let message = step.unsubmitted_message(earlier).filter(|_| can_submit)?;
+        Some(ScenarioIssue::at_step(
+            index,
+            format!("this step needs {message}, which is not submitted yet"),
+            format!("put `When {message} is submitted` above this step"),
+        ))
     });
     issues.collect()
 }
@@ -101,6 +111,33 @@ impl Used<'_> {
             "this step ends a fault that no earlier step starts",
             "add the fault above it, or remove the step",
         ))
+    }
+
+    /// Returns a message that this step needs and that no earlier step submits. The step would wait
+    /// for it in vain, and the timeout would be blamed on the system.
+    fn unsubmitted_message(&self, earlier: &[Self]) -> Option<&MessageName> {
+        // A `Given` definition prepares for a later message, whichever keyword the scenario uses.
+        if self.definition.kind == StepKind::Given || self.is(StepCategory::Submission) {
+            return None;
+        }
+        // An undeclared message has its own error.
+        let mut unsubmitted: BTreeSet<&MessageName> = BTreeSet::new();
+        for step in earlier {
+            if step.definition.expression == DECLARE_MESSAGES {
+                unsubmitted.extend(step.arguments.messages());
+            } else if step.is(StepCategory::Submission) {
+                let submits_all = step.arguments.messages().next().is_none();
+                if submits_all {
+                    unsubmitted.clear();
+                }
+                for message in step.arguments.messages() {
+                    unsubmitted.remove(message);
+                }
+            }
+        }
+        self.arguments
+            .messages()
+            .find(|message| unsubmitted.contains(*message))
     }
 
     fn is_too_late(&self, earlier: &[Self], later: &[Self]) -> Option<Mistake> {
