@@ -31,7 +31,7 @@ pub use conclusion::check_with_conclusion;
 pub use finding::{Finding, FindingKind};
 pub use in_flight::InFlightHistory;
 pub use ledger::Ledger;
-pub use rules::Rule;
+pub use rules::{Rule, lost_messages};
 pub use subscriber_account::SubscriberAccount;
 pub use totals::{RunningTotal, TotalValues, count, count_each, performed_writes, repeated_writes};
 pub use verdict::check_with_ledger;

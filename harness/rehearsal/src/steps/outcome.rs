@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use rehearsal_checker::check::lost_messages;
 use rehearsal_checker::history::Event;
 use rehearsal_core::ids::{MessageName, StageName};
 use rehearsal_gherkin::{StepDefinition, StepError};
@@ -62,12 +63,15 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
             }),
         StepDefinition::then("no message(s) is/are lost")
             .with_synonyms("nothing dropped missing")
-            .doc("Checks that every accepted message is in some terminal state.")
+            .doc("Checks that every accepted message is in a terminal state, is parked, or is still in \
+             a queue. A dead-letter queue counts too.")
             .example("Then no message is lost")
             .run(async |world: &mut ScenarioWorld| {
                 let observer = world.wait_until_idle().await?.observer();
-                let unfinished = observer.ledger(|it| it.unsettled(None).into_iter().next().cloned());
-                unfinished.map_or(Ok(()), |it| Err(failure(world, &it, "has no terminal state")))
+                match observer.with_ledger(lost_messages).into_iter().next() {
+                    Some(lost) => Err(StepError::failed(lost.text).with_entries(lost.evidence)),
+                    None => Ok(()),
+                }
             })
             .with_check(manifest, |manifest: &Manifest| {
                 let error = StepError::invalid("cannot tell whether a message has finished");

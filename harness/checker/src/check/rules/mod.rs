@@ -148,5 +148,10 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger, level: Level) -> Ve
         .collect()
 }
 
+/// Returns the violations of [`Rule::MessageLost`], even if the manifest turns that rule off.
+pub fn lost_messages(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
+    message_lost::check(evidence, ledger)
+}
+
 #[cfg(test)]
 mod tests;

@@ -1,0 +1,13 @@
+Feature: Requests and queued messages
+
+  A failure of one job causes no extra requests for other jobs, and loses none of them.
+
+  Scenario: messages stay in the queue when the quarantine is full
+    Given the messages M1 to M4
+    And M1 and M2 are poison
+    And the quarantine capacity is 1
+    And the attempt limit is 1
+    And consumption is expected to stop
+    When all messages are submitted
+    Then consumption is "stopped"
+    And no message is lost
