@@ -9,5 +9,5 @@ Feature: Requests and queued messages
     And the attempt limit is 1
     And consumption is expected to stop
     When all messages are submitted
-    Then consumption is "stopped"
+    Then consumption is stopped
     And no message is lost

@@ -247,8 +247,47 @@ impl<W> CompiledLibrary<W> {
         found.unwrap_or_else(|| self.diagnose_unmatched(kind, text))
     }
 
-    /// Looks for the definitions that match `text` or a wording with the same meaning.
     fn find_valid(&self, kind: StepKind, text: &str) -> Option<Lookup> {
+        // Quotes are added last, so that `is 3` keeps matching `is {int}` and not `is {string}`.
+        self.find_reworded(kind, text)
+            .or_else(|| self.find_unquoted(kind, text))
+    }
+
+    /// Looks for a definition that matches if one word of `text` is a `{string}` without its quotes.
+    fn find_unquoted(&self, kind: StepKind, text: &str) -> Option<Lookup> {
+        let matchers: Vec<&Matcher> = self
+            .matchers
+            .iter()
+            .filter(|matcher| matcher.expression.contains("{string}"))
+            .filter(|matcher| self.steps[matcher.step].allows(kind))
+            .collect();
+        let words: Vec<&str> = text.split(' ').collect();
+        for (position, word) in words.iter().enumerate().rev() {
+            let quoted = format!("\"{word}\"");
+            let mut sentence: Vec<&str> = words.clone();
+            sentence[position] = &quoted;
+            let sentence = sentence.join(" ");
+            let value = Value::Text((*word).to_owned());
+            let others = self.equivalents.exchange_one(&sentence);
+            for wording in std::iter::once(&sentence).chain(&others) {
+                for matcher in &matchers {
+                    // Quotes around a misspelled stage would turn it into a call pattern.
+                    if let MatchResult::Valid(arguments) = matcher.values(wording, &matcher.strict)
+                        && arguments.values().contains(&value)
+                    {
+                        return Some(Lookup::Match {
+                            step: matcher.step,
+                            arguments,
+                        });
+                    }
+                }
+            }
+        }
+        None
+    }
+
+    /// Looks for the definitions that match `text` or a wording with the same meaning.
+    fn find_reworded(&self, kind: StepKind, text: &str) -> Option<Lookup> {
         self.find_exact(text, |step| step.allows(kind)).or_else(|| {
             // Another tense must not turn an action into an assertion, as in `crashes 3 times`.
             // A custom step's handler matches the written text again, so it has no other wordings.

@@ -188,3 +188,23 @@ fn step_needs_its_message_to_be_submitted() {
         assert!(plan(&library, steps).is_err(), "{steps}");
     }
 }
+
+#[test]
+fn one_word_needs_no_quotes() {
+    let library = library();
+    for steps in [
+        "Then the client state of M1 is succeeded",
+        "Then the state of M1 becomes succeeded within 2s",
+        "Then the failure count of M1 is 3",
+        "Then consumption was stopped",
+    ] {
+        assert_eq!(plan(&library, steps), Ok(()));
+    }
+    for steps in [
+        "Then the state of M1 is not pending",
+        "Then M1 reached procesing",
+        "Then pausd was reached with \"operator\"",
+    ] {
+        assert!(plan(&library, steps).is_err(), "{steps}");
+    }
+}
