@@ -11,3 +11,12 @@ Feature: Requests and queued messages
     When all messages are submitted
     Then consumption is stopped
     And no message is lost
+
+  Scenario: a failed read is repeated only for its own message
+    Given the messages M1 and M2
+    And the document-store returns 500 for M1 once
+    When all messages are submitted
+    Then all messages are completed
+    And the document-store received at least 2 requests for M1
+    And the document-store received 1 request for M2
+    And the partner received 1 request for each message

@@ -11,7 +11,7 @@ use rehearsal_manifest::{Manifest, StageTrigger};
 
 use super::count::Count;
 use super::parameters::CallText;
-use super::{ScenarioWorld, Step, StepResult, call_fault, total};
+use super::{ScenarioWorld, Step, StepResult, call_fault, request, total};
 
 const COUNT: &str = "the {process} made {count} call(s) of/to {call}";
 const RATE: &str = "the {process} made at most {int} call(s) of/to {call} in any second";
@@ -78,6 +78,7 @@ pub(super) fn counted_dependencies(
                 .cloned()
                 .collect();
         }
+        request::RECEIVED => return vec![arguments.get(0)],
         total::TOTALS => total::total_names(manifest, table)
             .iter()
             .flat_map(|name| total_stages(name))

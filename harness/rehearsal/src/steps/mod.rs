@@ -24,6 +24,7 @@ mod parameters;
 mod partition;
 mod process;
 mod receipt;
+mod request;
 mod setting;
 mod stage_hit;
 #[cfg(test)]
@@ -135,6 +136,7 @@ fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
         ("faults", faults(call_fault::child_faults(manifest))),
         ("outages", faults(outage::proxy_outages(manifest))),
         ("outages", faults(outage::reply_outages(manifest))),
+        ("outages", faults(request::failures(manifest))),
         ("outages", faults(outage::server_outages(manifest))),
         ("consumption", consumption::modes(manifest)),
         ("consumption", consumption::counts()),
@@ -162,6 +164,7 @@ fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
         (TOTALS_GROUP, total::single_totals(manifest)),
         (TOTALS_GROUP, outcome::definitions(manifest)),
         ("calls", call_count::definitions(manifest)),
+        ("calls", request::counts(manifest)),
         ("operator", operator::definitions()),
         ("operator", observation::idle_steps()),
         ("exploration", exploration::definitions(manifest)),

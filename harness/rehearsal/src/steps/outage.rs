@@ -89,6 +89,7 @@ pub(super) fn reply_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
         .with_synonyms(
             "returns return responds responding replies error errors fails status throttles",
         )
+        .alias("the {dependency} returns {int}")
         .example("When the partner responds with 503")
         .read_and_run(
             manifest,

@@ -193,6 +193,8 @@ fn parameter_types() -> [ParameterType; 7] {
             pattern: format!("(?:{MESSAGES}|any message|each message)"),
             expected: "`M3`, `M1 to M5`, `any message` or `each message`",
             parse: |text| match text {
+                // An alias can omit the parameter.
+                "" => Some(Value::Text("any message".to_owned())),
                 "any message" | "each message" => Some(Value::Text(text.to_owned())),
                 _ => parse_messages(text).map(Value::Messages),
             },

@@ -208,3 +208,24 @@ fn one_word_needs_no_quotes() {
         assert!(plan(&library, steps).is_err(), "{steps}");
     }
 }
+
+#[test]
+fn fails_and_counts_the_requests_to_one_service() {
+    let library = library();
+    for steps in [
+        "Given the partner returns 500 for M2 once",
+        "Given the partner responds with 503 twice",
+        "Given the partner fails with 503 for each message every time",
+        "Then the partner received 1 request",
+        "Then the partner received no requests for M1",
+    ] {
+        assert_eq!(plan(&library, steps), Ok(()));
+    }
+    for steps in [
+        "Given the partner returns 500 for M2 the second time",
+        "Given the partner returns 5000 for M2 once",
+        "Then the database received 1 request",
+    ] {
+        assert!(plan(&library, steps).is_err(), "{steps}");
+    }
+}
