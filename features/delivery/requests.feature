@@ -20,3 +20,13 @@ Feature: Requests and queued messages
     And the document-store received at least 2 requests for M1
     And the document-store received 1 request for M2
     And the partner received 1 request for each message
+
+  Scenario: the client sees the result before the message is deleted
+    Given the message M1
+    And the worker is held at committed of M1 once
+    When M1 is submitted
+    And the partner has received 1 request for M1
+    And the client state of M1 is succeeded
+    And the held worker resumes
+    And the queue is empty
+    Then the partner received 1 request

@@ -78,7 +78,7 @@ pub(super) fn counted_dependencies(
                 .cloned()
                 .collect();
         }
-        request::RECEIVED => return vec![arguments.get(0)],
+        request::RECEIVED | request::AWAITED => return vec![arguments.get(0)],
         total::TOTALS => total::total_names(manifest, table)
             .iter()
             .flat_map(|name| total_stages(name))

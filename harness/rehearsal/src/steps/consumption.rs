@@ -56,6 +56,7 @@ pub(super) fn modes(manifest: &Arc<Manifest>) -> Vec<Step> {
             })
             .with_check(manifest, |_: &Manifest, messages: Messages, _: StageName| check_barrier_size(messages.len())),
         StepDefinition::when("consumption becomes {string}")
+            .alias("consumption is {string}")
             .doc("Waits until the system reports this consumption mode.")
             .example("When consumption becomes \"paused\"")
             .run(async |world: &mut ScenarioWorld, mode: String| {

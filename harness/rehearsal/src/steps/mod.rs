@@ -150,6 +150,7 @@ fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
         ("processes", faults(partition::definitions())),
         ("processes", faults(instance::definitions())),
         (ORDER, waiting::definitions()),
+        (ORDER, outcome::conditions()),
         (ORDER, observation::live_steps()),
         (ORDER, waiting::live_steps()),
         (ORDER, visibility::definitions(manifest)),

@@ -33,13 +33,11 @@ pub(super) fn live_steps() -> Vec<Step> {
             .also(StepKind::Then)
             .doc("Polls the observation until it has this value.")
             .example("When the client state of M1 becomes \"succeeded\"")
-            .run(async |world: &mut ScenarioWorld, name: String, message: MessageName, expected: String| {
-                let timeout = world.wait_timeout();
-                match poll(world, &name, &message, &expected, timeout).await? {
-                    actual if actual == expected => Ok(()),
-                    actual => Err(StepError::timed_out(format!("the {name} of {message} is still {actual:?} after {timeout:?}"))),
-                }
-            }),
+            .run(wait_for_value),
+        StepDefinition::when("the {observation} of {message} is {string}")
+            .doc("Polls the observation until it has this value.")
+            .example("When the client state of M1 is \"succeeded\"")
+            .run(wait_for_value),
         StepDefinition::then("the {observation} of {message} is still {string}")
             .also(StepKind::When)
             .doc("Checks the observation immediately, without waiting for the system to be idle.")
@@ -80,6 +78,21 @@ pub(super) fn idle_steps() -> Vec<Step> {
                 check_bytes(world, &name, &message, delivered.into_bytes()).await
             }),
     ]
+}
+
+async fn wait_for_value(
+    world: &mut ScenarioWorld,
+    name: String,
+    message: MessageName,
+    expected: String,
+) -> StepResult {
+    let timeout = world.wait_timeout();
+    match poll(world, &name, &message, &expected, timeout).await? {
+        actual if actual == expected => Ok(()),
+        actual => Err(StepError::timed_out(format!(
+            "the {name} of {message} is still {actual:?} after {timeout:?}"
+        ))),
+    }
 }
 
 /// Polls until the value is as expected or the timeout expires, and returns the last value.

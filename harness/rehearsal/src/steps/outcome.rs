@@ -6,13 +6,14 @@ use std::sync::Arc;
 use rehearsal_checker::check::lost_messages;
 use rehearsal_checker::history::Event;
 use rehearsal_core::ids::{MessageName, StageName};
+use rehearsal_engine::rehearsal::Rehearsal;
 use rehearsal_gherkin::{StepDefinition, StepError};
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::built_in_totals::{DEAD_LETTERS, LEFT_IN_QUEUE};
 
 use super::count::Count;
 use super::total::{check_observable, check_total, latest_entry};
-use super::waiting::wait_for_stage;
+use super::waiting::{wait_for_count, wait_for_stage};
 use super::{Messages, ScenarioWorld, Step, StepResult};
 
 pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
@@ -26,6 +27,7 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
             .example("Then M4 and M5 finished as completed")
             .run(check_state),
         StepDefinition::when("{messages} is/are {state}")
+            .alias("{messages} finished as {state}")
             .with_synonyms("wait until after finished")
             .doc("Waits until each message has reached the stage of this terminal state.")
             .example("When M1 is completed")
@@ -85,6 +87,30 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
             .example("Then M1 is in the dead-letter queue")
             .run(check_dead_letters),
     ]
+}
+
+/// Returns the steps that wait for a condition which [`definitions`] can check.
+pub(super) fn conditions() -> Vec<Step> {
+    vec![
+        StepDefinition::when("{int} message(s) is/are {state}")
+            .doc("Waits until at least N messages are in this terminal state.")
+            .example("When 2 messages are completed")
+            .run(wait_for_finished),
+        // Only the counts of an idle system tell which message is a dead letter.
+        StepDefinition::when("{messages} is/are in the dead-letter queue")
+            .doc("Waits until the system is idle. A dead-letter queue must then hold each message.")
+            .example("When M1 is in the dead-letter queue")
+            .run(check_dead_letters),
+    ]
+}
+
+async fn wait_for_finished(world: &mut ScenarioWorld, minimum: usize, state: String) -> StepResult {
+    let count = |rehearsal: &Rehearsal| {
+        rehearsal
+            .observer()
+            .ledger(|ledger| ledger.finished_as(&state).len())
+    };
+    wait_for_count(world, &format!("{state} messages"), minimum, count).await
 }
 
 /// Waits until the system is idle, and returns the messages that have `outcome`.

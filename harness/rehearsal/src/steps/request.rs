@@ -14,10 +14,12 @@ use super::count::Count;
 use super::fault::fault_step;
 use super::outage::unconditional_outage;
 use super::parameters::Frequency;
+use super::waiting::wait_for_count;
 use super::{Messages, ScenarioWorld, Step, StepResult};
 
 pub(super) const RECEIVED: &str =
     "the {dependency} received/receives {count} request(s) for {target}";
+pub(super) const AWAITED: &str = "the {dependency} received/receives {int} request(s) for {target}";
 
 pub(super) fn failures(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
@@ -49,6 +51,16 @@ pub(super) fn counts(manifest: &Arc<Manifest>) -> Vec<Step> {
             .example("Then the partner received 1 request for M1")
             .run(check_count)
             .with_check(manifest, |manifest: &Manifest, service: DependencyName, _: Count, _: MessageFilter| {
+                check_is_service(manifest, &service)
+            }),
+        StepDefinition::when(AWAITED)
+            .alias("the {dependency} received/receives {int} request(s)")
+            .alias("the {dependency} has received {int} request(s) for {target}")
+            .alias("the {dependency} has received {int} request(s)")
+            .doc("Waits until the system has sent at least N requests to a service.")
+            .example("When the partner has received 2 requests for M1")
+            .run(wait_for_requests)
+            .with_check(manifest, |manifest: &Manifest, service: DependencyName, _: usize, _: MessageFilter| {
                 check_is_service(manifest, &service)
             }),
     ]
@@ -131,6 +143,28 @@ async fn check_count(
             return Err(StepError::inconclusive(reason));
         }
         expected.check(name, requests.own)?;
+    }
+    Ok(())
+}
+
+async fn wait_for_requests(
+    world: &mut ScenarioWorld,
+    service: DependencyName,
+    minimum: usize,
+    target: MessageFilter,
+) -> StepResult {
+    let name = format!("requests to the {service}");
+    let Some(messages) = selected(world, &target) else {
+        let count = |rehearsal: &Rehearsal| total_requests(rehearsal, &service);
+        return wait_for_count(world, &name, minimum, count).await;
+    };
+    for message in &messages {
+        let count = |rehearsal: &Rehearsal| {
+            rehearsal
+                .history()
+                .read(|entries| Requests::count(entries, &service, message).own)
+        };
+        wait_for_count(world, &format!("{name} for {message}"), minimum, count).await?;
     }
     Ok(())
 }

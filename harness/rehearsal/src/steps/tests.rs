@@ -229,3 +229,20 @@ fn fails_and_counts_the_requests_to_one_service() {
         assert!(plan(&library, steps).is_err(), "{steps}");
     }
 }
+
+#[test]
+fn condition_can_follow_when() {
+    let library = library();
+    for steps in [
+        "When M1 is in the dead-letter queue",
+        "When M1 has finished as completed",
+        "When 2 messages are completed",
+        "When the queue is empty",
+        "When consumption is paused",
+        "When the state of M1 is succeeded",
+        "When the failure count of M1 is 2",
+        "When the partner has received 1 request",
+    ] {
+        assert_eq!(plan(&library, steps), Ok(()));
+    }
+}

@@ -68,12 +68,14 @@ pub(super) fn single_totals(manifest: &Arc<Manifest>) -> Vec<Step> {
                 compare,
             ),
         StepDefinition::then("the queue is empty")
+            .also(StepKind::When)
             .alias("no message(s) is/are left in queue")
             .with_synonyms("drained nothing remains")
             .doc("Checks that no queue holds a message. Dead-letter queues do not count.")
             .example("Then the queue is empty")
             .read_and_run(manifest, is_zero(built_in_totals::LEFT_IN_QUEUE), compare),
         StepDefinition::then("the dead-letter queue is empty")
+            .also(StepKind::When)
             .with_synonyms("dlq nothing")
             .doc("Checks that no dead-letter queue holds a message.")
             .example("Then the dead-letter queue is empty")

@@ -187,6 +187,37 @@ pub(crate) async fn wait_for_stage(
     Ok(())
 }
 
+/// Waits until `count` returns at least `minimum`. An exact number could pass between two polls.
+pub(super) async fn wait_for_count(
+    world: &mut ScenarioWorld,
+    name: &str,
+    minimum: usize,
+    count: impl Fn(&Rehearsal) -> usize,
+) -> StepResult {
+    if minimum == 0 {
+        let error = StepError::invalid(format!("cannot wait for 0 {name}"));
+        return Err(error.with_help("to check that there are none, start the step with `Then`"));
+    }
+    world.report_progress(&format!("waiting for {name}"));
+    let timeout = world.wait_timeout();
+    let rehearsal: &Rehearsal = world.running().await?;
+    let deadline = tokio::time::Instant::now() + timeout;
+    loop {
+        let actual = count(rehearsal);
+        if actual >= minimum {
+            return Ok(());
+        }
+        if tokio::time::Instant::now() > deadline {
+            let reason = format!("{name}: only {actual} of {minimum} within {timeout:?}");
+            return Err(StepError::timed_out(reason));
+        }
+        let crash_loop = tokio::time::timeout(POLL_INTERVAL, rehearsal.wait_for_crash_loop());
+        if let Ok(error) = crash_loop.await {
+            return Err(not_idle_error(&error));
+        }
+    }
+}
+
 /// Waits for a stage with an explicit deadline. Missing the deadline fails the scenario.
 async fn expect_within(
     world: &mut ScenarioWorld,
