@@ -84,6 +84,7 @@ pub(super) fn submissions() -> Vec<Step> {
                 Ok(())
             }),
         StepDefinition::when("the client submits {messages} again")
+            .alias("{messages} is/are submitted again")
             .with_synonyms("retries repeats resubmits request same")
             .submission()
             .doc("Submits the messages again with the same idempotency keys. Each response must \

@@ -246,3 +246,14 @@ fn condition_can_follow_when() {
         assert_eq!(plan(&library, steps), Ok(()));
     }
 }
+
+#[test]
+fn accepts_a_repeat_in_plain_words() {
+    let library = library();
+    for steps in [
+        "When M1 is submitted again",
+        "When the queue delivers M1 again",
+    ] {
+        assert_eq!(plan(&library, steps), Ok(()));
+    }
+}

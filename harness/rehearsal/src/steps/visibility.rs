@@ -28,6 +28,7 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
                 )))
             }),
         StepDefinition::when("the visibility timeout of {messages} expires")
+            .alias("the queue delivers {messages} again")
             .fault()
             .with_synonyms("timeout expires expired redelivered delivered again over visible")
             .doc("Makes the in-flight messages visible again, as if their visibility timeout had expired.")
