@@ -12,7 +12,7 @@ use rehearsal_core::ids::MessageName;
 
 use super::CompiledLibrary;
 use super::definition::Step;
-use super::parameter::Parameter;
+use super::parameter::{Parameter, parse_messages};
 use super::words::{Word, is_stop_word, stems, words_of_expression};
 use crate::StepKind;
 
@@ -162,6 +162,61 @@ impl Query {
             .sum();
         let precision = choice.wanted / choice.weight.max(f64::EPSILON);
         covered / weights.sum::<f64>().max(f64::EPSILON) * (0.3 + 0.7 * precision)
+    }
+}
+
+/// The parts of a sentence that a hint must keep: its messages, its frequency and its dependencies.
+/// A hint without one of them would run, but test something else.
+struct Essentials {
+    /// For each part, the phrases that express it, as stems.
+    parts: Vec<Vec<Vec<String>>>,
+}
+
+impl Essentials {
+    fn new<W>(library: &CompiledLibrary<W>, words: &[String]) -> Self {
+        let names = &library.names;
+        let dependencies = names.names("dependency").unwrap_or_default();
+        // A name such as `queue` is also a word of the steps, many of which only imply it.
+        let is_step_word = |word: &str| {
+            let mut steps = library.steps.iter();
+            steps.any(|step| step.expression.split(' ').any(|literal| literal == word))
+        };
+        let mut parts = Vec::new();
+        let mut previous = "";
+        for word in words {
+            let word = word.trim_end_matches([',', '.']).trim_end_matches("'s");
+            let is_frequency = matches!(word, "once" | "twice") && previous != "at";
+            let is_dependency = dependencies.iter().any(|name| name == word);
+            if is_frequency || parse_messages(word).is_some() {
+                parts.push(vec![stems(word)]);
+            } else if word == "times" && previous.parse::<u32>().is_ok() {
+                parts.push(vec![stems(previous)]);
+            } else if word == "time" && matches!(previous, "every" | "each") {
+                parts.push(vec![stems("every time"), stems("each time")]);
+            } else if is_dependency && !is_step_word(word) {
+                let mut phrases = vec![stems(word)];
+                // A stage at a call to the dependency is at least as specific as its name.
+                for stage in names.names("stage").unwrap_or_default() {
+                    let mut keywords = names.keywords("stage", stage).split(' ');
+                    if keywords.any(|keyword| keyword == word) {
+                        phrases.push(stems(&format!("at {stage}")));
+                        phrases.push(stems(&format!("reached {stage}")));
+                    }
+                }
+                parts.push(phrases);
+            }
+            previous = word;
+        }
+        Self { parts }
+    }
+
+    fn are_kept_by(&self, hint: &str) -> bool {
+        let hint = stems(hint);
+        self.parts.iter().all(|phrases| {
+            phrases
+                .iter()
+                .any(|phrase| (0..hint.len()).any(|start| hint[start..].starts_with(phrase)))
+        })
     }
 }
 
@@ -372,8 +427,9 @@ pub(super) fn search<W>(
     rated.sort_by(|one, other| other.0.total_cmp(&one.0));
     let min_share = kind.map_or(MIN_SHARE_IN_LIST, |_| MIN_SHARE_OF_BEST);
     let mut found: Vec<(f64, &String, Suggestion)> = Vec::new();
+    let essentials = Essentials::new(library, &search.query.words);
+    let mut best: f64 = 0.0;
     for (score, step, expression, words) in rated {
-        let best = found.first().map_or(0.0, |(score, ..)| *score);
         if score < MIN_SCORE.max(best * min_share) || found.len() == MAX_RESULTS {
             break;
         }
@@ -393,11 +449,17 @@ pub(super) fn search<W>(
             kind: kind.unwrap_or(library.steps[step].kind),
             text: inflect(expression, &words),
         };
+        let keeps_meaning = kind.is_none() || essentials.are_kept_by(&suggestion.text);
+        // A step that drops a part still sets the best score, or an unrelated step would replace it.
         if !is_repeat
+            && (keeps_meaning || score > best)
             && found.iter().all(|it| it.2.text != suggestion.text)
             && is_valid(&suggestion)
         {
-            found.push((score, expression, suggestion));
+            best = best.max(score);
+            if keeps_meaning {
+                found.push((score, expression, suggestion));
+            }
         }
     }
     found.into_iter().map(|(.., it)| it).collect()
@@ -508,6 +570,22 @@ mod tests {
             "M1 and M2 were sent 2 times"
         );
         assert_eq!(best("sends it once").unwrap(), "M1 was sent 1 time");
+    }
+
+    #[test]
+    fn hint_keeps_the_service_the_message_and_the_frequency() {
+        let names = Parameters::new().with("dependency", ["label-store"]);
+        let library = StepLibrary::<()>::new(names).compile().unwrap();
+        let words = split_words("the label-store breaks for M1 once");
+        let essentials = Essentials::new(&library, &words);
+        assert!(essentials.are_kept_by("the label-store fails 1 time for M1"));
+        for hint in [
+            "the worker fails for M1 once",
+            "the label-store fails for M10 once",
+            "the label-store fails for M1",
+        ] {
+            assert!(!essentials.are_kept_by(hint), "{hint}");
+        }
     }
 
     #[test]

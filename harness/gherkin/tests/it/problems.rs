@@ -15,7 +15,7 @@ fn undefined_step_suggests_closest_definition() {
     let _settings = snapshot_settings();
     insta::assert_snapshot!(
         "undefined",
-        scenario_rejection("When nothing much happens for M3 (or 4)")
+        scenario_rejection("When nothing much happens for us (or 4)")
     );
 }
 
