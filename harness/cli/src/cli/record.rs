@@ -96,22 +96,21 @@ pub(super) fn record(
     for line in recording.warnings() {
         let _ = writeln!(output, "? {line}");
     }
-    let is_explorable = completed
-        .as_ref()
-        .is_ok_and(|(_, runs)| runs.iter().all(|run| run.is_explorable));
-    if let Some(problems) = problems.take_if(|_| is_explorable) {
-        let reasons = sql.format_text(&problems.join("; "));
-        let _ = writeln!(
-            output,
-            "? `explore` can use the manifest, but a scenario may not pass: {reasons}"
-        );
-    }
+    let is_interrupted = console.interrupt.is_raised();
+    let is_explorable = recording.is_explorable() && !is_interrupted;
     if let Some(problems) = problems {
+        let verdict = if is_explorable {
+            "`explore` can use the manifest, but a scenario may not pass"
+        } else {
+            "even without faults, the run does not pass"
+        };
         let reasons = sql.format_text(&problems.join("; "));
-        let _ = writeln!(
-            output,
-            "? even without faults, the run does not pass: {reasons}"
-        );
+        let _ = writeln!(output, "? {verdict}: {reasons}");
+    }
+    if !is_explorable && !is_interrupted {
+        for traceback in recording.tracebacks(&info) {
+            let _ = writeln!(output, "? {traceback}");
+        }
     }
     for line in recording.rejected() {
         let _ = writeln!(output, "? not added, because no run passed with it: {line}");
@@ -120,9 +119,10 @@ pub(super) fn record(
         output += &save(arguments, &path, &recording)?;
     }
     console.print(&output);
-    let exit = problems.map_or(Exit::Passed, |_| Exit::Inconclusive);
     match completed {
-        Ok(_) => Ok(exit),
+        // If a round has failed only with the proposed stages, the manifest does not have them.
+        Ok(_) | Err(RecordError::Round(_)) if is_explorable => Ok(Exit::Passed),
+        Ok(_) => Ok(Exit::Inconclusive),
         Err(RecordError::Manifest(error)) => Err(CommandError::invalid(error)),
         Err(RecordError::Round(error)) => Err(error),
     }

@@ -14,6 +14,7 @@
 mod addresses;
 mod call_table;
 mod edits;
+mod explorable;
 mod jobs;
 mod names;
 mod observed;
@@ -24,6 +25,7 @@ mod routes;
 mod stages;
 mod tables;
 mod timers;
+mod tracebacks;
 
 pub use call_table::table;
 pub use observed::ObservedRun;

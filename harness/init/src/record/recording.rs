@@ -12,15 +12,15 @@ use rehearsal_checker::history::Conclusion;
 use rehearsal_core::call::ReplyKind;
 use rehearsal_core::ids::MessageName;
 use rehearsal_engine::rehearsal::{
-    AnsweredCall, Environment, Plan, Rehearsal, RehearsalError, RehearsalInfo, Submission,
-    read_sightings,
+    AnsweredCall, Environment, IdleError, Plan, Rehearsal, RehearsalError, RehearsalInfo,
+    Submission, read_sightings,
 };
 use rehearsal_gherkin::{RunInfo, new_run_id};
 use rehearsal_manifest::{Editor, Manifest, ManifestError};
 use rehearsal_run::{Interrupt, Scheduler, Slot};
 
 use super::observed::ObservedRun;
-use super::{addresses, edits, tables};
+use super::{addresses, edits, explorable, tables, tracebacks};
 
 /// A process often exits at the first address that it cannot use, so each one can take a round.
 const MAX_ROUNDS: u32 = 16;
@@ -38,6 +38,7 @@ const EMPTY_REPLIES: &str = "the new routes reply with `{}`; if a job reads a re
     a `reply` like the real one, or the job fails before it does its work";
 
 /// A recording in progress.
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub struct Recording {
     path: PathBuf,
     /// The text of the file when the recording began.
@@ -48,6 +49,9 @@ pub struct Recording {
     rounds: u32,
     /// Whether everything that the system needs to pass has been added. Stages come after that.
     is_complete: bool,
+    /// Whether stages have been proposed. If a round fails after that, they are only dropped.
+    tries_stages: bool,
+    is_explorable: bool,
     /// The latest manifest with which a round passed, or else the original, and its additions.
     verified: (Editor, Vec<String>),
     /// The additions that were dropped, because no round passed with them.
@@ -104,6 +108,8 @@ impl Recording {
             added: Vec::new(),
             rounds: 0,
             is_complete: false,
+            tries_stages: false,
+            is_explorable: false,
             verified: (Editor::new(text), Vec::new()),
             rejected: Vec::new(),
             without_terminal: None,
@@ -150,7 +156,17 @@ impl Recording {
             if (has_addresses || has_routes) && self.rounds < MAX_ROUNDS {
                 continue;
             }
+            // The database may have rejected an inferred condition.
+            if result.is_err()
+                && let TableQueue::Added(before, count) =
+                    std::mem::replace(&mut self.table, TableQueue::Settled)
+            {
+                self.editor = before;
+                self.added.truncate(count);
+                continue;
+            }
             let runs = result.map_err(|error| {
+                self.is_explorable &= self.tries_stages;
                 self.keep_verified();
                 RecordError::Round(error)
             })?;
@@ -207,6 +223,16 @@ impl Recording {
         Ok(manifest)
     }
 
+    /// Returns whether `explore` can use the manifest that [`Self::save`] writes.
+    pub fn is_explorable(&self) -> bool {
+        self.is_explorable
+    }
+
+    /// Describes the exceptions that the processes have printed in the last round of `run`.
+    pub fn tracebacks(&self, run: &RunInfo) -> Vec<String> {
+        tracebacks::describe(&round_info(run, self.rounds).directory)
+    }
+
     /// Returns descriptions of the additions.
     pub fn added(&self) -> &[String] {
         &self.added
@@ -254,7 +280,10 @@ impl Recording {
     fn learn(&mut self, manifest: &Manifest, runs: &[ObservedRun]) -> Step {
         let has_passed = runs.iter().all(|run| run.problems.is_empty());
         // Stages come last and serve only scenarios, so they must pass as a scenario would.
-        let is_explorable = !self.is_complete && runs.iter().all(|run| run.is_explorable);
+        let is_explorable = !self.tries_stages && runs.iter().all(|run| run.is_explorable);
+        if has_passed || !self.tries_stages {
+            self.is_explorable = has_passed || is_explorable;
+        }
         if has_passed || is_explorable {
             self.verified = (self.editor.clone(), self.added.clone());
         }
@@ -317,6 +346,7 @@ impl Recording {
             return Step::Done;
         }
         self.added.extend(added);
+        self.tries_stages = true;
         if added_terminal {
             self.without_terminal = Some(before);
         }
@@ -456,6 +486,7 @@ async fn record_run(
         Err(error) => rehearsal.conclude(Conclusion::Error, vec![error.to_string()]),
     }
     let is_idle = matches!(&problem, Ok(None));
+    let is_finished = matches!(&problem, Ok(None | Some(Problem::NeverIdle(_))));
     let is_rejected = matches!(&problem, Ok(Some(Problem::Rejected(..))));
     let problem = problem.map(|it| it.as_ref().map(Problem::to_string));
     let undeclared_queues = rehearsal.undeclared_queues();
@@ -470,16 +501,7 @@ async fn record_run(
         ..0,
         problem.map_err(|error| error.after(&rehearsal.refusals()))?,
     );
-    let is_explorable = is_idle
-        && check.inconclusive.is_empty()
-        && check
-            .errors
-            .iter()
-            .all(|error| check.ambiguities.contains(error))
-        && check
-            .violations
-            .iter()
-            .all(|violation| check.is_ambiguous(violation));
+    let is_explorable = is_finished && explorable::is_tolerated(&check);
     let (calls, known_ids) = rehearsal.recording();
     Ok(ObservedRun {
         known_ids,
@@ -499,7 +521,10 @@ enum Problem {
     #[error("the system did not accept {0}: {1}")]
     Rejected(MessageName, String),
     #[error("{0}")]
-    NotIdle(String),
+    Unfinished(String),
+    /// A scenario would keep waiting, but `explore` counts the work as finished.
+    #[error("{0}")]
+    NeverIdle(String),
 }
 
 /// Submits all messages and waits until the system is idle. Returns the reason if that fails.
@@ -520,7 +545,13 @@ async fn submit_and_wait(
     }
     rehearsal.wait_until_quiet(limit).await;
     let error = rehearsal.snapshot().await?.err();
-    Ok(error.map(|it| Problem::NotIdle(it.to_string())))
+    let Some(error) = error else {
+        return Ok(None);
+    };
+    if matches!(error, IdleError::NotIdle(_)) && explorable::is_finished(rehearsal).await? {
+        return Ok(Some(Problem::NeverIdle(error.to_string())));
+    }
+    Ok(Some(Problem::Unfinished(error.to_string())))
 }
 
 /// Lets time pass until a worker has changed something after the first `earlier` calls. A worker that
