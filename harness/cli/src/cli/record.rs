@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use clap::Args;
 use rehearsal_gherkin::RunInfo;
-use rehearsal_init::record::{ObservedRun, RecordError, Recording, SaveError, record_round, table};
+use rehearsal_init::record::{
+    ObservedRun, RecordError, Recording, Round, SaveError, record_round, table,
+};
 use rehearsal_manifest::Manifest;
 use rehearsal_run::Exit;
 
@@ -68,13 +70,15 @@ pub(super) fn record(
     })?;
     let info = arguments.system.new_run("", arguments.seed);
     let mut recording = Recording::new(&path, &text);
-    let completed = recording.complete(&info, |(round, new), manifest, run| {
-        let (name, new) = (&manifest.name, describe_additions(new));
-        console.print(&format!("recording {name}, round {round}{new}\n"));
+    let completed = recording.complete(&info, |round, manifest, run| {
+        let name = &manifest.name;
+        let new = describe_additions(round.additions);
+        console.print(&format!("recording {name}, round {}{new}\n", round.number));
         run_round(
             application,
             manifest,
             (&Arc::new(run), !arguments.lacks_submit),
+            round,
             console,
         )
     });
@@ -162,11 +166,12 @@ fn run_round(
     application: &Application,
     manifest: &Manifest,
     (run, submits): (&Arc<RunInfo>, bool),
+    round: Round<'_>,
     console: &mut Console,
 ) -> Result<Vec<ObservedRun>, CommandError> {
     let suite = application.suite_from_manifest(manifest.clone());
     let runs = with_environment(&Arc::new(suite), run, console, |environment, console| {
-        record_round(environment, (run, submits), &console.interrupt)
+        record_round(environment, (run, submits), round, &console.interrupt)
             .map_err(|error| CommandError::harness_error(miette::miette!("{error}")))
     })?;
     let interrupted = || CommandError::interrupted("interrupted");

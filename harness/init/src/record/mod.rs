@@ -16,6 +16,7 @@ mod call_table;
 mod edits;
 mod explorable;
 mod jobs;
+mod late_work;
 mod names;
 mod observed;
 mod presets;
@@ -29,4 +30,4 @@ mod tracebacks;
 
 pub use call_table::table;
 pub use observed::ObservedRun;
-pub use recording::{RecordError, Recording, SaveError, record_round};
+pub use recording::{RecordError, Recording, Round, SaveError, record_round};

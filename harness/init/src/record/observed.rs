@@ -9,10 +9,13 @@ use rehearsal_proxy::checkpoint;
 use rehearsal_sql::{SqlRequest, Statement};
 
 /// The calls, IDs and result of one rehearsal without faults.
+#[derive(Clone)]
 pub struct ObservedRun {
     /// The message that each ID belongs to.
     pub(super) known_ids: KnownIds,
     pub(super) calls: Vec<RecordedCall>,
+    /// The index of the first call that was seen only because time was skipped.
+    pub(super) first_late_call: Option<usize>,
     /// The latest call that was answered before the first submission.
     pub(super) last_idle_call: Option<CallId>,
     pub(super) undeclared_queues: Vec<(DependencyName, String)>,
@@ -28,6 +31,14 @@ pub struct ObservedRun {
 }
 
 impl ObservedRun {
+    /// Returns the run as a scenario would see it, which does not skip time.
+    pub(super) fn without_late_calls(&self) -> Self {
+        let mut run = self.clone();
+        run.calls
+            .truncate(self.first_late_call.unwrap_or(usize::MAX));
+        run
+    }
+
     /// Returns whether a call is a checkpoint request instead of a call to a dependency.
     pub(super) fn is_checkpoint(recorded: &RecordedCall) -> bool {
         recorded.call.dependency.as_str() == checkpoint::DEPENDENCY

@@ -19,6 +19,7 @@ use rehearsal_gherkin::{RunInfo, new_run_id};
 use rehearsal_manifest::{Editor, Manifest, ManifestError};
 use rehearsal_run::{Interrupt, Scheduler, Slot};
 
+use super::late_work::LateWork;
 use super::observed::ObservedRun;
 use super::{addresses, edits, explorable, tables, tracebacks};
 
@@ -73,6 +74,16 @@ enum TableQueue {
     Settled,
 }
 
+/// The description of a round that is about to run.
+#[derive(Clone, Copy, Debug)]
+pub struct Round<'a> {
+    /// Starts at 1.
+    pub number: u32,
+    /// The additions that are new in this round.
+    pub additions: &'a [String],
+    tries_stages: bool,
+}
+
 /// The next step after a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
@@ -123,8 +134,8 @@ impl Recording {
     /// Runs rounds and extends the manifest until there is nothing more to add. Returns the manifest
     /// and the runs of the last round.
     ///
-    /// `run_round` gets the round's number, which starts at 1, the additions that are new in it, and
-    /// its part of `run`. It should start the manifest's servers and call [`record_round`].
+    /// `run_round` gets the round and its part of `run`. It should start the manifest's servers and
+    /// call [`record_round`].
     ///
     /// # Errors
     /// If the manifest is invalid, or `run_round` fails. The addresses and routes that were observed
@@ -132,7 +143,7 @@ impl Recording {
     pub fn complete<E>(
         &mut self,
         run: &RunInfo,
-        mut run_round: impl FnMut((u32, &[String]), &Manifest, RunInfo) -> Result<Vec<ObservedRun>, E>,
+        mut run_round: impl FnMut(Round<'_>, &Manifest, RunInfo) -> Result<Vec<ObservedRun>, E>,
     ) -> Result<(Manifest, Vec<ObservedRun>), RecordError<E>> {
         let mut earlier = Vec::new();
         loop {
@@ -142,7 +153,12 @@ impl Recording {
             let mut new = self.added.clone();
             new.retain(|it| !earlier.contains(it));
             earlier.clone_from(&self.added);
-            let result = run_round((self.rounds, &new), &manifest, round.clone());
+            let description = Round {
+                number: self.rounds,
+                additions: &new,
+                tries_stages: self.tries_stages,
+            };
+            let result = run_round(description, &manifest, round.clone());
             let (sightings, path) = (read_sightings(&round.directory), self.path.clone());
             // A round that ends early may not have made its connections yet.
             if result.is_ok() || !sightings.is_empty() {
@@ -302,7 +318,13 @@ impl Recording {
         self.editor = editor;
     }
 
-    fn extend(&mut self, manifest: &Manifest, runs: &[ObservedRun]) -> Step {
+    fn extend(&mut self, manifest: &Manifest, whole_runs: &[ObservedRun]) -> Step {
+        // Scenarios wait for polls and stages in real time, so a late call must not become one.
+        let timely: Vec<ObservedRun> = whole_runs
+            .iter()
+            .map(ObservedRun::without_late_calls)
+            .collect();
+        let runs = timely.as_slice();
         if let Some(without_terminal) = self.without_terminal.take() {
             return self.confirm_terminal(manifest, runs, without_terminal);
         }
@@ -315,7 +337,7 @@ impl Recording {
         if !last_round {
             // Look for missing entries in every round, not just the first. On a slow machine, the
             // first round may time out before the system has made all its calls.
-            let mut added = self.add_essentials(manifest, runs);
+            let mut added = self.add_essentials(manifest, whole_runs);
             if added.is_empty() && is_blocked {
                 return Step::Done;
             }
@@ -423,11 +445,21 @@ fn round_info(recording: &RunInfo, round: u32) -> RunInfo {
 pub fn record_round(
     environment: &Arc<Environment>,
     (run, submits): (&RunInfo, bool),
+    round: Round<'_>,
     interrupt: &Interrupt,
 ) -> Result<Option<Vec<ObservedRun>>, RehearsalError> {
+    let tries_stages = round.tries_stages;
     let jobs = [0, 1].map(|number| {
         let (environment, run) = (Arc::clone(environment), run.clone());
-        move |slot: &Slot| slot.block_on(record_run(&environment, &run, number, submits))
+        move |slot: &Slot| {
+            slot.block_on(record_run(
+                &environment,
+                &run,
+                number,
+                submits,
+                tries_stages,
+            ))
+        }
     });
     let scheduler = Scheduler::new(NonZeroUsize::MIN.saturating_add(1), 0);
     let results = scheduler.run(jobs.into_iter().enumerate(), || interrupt.is_raised());
@@ -442,6 +474,7 @@ async fn record_run(
     run: &RunInfo,
     number: usize,
     submits: bool,
+    tries_stages: bool,
 ) -> Result<ObservedRun, RehearsalError> {
     let manifest = environment.manifest();
     let (messages, kinds) = (
@@ -460,6 +493,7 @@ async fn record_run(
     }
     plan.enable_survey(SEQUENCE_OFFSETS[number]);
     plan.enable_recording();
+    plan.enable_clock();
     let info = RehearsalInfo {
         run: run.id.to_string(),
         scenario: "recording".to_owned(),
@@ -479,7 +513,8 @@ async fn record_run(
         .iter()
         .map(|it| it.call.id)
         .max();
-    let problem = submit_and_wait(&mut rehearsal, &messages, limit).await;
+    let mut late_work = LateWork::new(&rehearsal, tries_stages).await;
+    let problem = submit_and_wait(&mut rehearsal, &messages, limit, &mut late_work).await;
     match &problem {
         Ok(None) => rehearsal.conclude(Conclusion::Passed, Vec::new()),
         Ok(Some(problem)) => rehearsal.conclude(Conclusion::Failed, vec![problem.to_string()]),
@@ -506,6 +541,7 @@ async fn record_run(
     Ok(ObservedRun {
         known_ids,
         calls,
+        first_late_call: late_work.first_call(),
         last_idle_call,
         undeclared_queues,
         is_rejected,
@@ -533,6 +569,7 @@ async fn submit_and_wait(
     rehearsal: &mut Rehearsal,
     messages: &[MessageName],
     limit: Duration,
+    late_work: &mut LateWork,
 ) -> Result<Option<Problem>, RehearsalError> {
     let earlier = rehearsal.answered_calls(0).len();
     for message in messages {
@@ -545,10 +582,22 @@ async fn submit_and_wait(
     }
     rehearsal.wait_until_quiet(limit).await;
     let error = rehearsal.snapshot().await?.err();
+    let is_waiting = matches!(error, Some(IdleError::NotIdle(_)));
+    // A periodic job may be running when the skipping ends, so this is also asked before it.
+    let was_finished = is_waiting && explorable::is_finished(rehearsal).await?;
+    // Without a dependency, a worker would only keep trying to connect.
+    let has_work = !messages.is_empty() && !rehearsal.manifest().dependencies.is_empty();
+    if has_work && (is_waiting || error.is_none()) {
+        late_work.skip(rehearsal).await?;
+    }
     let Some(error) = error else {
+        if late_work.first_call().is_some() {
+            // The checker needs totals that include the late work.
+            rehearsal.record_idle().await?;
+        }
         return Ok(None);
     };
-    if matches!(error, IdleError::NotIdle(_)) && explorable::is_finished(rehearsal).await? {
+    if was_finished || (is_waiting && explorable::is_finished(rehearsal).await?) {
         return Ok(Some(Problem::NeverIdle(error.to_string())));
     }
     Ok(Some(Problem::Unfinished(error.to_string())))
