@@ -96,7 +96,7 @@ pub fn generate(
     } else {
         draft.in_containers = options.driver != rehearsal_core::driver::PROCESSES;
         let compose = compose::Compose::read(&files, env)?;
-        services::convert(&compose, root, &mut draft);
+        services::convert(&compose, root, env, &mut draft);
         env_files.extend(compose.env_files);
     }
     if let Some(name) = &options.name {

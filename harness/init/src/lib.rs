@@ -6,6 +6,7 @@
 
 mod compose;
 mod draft;
+mod embedded;
 mod error;
 mod flags;
 mod generate;

@@ -5,13 +5,14 @@ use std::fs;
 use std::path::Path;
 
 use indexmap::IndexMap;
+use rehearsal_core::env_file::Variables;
 use rehearsal_manifest::{Endpoint, protocol};
 
 use super::compose::{Build, Compose, Service};
 use super::draft::{Draft, Listens, Process, Todo, literal, manifest_name};
 use super::image::{ImageConfig, from_dockerfile, inspect};
 use super::unproxied::{has_word, unproxied_message, unproxied_server};
-use super::{library, listen};
+use super::{embedded, library, listen};
 
 /// Words in image names. `Protocol::images` lists the servers that have a proxy.
 const MAIL_CATCHERS: &str = "mailpit mailhog maildev smtp4dev mailcatcher inbucket postfix smtp";
@@ -45,7 +46,7 @@ enum Role {
 const TOOL: Role = Role::Skipped("it is a monitoring or administration tool");
 
 /// Adds the services of `compose` to `draft`. Paths are made relative to `root`.
-pub(super) fn convert(compose: &Compose, root: &Path, draft: &mut Draft) {
+pub(super) fn convert(compose: &Compose, root: &Path, env: &Variables, draft: &mut Draft) {
     draft.name.clone_from(&compose.name);
     draft.notes.extend(compose.notes.iter().cloned());
     let order = dependency_order(&compose.services);
@@ -56,6 +57,7 @@ pub(super) fn convert(compose: &Compose, root: &Path, draft: &mut Draft) {
     let mut converter = Converter {
         compose,
         root,
+        env,
         draft,
         images: IndexMap::new(),
     };
@@ -173,6 +175,7 @@ pub(super) fn is_command_gap(todo: &Todo) -> bool {
 struct Converter<'c> {
     compose: &'c Compose,
     root: &'c Path,
+    env: &'c Variables,
     draft: &'c mut Draft,
     /// The images that were inspected so far.
     images: IndexMap<String, Option<ImageConfig>>,
@@ -193,11 +196,10 @@ impl Converter<'_> {
             _ if matches!(protocol, "sqs" | "s3") || !in_containers => {
                 (None, Some(format!("The embedded server replaces {image}.")))
             }
-            _ if image.contains("bitnami") => {
-                let comment = format!("Replaces {image}, which takes its settings differently.");
-                (Some(official_image(&image)), Some(comment))
+            _ => {
+                let (kept, comment) = choose_server(service, image, self.env);
+                (kept, Some(comment))
             }
-            _ => (Some(image), None),
         };
         let url = dependency.placeholder("url");
         if dependency.image.is_some() && (has_own_command(service) || service.build.is_some()) {
@@ -402,6 +404,27 @@ impl Converter<'_> {
         words.push(relative(self.root, &build.context));
         words.iter().map(|word| literal(word)).collect()
     }
+}
+
+/// Returns the image of a server that must stay in a container, and a comment on the choice.
+fn choose_server(service: &Service, image: String, env: &Variables) -> (Option<String>, String) {
+    let obstacle = embedded::find_obstacle(service, |program| embedded::is_installed(program, env));
+    let Some(obstacle) = obstacle else {
+        let comment = format!(
+            "The embedded server replaces {image}, so that tests can skip time. It has the version \
+             that is installed on this machine."
+        );
+        return (None, comment);
+    };
+    let comment = format!(
+        "This server stays in a container, because {obstacle}. Tests then cannot skip time, so they \
+         are slower, and inconclusive if a recovery takes long. An embedded server avoids that."
+    );
+    if image.contains("bitnami") {
+        let comment = format!("Replaces {image}, which takes its settings differently. {comment}");
+        return (Some(official_image(&image)), comment);
+    }
+    (Some(image), comment)
 }
 
 /// Returns a path that is valid in the manifest's directory, `root`.
