@@ -10,6 +10,7 @@ use rehearsal_core::secret::mask_literals;
 use rehearsal_engine::rehearsal::Frame;
 use rehearsal_manifest::Manifest;
 
+use super::packages::infer;
 use crate::flow::Source;
 
 /// Directories whose children are installed packages.
@@ -56,13 +57,17 @@ impl Files {
         let root = absolute(&manifest.root).unwrap_or_default();
         let default = || vec![".".to_owned(), manifest.name.clone()];
         let source = manifest.source.clone().unwrap_or_else(default);
+        let mut packages = source.clone();
+        if manifest.source.is_none() {
+            packages.extend(infer(manifest, &root));
+        }
         let mut processes = manifest.processes.values();
         Self {
             directories: source
                 .iter()
                 .filter_map(|it| absolute(&root.join(it)))
                 .collect(),
-            packages: source,
+            packages,
             has_images: processes.any(|it| it.container.settings.image.is_some()),
             ..Self::at(root)
         }

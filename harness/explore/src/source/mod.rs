@@ -4,6 +4,7 @@
 //! a missing one is better than a wrong one, so every rule here gives up when it is in doubt.
 
 mod files;
+mod packages;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
