@@ -2,7 +2,8 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use rehearsal_core::ids::DependencyName;
@@ -37,6 +38,12 @@ const LOCK_WAITS_SQL: &str = "select state from information_schema.processlist \
 const ID_COLUMNS_SQL: &str = "select table_name, column_name, data_type from information_schema.columns \
     where table_schema = database() and extra like '%auto_increment%' order by 1";
 
+/// Half the distance between two counters, which keeps a new one apart from the others.
+const NEW_COUNTER_SHIFT: i64 = 500;
+/// How long to try to move the counter of a table that is in use, and the pause between attempts.
+const MAX_TABLE_WAIT: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
 pub(super) struct Database {
     template: Template,
     name: String,
@@ -45,6 +52,8 @@ pub(super) struct Database {
     pool: Pool,
     start: Snapshot,
     shared: Shared,
+    /// The amount by which the counters of the prepared tables were advanced, and those tables.
+    advanced: OnceLock<(i64, Vec<String>)>,
 }
 
 impl Database {
@@ -103,7 +112,40 @@ impl Database {
             pool,
             start,
             shared,
+            advanced: OnceLock::new(),
         })
+    }
+
+    /// Returns the table, name and type of each column that generates IDs.
+    async fn id_columns(&self) -> Result<Vec<Vec<String>>, QueryFailure> {
+        let outcome = self.query(ID_COLUMNS_SQL.to_owned()).await?;
+        Ok(texts(&outcome).collect())
+    }
+
+    /// Moves the counter of one `row` from [`Self::id_columns`].
+    async fn advance_counter(
+        &self,
+        row: &[String],
+        amount: i64,
+        index: i64,
+    ) -> Result<(), QueryFailure> {
+        let table = quote_name(&row[0]);
+        let column = quote_name(&row[1]);
+        let highest = self
+            .query(format!("select max({column}) from {table}"))
+            .await?;
+        let last = texts(&highest)
+            .flatten()
+            .find_map(|text| text.parse().ok())
+            .unwrap_or(0_i64);
+        let next = last.saturating_add(1 + distance(amount, index, &row[2], last));
+        // Once processes run, a waiting `alter` can deadlock with them. Only MariaDB has `nowait`.
+        let wait = self.advanced.get().map_or("", |_| "/*M! nowait */");
+        self.query(format!(
+            "alter table {table} {wait} auto_increment = {next}"
+        ))
+        .await
+        .map(drop)
     }
 
     async fn query(&self, query: String) -> Result<Outcome, QueryFailure> {
@@ -245,19 +287,33 @@ impl SqlDatabase for Database {
 
     fn advance_sequences(&self, amount: i64) -> BoxFuture<'_, Result<(), QueryFailure>> {
         Box::pin(async move {
-            let columns: Vec<_> = texts(&self.query(ID_COLUMNS_SQL.to_owned()).await?).collect();
+            let columns = self.id_columns().await?;
             for (row, index) in columns.iter().zip(1..) {
-                let (table, column) = (quote_name(&row[0]), quote_name(&row[1]));
-                let highest = self
-                    .query(format!("select max({column}) from {table}"))
-                    .await?;
-                let last = texts(&highest)
-                    .flatten()
-                    .find_map(|it| it.parse().ok())
-                    .unwrap_or(0_i64);
-                let next = last.saturating_add(1 + distance(amount, index, &row[2], last));
-                self.query(format!("alter table {table} auto_increment = {next}"))
-                    .await?;
+                self.advance_counter(row, amount, index).await?;
+            }
+            let tables = columns.iter().map(|row| row[0].clone()).collect();
+            self.advanced.get_or_init(|| (amount, tables));
+            Ok(())
+        })
+    }
+
+    fn advance_new_sequences(&self) -> BoxFuture<'_, Result<(), QueryFailure>> {
+        Box::pin(async move {
+            let Some((amount, prepared)) = self.advanced.get() else {
+                return Ok(());
+            };
+            let amount = amount + NEW_COUNTER_SHIFT;
+            let mut columns = self.id_columns().await?;
+            columns.retain(|row| !prepared.contains(&row[0]));
+            for (row, index) in columns.iter().zip(1..) {
+                // A process may keep a transaction open on its table, or have dropped it. That must
+                // not fail the test, so the counter then stays where it is.
+                let deadline = Instant::now() + MAX_TABLE_WAIT;
+                while self.advance_counter(row, amount, index).await.is_err()
+                    && Instant::now() < deadline
+                {
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
             }
             Ok(())
         })
