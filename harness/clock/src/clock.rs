@@ -15,11 +15,15 @@ use rehearsal_preload::{Library, Variables};
 
 use crate::members::{Members, Recipient};
 use crate::obstacle::Obstacle;
+use crate::pace::Step;
 use crate::table::{Table, Wait, cpu_time, wake};
 
 /// A longer wait always ends on time. It may be a timeout or a heartbeat. Only shorter ones, which
 /// are mostly the pauses of polling loops, can be late by a step.
 const MAX_LATE_WAIT: Duration = Duration::from_millis(2500);
+/// Late waits end this long before a longer one. That may be a client's timeout for the very poll that
+/// its server is late with, and `asyncio` lets a timeout win over a reply that comes with it.
+const HEAD_START: Duration = Duration::from_millis(500);
 /// A signal can arrive just before its wait begins, so it is repeated. An entry that ignores this
 /// many is left over from a wait that a signal handler has jumped out of.
 const MAX_WAKES: u8 = 3;
@@ -46,8 +50,8 @@ pub trait System {
     /// party without the clock owes one of them an answer.
     fn processes(&mut self) -> Option<Vec<i32>>;
 
-    /// Returns how far the next step may pass the deadline of a short wait, or `None` to stop.
-    fn next_step(&mut self) -> Option<Duration>;
+    /// Returns how far the clock moves next, or `None` to stop.
+    fn next_step(&mut self) -> Option<Step>;
 
     /// Returns how many of the current [`Hold`]s belong to calls that are meant to wait long.
     fn abandoned_holds(&self) -> usize {
@@ -167,11 +171,13 @@ impl Clock {
     /// # Errors
     /// Fails at once if a process does not follow the clock, and on every later call.
     pub async fn skip(&self, end: Instant, system: &mut impl System) -> Result<(), Obstacle> {
+        self.table.add_skippers(1);
         let mut skipping = Skipping {
             clock: self,
             reached: Duration::ZERO,
             has_stale_waits: false,
             is_confirmed: false,
+            is_exact: true,
             wakes: HashMap::new(),
         };
         let result = skipping.run(end, system).await;
@@ -214,6 +220,8 @@ struct Skipping<'a> {
     has_stale_waits: bool,
     /// Whether nothing has run during the pause before a [`LONG_STEP`].
     is_confirmed: bool,
+    /// Whether the last step has stopped at the first deadline.
+    is_exact: bool,
     /// How often each overdue wait has been woken.
     wakes: HashMap<Wait, u8>,
 }
@@ -249,13 +257,15 @@ impl Skipping<'_> {
             }
             if let Some(wait) = self.overdue() {
                 clock.table.offer_alarm();
-                *self.wakes.entry(wait).or_default() += 1;
-                self.wake(&wait);
+                for wait in self.with_companions(wait) {
+                    *self.wakes.entry(wait).or_default() += 1;
+                    self.wake(&wait);
+                }
                 continue;
             }
             let remaining = end.saturating_duration_since(clock.now());
             match (!remaining.is_zero()).then(|| system.next_step()).flatten() {
-                Some(min_step) => self.step(min_step, remaining).await,
+                Some(step) => self.step(step, remaining).await,
                 None => return Ok(()),
             }
         }
@@ -294,11 +304,28 @@ impl Skipping<'_> {
         first.filter(|it| it.deadline <= self.reached)
     }
 
-    async fn step(&mut self, min_step: Duration, max_step: Duration) {
+    /// Returns the overdue waits to end together with `first`. Polls that a step has made late have
+    /// no order worth keeping, and a turn for each costs a look at every thread.
+    fn with_companions(&self, first: Wait) -> Vec<Wait> {
+        let is_late_poll = |wait: &Wait| {
+            !wait.is_timer && wait.length <= MAX_LATE_WAIT && wait.deadline <= self.reached
+        };
+        if self.is_exact || !is_late_poll(&first) {
+            return vec![first];
+        }
+        self.waits().into_iter().filter(is_late_poll).collect()
+    }
+
+    async fn step(&mut self, step: Step, max_step: Duration) {
         let now = self.clock.table.now();
         let waits = self.waits().into_iter();
         let waits = waits.map(|it| (it.deadline.saturating_sub(now), it.length));
-        let step = step_length(waits, min_step).min(max_step);
+        self.is_exact = step == Step::EXACT;
+        let step = match step {
+            Step::AtLeast(min_step) => step_length(waits, min_step),
+            Step::Leap(length) => length,
+        };
+        let step = step.min(max_step);
         if step >= LONG_STEP && !std::mem::replace(&mut self.is_confirmed, true) {
             return tokio::time::sleep(CONFIRMATION).await;
         }
@@ -345,6 +372,7 @@ impl Skipping<'_> {
 
 impl Drop for Skipping<'_> {
     fn drop(&mut self) {
+        self.clock.table.add_skippers(-1);
         self.ring_alarm();
         if self.has_stale_waits || self.overdue().is_some() {
             self.wake_after(Duration::ZERO);
@@ -354,14 +382,20 @@ impl Drop for Skipping<'_> {
 
 /// Returns how far the clock can move, given the remaining time and the length of each wait.
 fn step_length(waits: impl Iterator<Item = (Duration, Duration)>, min_step: Duration) -> Duration {
-    let limits = waits.map(|(remaining, length)| {
-        if length > MAX_LATE_WAIT {
-            remaining
+    let mut long = Duration::MAX;
+    let mut short = Duration::MAX;
+    for (remaining, length) in waits {
+        let earliest = if length > MAX_LATE_WAIT {
+            &mut long
         } else {
-            remaining.max(min_step)
-        }
-    });
-    limits.min().unwrap_or(Duration::MAX)
+            &mut short
+        };
+        *earliest = remaining.min(*earliest);
+    }
+    let early = long.saturating_sub(HEAD_START);
+    short
+        .max(min_step)
+        .min(if short < early { early } else { long })
 }
 
 #[cfg(test)]

@@ -21,6 +21,6 @@ mod time;
 
 pub use clock::{Clock, Hold, System};
 pub use obstacle::Obstacle;
-pub use pace::{MAX_IDLE_STEP, MAX_STEP, Occurrence, Pace};
+pub use pace::{Course, Occurrence, Pace, Step, Stride};
 pub use rehearsal_preload::{Library, Variables};
 pub use time::Time;

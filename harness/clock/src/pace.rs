@@ -3,51 +3,125 @@
 //! A step to each deadline would be exact, but a loop that polls ten times a second would then need
 //! 72,000 steps for two hours. So the steps grow while a system only repeats itself, and its short
 //! waits end late. The steps stay short enough for its heartbeats.
+//!
+//! A fast wait also *leaps*, which is as if the machine had been suspended:
+//!
+//! ```text
+//! steps for five minutes ─▶ leap ─▶ steps ─▶ leap ─▶ steps
+//! ```
 
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::time::{Duration, Instant};
 
-/// The longest step while a job may be running. A watchdog rarely allows less than 5 s.
-pub const MAX_STEP: Duration = Duration::from_secs(4);
-/// The longest step while no work is pending, and only a periodic task can still change anything.
-pub const MAX_IDLE_STEP: Duration = Duration::from_secs(15);
-/// A step is at most this part of the time since the last new call. That bounds how much a timer
-/// that a new call has started can be late.
-const GROWTH: u32 = 8;
+/// The longest careful step while a job may be running. A watchdog rarely allows less than 5 s.
+const MAX_WORKING_STEP: Duration = Duration::from_secs(4);
+/// The longest step otherwise. gunicorn kills a worker that has been silent for twice as long.
+const MAX_STEP: Duration = Duration::from_secs(15);
+/// The longest careful step while a caller waits for its timeout. Node's `fetch` counts ticks of this
+/// length instead of reading the clock.
+const MAX_TIMEOUT_STEP: Duration = Duration::from_millis(500);
 /// A call is routine once it has occurred this often.
 const ROUTINE: u32 = 4;
+/// The same for a call that moves messages, which is then part of an endless retry loop. Sidekiq's
+/// 25 retries are the most that a common library makes.
+const RETRY_LOOP: u32 = 30;
 /// Equal calls that are closer than this are one occurrence, such as a write to each of three queues.
 const BURST: Duration = Duration::from_millis(20);
-/// The effort that a wait may take for each of its seconds. It is enough for a step of one second,
-/// with room for the exact steps around work.
-const BUDGET: u64 = 8;
-const EXACT_COST: u64 = 1;
-const STEP_COST: u64 = 4;
+
+/// More exact steps than this in a row come from a timer of a few milliseconds, as kafkajs has one.
+const MAX_EXACT_STEPS: u32 = 100;
+/// Such a timer then fires only this often. A busy machine delays a thread just as much.
+const TICKER_STEP: Duration = Duration::from_millis(50);
+
+/// The first leap comes after the ordinary retries, of which Celery's three minutes is the latest.
+const FIRST_STRETCH: Stretch = Stretch {
+    length: Duration::from_secs(320),
+    steps: 150,
+};
+/// Some timers count ticks instead of time. Celery looks for lost jobs at every tenth tick.
+const LATER_STRETCH: Stretch = Stretch {
+    length: Duration::from_secs(200),
+    steps: 50,
+};
+/// The longest default lease of a common library.
+const LEAP: Duration = Duration::from_hours(1);
+
+/// The steps after which a careful wait becomes a fast one. They cover an hour with a heartbeat of
+/// two seconds.
+const MAX_CAREFUL_STEPS: u32 = 4500;
 /// A system with a faster heartbeat than this has had its timers shortened. Its steps are too short
-/// to get far, and its recovery is quick too. They cost [`HASTY_COST`], which ends the wait sooner.
+/// to get far, and its recovery is quick too. Each counts [`HASTY_COST`] times.
 const FAST_HEARTBEAT: Duration = Duration::from_millis(900);
-const HASTY_COST: u64 = 64;
-/// Every call takes real time. A wait may have this many repeats of one call for each of its seconds so
-/// far, plus a reserve. A system that makes more has had its timers shortened too. Different calls do
-/// not add up, because one round of an ordinary poll can have a dozen statements.
-const CALLS_PER_SECOND: u64 = 5;
-const SPARE_CALLS: u64 = 3000;
+const HASTY_COST: u32 = 5;
+/// A careful wait that has used up its steps before this time ends there. All timers of such a system
+/// have fired hundreds of times, and a leap would only end its live leases.
+const SHORT_TIMERS: Duration = Duration::from_mins(10);
+
+/// How far the clock moves at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// To the next deadline. The deadline of a short wait counts only after this time.
+    AtLeast(Duration),
+    /// By this time, past all deadlines.
+    Leap(Duration),
+}
+
+impl Step {
+    pub const EXACT: Self = Self::AtLeast(Duration::ZERO);
+
+    /// Returns the step that follows `count` exact ones.
+    pub fn after_exact(count: u32) -> Self {
+        Self::AtLeast(min_step(count))
+    }
+}
+
+fn min_step(exact_steps: u32) -> Duration {
+    if exact_steps > MAX_EXACT_STEPS {
+        TICKER_STEP
+    } else {
+        Duration::ZERO
+    }
+}
+
+/// How much accuracy a long wait gives up for speed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stride {
+    /// No lease or watchdog expires because of a step.
+    Careful,
+    /// Steps are longer, and most of the time is leaped over. That can make a correct system fail.
+    Fast,
+}
+
+impl Stride {
+    /// A step is at most this part of the time since the last new call. That bounds how much a timer
+    /// that a new call has started can be late.
+    fn growth(self) -> u32 {
+        match self {
+            Self::Careful => 8,
+            Self::Fast => 2,
+        }
+    }
+}
+
+/// The part of a fast wait before a leap. It ends with whichever limit comes first.
+struct Stretch {
+    length: Duration,
+    steps: u32,
+}
 
 /// One answered call.
 #[derive(Clone, Copy, Debug)]
 pub struct Occurrence {
     pub at: Instant,
-    /// Whether the call wrote something, as a heartbeat does.
+    /// Whether the call stored something, as a heartbeat does.
     pub is_write: bool,
-    /// Whether the call sent, received or settled a message, which is never routine.
+    /// Whether the call sent, received or settled a message.
     pub moves_messages: bool,
 }
 
 struct Recurrence {
     count: u32,
-    /// The number of calls since the current limited wait began.
-    in_wait: u64,
     last: Instant,
     is_write: bool,
     /// The latest gaps between two occurrences.
@@ -61,10 +135,8 @@ pub struct Pace<K> {
     calls: HashMap<K, Recurrence>,
     /// When the last call that was not routine occurred.
     latest_new: Instant,
-    /// The effort that is left for the current wait.
-    budget: u64,
-    /// The start of the current limited wait.
-    limited: Option<Instant>,
+    /// The same, among the calls that move messages.
+    latest_message: Instant,
 }
 
 impl<K: Eq + Hash> Pace<K> {
@@ -72,8 +144,7 @@ impl<K: Eq + Hash> Pace<K> {
         Self {
             calls: HashMap::new(),
             latest_new: now,
-            budget: u64::MAX,
-            limited: None,
+            latest_message: now,
         }
     }
 
@@ -81,7 +152,6 @@ impl<K: Eq + Hash> Pace<K> {
     pub fn record(&mut self, call: K, occurrence: Occurrence) -> bool {
         let seen = self.calls.entry(call).or_insert(Recurrence {
             count: 1,
-            in_wait: 0,
             last: occurrence.at,
             is_write: occurrence.is_write,
             gaps: Default::default(),
@@ -89,7 +159,6 @@ impl<K: Eq + Hash> Pace<K> {
         });
         let gap = occurrence.at - seen.last;
         seen.last = occurrence.at;
-        seen.in_wait += 1;
         if gap >= BURST {
             seen.count += 1;
             seen.gaps.rotate_left(1);
@@ -99,49 +168,169 @@ impl<K: Eq + Hash> Pace<K> {
                 seen.period = seen.period.min(seen.gaps.into_iter().max().unwrap_or(gap));
             }
         }
-        let is_routine = seen.count > ROUTINE && !occurrence.moves_messages;
-        if !is_routine {
-            self.latest_new = self.latest_new.max(occurrence.at);
+        if seen.count
+            > if occurrence.moves_messages {
+                RETRY_LOOP
+            } else {
+                ROUTINE
+            }
+        {
+            return true;
         }
-        is_routine
+        self.latest_new = self.latest_new.max(occurrence.at);
+        if occurrence.moves_messages {
+            self.latest_message = self.latest_new;
+        }
+        false
     }
 
     pub fn latest_new(&self) -> Instant {
         self.latest_new
     }
 
-    /// Limits the number of further steps and calls to what a wait of this length usually needs.
-    pub fn limit(&mut self, wait: Duration, now: Instant) {
-        self.limited = Some(now);
-        self.calls.values_mut().for_each(|it| it.in_wait = 0);
-        self.budget = BUDGET * wait.as_secs();
+    /// Returns the shortest period of the writes that still recur.
+    fn heartbeat(&self, now: Instant) -> Duration {
+        let writes = self.calls.values().filter(|call| call.is_write);
+        let beating = writes.filter(|call| now - call.last < call.period.saturating_mul(3));
+        beating
+            .map(|call| call.period)
+            .min()
+            .unwrap_or(Duration::MAX)
+    }
+}
+
+/// The progress of one long wait.
+pub struct Course {
+    stride: Stride,
+    started: Instant,
+    end: Instant,
+    exact: Duration,
+    is_idle: bool,
+    awaits_timeout: bool,
+    /// The cost of the steps so far, or `None` if the wait may take any number of them.
+    cost: Option<u32>,
+    exact_steps: u32,
+    /// The start of the current [`Stretch`], and its steps so far.
+    stretch_start: Instant,
+    stretch_steps: u32,
+    /// Where the leap that was last proposed ends. The clock may ask again before it takes a step.
+    landing: Option<Instant>,
+    has_leaped: bool,
+}
+
+impl Course {
+    /// Every deadline is met for `exact` after a new call, because a job may still be running.
+    /// `is_idle` is whether no work is pending, which allows longer steps.
+    pub fn new(
+        stride: Stride,
+        now: Instant,
+        length: Duration,
+        exact: Duration,
+        is_idle: bool,
+    ) -> Self {
+        Self {
+            stride,
+            started: now,
+            end: now + length,
+            exact,
+            is_idle,
+            awaits_timeout: false,
+            cost: None,
+            exact_steps: 0,
+            stretch_start: now,
+            stretch_steps: 0,
+            landing: None,
+            has_leaped: false,
+        }
     }
 
-    /// Returns the shortest next step of up to `max_step`, or `None` if the budget is used up.
-    /// Every deadline is met exactly for `exact` after a new call, because a job may still be running.
-    pub fn next_step(
-        &mut self,
-        now: Instant,
-        exact: Duration,
-        max_step: Duration,
-    ) -> Option<Duration> {
-        let most = self.calls.values().map(|it| it.in_wait).max();
-        if let Some((start, count)) = self.limited.zip(most)
-            && count > SPARE_CALLS + CALLS_PER_SECOND * (now - start).as_secs()
-        {
+    /// Bounds the number of steps.
+    pub fn limit(&mut self) {
+        self.cost = Some(0);
+    }
+
+    /// Says whether a call is held until its caller gives up.
+    pub fn set_awaits_timeout(&mut self, awaits_timeout: bool) {
+        self.awaits_timeout = awaits_timeout;
+    }
+
+    pub fn set_idle(&mut self, is_idle: bool) {
+        self.is_idle = is_idle;
+    }
+
+    pub fn has_leaped(&self) -> bool {
+        self.has_leaped
+    }
+
+    /// Returns the next step, or `None` if the wait has used up its steps.
+    pub fn next_step<K: Eq + Hash>(&mut self, pace: &Pace<K>, now: Instant) -> Option<Step> {
+        if self.landing.take().is_some_and(|landing| now >= landing) {
+            self.has_leaped = true;
+            self.stretch_start = now;
+            self.stretch_steps = 0;
+        }
+        let heartbeat = pace.heartbeat(now);
+        self.pay(heartbeat, now)?;
+        let quiet = (now - pace.latest_new).saturating_sub(self.exact);
+        if quiet.is_zero() {
+            self.exact_steps += 1;
+            return Some(Step::after_exact(self.exact_steps));
+        }
+        let floor = min_step(std::mem::take(&mut self.exact_steps));
+        self.stretch_steps += 1;
+        if let Some(length) = self.leap(pace.latest_message, now) {
+            self.landing = Some(now + length);
+            return Some(Step::Leap(length));
+        }
+        let max_step = match self.stride {
+            Stride::Careful if self.awaits_timeout => MAX_TIMEOUT_STEP,
+            Stride::Careful if !self.is_idle => MAX_WORKING_STEP,
+            Stride::Careful | Stride::Fast => MAX_STEP,
+        };
+        let grown = (quiet / self.stride.growth()).clamp(floor, max_step);
+        // A lease lasts for at least two heartbeats, so it survives one that is half a period late.
+        Some(Step::AtLeast(grown.min(heartbeat / 2)))
+    }
+
+    /// Counts a step. Returns `None` if the wait must end.
+    fn pay(&mut self, heartbeat: Duration, now: Instant) -> Option<()> {
+        let Some(cost) = &mut self.cost else {
+            return Some(());
+        };
+        *cost += if heartbeat < FAST_HEARTBEAT {
+            HASTY_COST
+        } else {
+            1
+        };
+        if *cost > MAX_CAREFUL_STEPS {
+            if self.stride == Stride::Fast || now - self.started < SHORT_TIMERS {
+                return None;
+            }
+            *cost = 0;
+            self.stride = Stride::Fast;
+        }
+        Some(())
+    }
+
+    /// Returns the length of the leap that is due now, if any.
+    fn leap(&self, latest_message: Instant, now: Instant) -> Option<Duration> {
+        let stretch = if self.has_leaped {
+            LATER_STRETCH
+        } else {
+            FIRST_STRETCH
+        };
+        // A job that has just been retried may be retried again.
+        let is_over = now - self.stretch_start.max(latest_message) >= stretch.length
+            || self.stretch_steps > stretch.steps;
+        if self.stride == Stride::Careful || !is_over {
             return None;
         }
-        let writes = self.calls.values().filter(|it| it.is_write);
-        let beating = writes.filter(|it| now - it.last < it.period.saturating_mul(3));
-        let heartbeat = beating.map(|it| it.period).min().unwrap_or(Duration::MAX);
-        let grown = (now - self.latest_new).saturating_sub(exact) / GROWTH;
-        self.budget = self.budget.checked_sub(match heartbeat < FAST_HEARTBEAT {
-            _ if grown.is_zero() => EXACT_COST,
-            false => STEP_COST,
-            true => HASTY_COST,
-        })?;
-        // A lease lasts for at least two heartbeats, so it survives one that is half a period late.
-        Some(grown.min(heartbeat / 2).min(max_step))
+        // The wait ends with steps, so that the timers that the leap has made due can do their work.
+        let step = (now - self.stretch_start) / self.stretch_steps;
+        let tail = LATER_STRETCH.length.min(step * LATER_STRETCH.steps);
+        let longest = LEAP.max((self.end - self.started) / 3);
+        let length = (self.end - now).saturating_sub(tail).min(longest);
+        (length > tail).then_some(length)
     }
 }
 
@@ -149,78 +338,118 @@ impl<K: Eq + Hash> Pace<K> {
 mod tests {
     use super::*;
 
-    const EXACT: Duration = Duration::from_secs(5);
+    const EXACT: Duration = Duration::from_secs(1);
+    const HORIZON: Duration = Duration::from_mins(132);
 
-    /// Repeats a call every `period` milliseconds for ten minutes. Returns the pace and the end.
-    fn repeat(period: u64, is_write: bool, moves_messages: bool) -> (Pace<()>, Instant) {
+    #[derive(Clone, Copy, PartialEq)]
+    enum Loop {
+        Poll,
+        Heartbeat,
+        Retry,
+    }
+
+    /// Waits for the horizon beside a loop with a `period` in milliseconds. Returns the steps, and
+    /// whether they got to the end.
+    fn wait(stride: Stride, kind: Loop, period: u64) -> (Vec<Step>, bool) {
+        let period = Duration::from_millis(period);
         let start = Instant::now();
-        let (mut pace, mut at) = (Pace::new(start), start);
-        while at < start + Duration::from_mins(10) {
-            at += Duration::from_millis(period);
-            let occurrence = Occurrence {
-                at,
-                is_write,
-                moves_messages,
-            };
-            // The second call is part of a burst.
-            pace.record((), occurrence);
-            pace.record((), occurrence);
+        let mut now = start;
+        let mut due = start + period;
+        let mut pace = Pace::new(start);
+        let mut course = Course::new(stride, start, HORIZON, EXACT, false);
+        course.limit();
+        let mut steps = Vec::new();
+        while now < start + HORIZON
+            && let Some(step) = course.next_step(&pace, now)
+        {
+            steps.push(step);
+            let (Step::AtLeast(length) | Step::Leap(length)) = step;
+            now = due.max(now + length);
+            due = now + period;
+            if period >= BURST {
+                let is_write = kind != Loop::Poll;
+                pace.record(
+                    (),
+                    Occurrence {
+                        at: now,
+                        is_write,
+                        moves_messages: kind == Loop::Retry,
+                    },
+                );
+            }
         }
-        (pace, at)
+        (steps, now >= start + HORIZON)
+    }
+
+    fn leaps(steps: &[Step]) -> usize {
+        steps
+            .iter()
+            .filter(|step| matches!(step, Step::Leap(_)))
+            .count()
     }
 
     #[test]
-    fn steps_grow_only_after_the_work_is_over() {
-        let start = Instant::now();
-        let mut pace = Pace::<()>::new(start);
-        let steps =
-            [4, 13, 600].map(|it| pace.next_step(start + Duration::from_secs(it), EXACT, MAX_STEP));
-        assert_eq!(steps, [0, 1, 4].map(|it| Some(Duration::from_secs(it))));
-    }
-
-    #[test]
-    fn a_heartbeat_limits_the_step_and_a_poll_does_not() {
-        let step = |(mut pace, now): (Pace<()>, _)| pace.next_step(now, EXACT, MAX_STEP).unwrap();
-        assert_eq!(step(repeat(2000, true, false)), Duration::from_secs(1));
-        assert_eq!(step(repeat(2000, false, false)), MAX_STEP);
-        assert_eq!(step(repeat(2000, false, true)), Duration::ZERO);
+    fn careful_steps_begin_exactly_and_stay_below_a_heartbeat() {
+        for (kind, seconds) in [(Loop::Poll, 4), (Loop::Heartbeat, 1)] {
+            let (steps, is_complete) = wait(Stride::Careful, kind, 2000);
+            assert!(is_complete);
+            assert_eq!(leaps(&steps), 0);
+            assert_eq!(steps[0], Step::EXACT);
+            assert_eq!(
+                steps.last(),
+                Some(&Step::AtLeast(Duration::from_secs(seconds)))
+            );
+        }
     }
 
     #[test]
     fn a_heartbeat_that_has_stopped_limits_nothing() {
-        let (mut pace, end) = repeat(2000, true, false);
-        let step = pace.next_step(end + Duration::from_secs(7), EXACT, MAX_STEP);
-        assert_eq!(step, Some(MAX_STEP));
+        let start = Instant::now();
+        let after = |seconds| start + Duration::from_secs(seconds);
+        let mut pace = Pace::new(start);
+        for seconds in [2, 4, 6, 8] {
+            pace.record(
+                (),
+                Occurrence {
+                    at: after(seconds),
+                    is_write: true,
+                    moves_messages: false,
+                },
+            );
+        }
+        assert_eq!(pace.heartbeat(after(9)), Duration::from_secs(2));
+        assert_eq!(pace.heartbeat(after(15)), Duration::MAX);
     }
 
     #[test]
-    fn too_many_repeats_of_one_call_end_the_wait() {
-        let goes_on = |kinds: u32, seconds| {
-            let at = Instant::now();
-            let mut pace = Pace::new(at);
-            pace.limit(Duration::from_hours(2), at);
-            let call = Occurrence {
-                at,
-                is_write: false,
-                moves_messages: false,
-            };
-            (0..3400).for_each(|it| _ = pace.record(it % kinds, call));
-            let now = at + Duration::from_secs(seconds);
-            pace.next_step(now, EXACT, MAX_STEP).is_some()
-        };
-        assert_eq!(
-            [goes_on(1, 60), goes_on(1, 90), goes_on(2, 60)],
-            [false, true, true]
-        );
+    fn a_fast_wait_reaches_its_end_in_few_steps_whatever_the_system_does() {
+        for (kind, period) in [
+            (Loop::Poll, 1),
+            (Loop::Poll, 100),
+            (Loop::Heartbeat, 200),
+            (Loop::Retry, 500),
+        ] {
+            let (steps, is_complete) = wait(Stride::Fast, kind, period);
+            assert!(
+                is_complete && steps.len() < 500,
+                "{period}: {}",
+                steps.len()
+            );
+            assert_eq!(leaps(&steps[steps.len() - 5..]), 0, "{period}");
+        }
     }
 
     #[test]
-    fn a_fast_heartbeat_ends_the_wait_sooner() {
-        let steps = |(mut pace, now): (Pace<()>, _)| {
-            pace.limit(Duration::from_hours(2), now);
-            std::iter::from_fn(|| pace.next_step(now, EXACT, MAX_STEP)).count()
-        };
-        assert_eq!(steps(repeat(2000, true, false)), 14_400);
-        assert_eq!(steps(repeat(200, true, false)), 900);
+    fn a_careful_wait_leaps_only_once_its_steps_are_used_up() {
+        let (steps, is_complete) = wait(Stride::Careful, Loop::Heartbeat, 1000);
+        assert!(is_complete && leaps(&steps) > 0);
+        assert_eq!(leaps(&steps[..MAX_CAREFUL_STEPS as usize]), 0);
+    }
+
+    #[test]
+    fn a_careful_wait_never_leaps_over_shortened_timers() {
+        let (steps, is_complete) = wait(Stride::Careful, Loop::Heartbeat, 200);
+        assert!(!is_complete && steps.len() < 1000);
+        assert_eq!(leaps(&steps), 0);
     }
 }

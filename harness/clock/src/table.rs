@@ -38,6 +38,8 @@ struct Layout {
     busy_until: AtomicI64,
     /// The device number of the harness's `/proc`.
     proc_device: AtomicI64,
+    /// The number of calls that are trying to skip time.
+    skippers: AtomicI64,
     arrivals: [AtomicI64; CAPACITY],
     /// The thread, process, deadline and length of each wait, and whether it is a timer.
     waits: [[AtomicI64; 5]; CAPACITY],
@@ -129,6 +131,10 @@ impl Table {
     /// Returns the monotonic time that the processes see.
     pub(crate) fn now(&self) -> Duration {
         read_clock(libc::CLOCK_MONOTONIC).unwrap_or_default() + self.offset()
+    }
+
+    pub(crate) fn add_skippers(&self, count: i64) {
+        self.layout().skippers.fetch_add(count, SeqCst);
     }
 
     pub(crate) fn has_overflowed(&self) -> bool {

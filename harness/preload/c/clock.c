@@ -154,7 +154,7 @@ static void withdraw_inherited(void) {
     }
 }
 
-static void follow(const char *path) {
+void follow_clock(const char *path) {
     /* WAKE relies on glibc. The harness notices a process that has not joined, and skips no time. */
     if (!__register_atfork || table) return;
     int saved = errno;
@@ -180,7 +180,7 @@ void follow_database(const char *packet, ssize_t size) {
     const char *name = found ? found + sizeof key : NULL;
     static char path[PATH_MAX];
     if (name && !strchr(name, '/') && snprintf(path, sizeof path, "%s/%s", database_clocks, name) < PATH_MAX)
-        follow(path);
+        follow_clock(path);
     *database_clocks = 0;
 }
 
@@ -189,5 +189,5 @@ __attribute__((constructor)) static void start(void) {
     /* A server may overwrite its environment with its process title. */
     strncpy(database_clocks, getenv("REHEARSE_CLOCKS") ?: "", sizeof database_clocks - 1);
     const char *path = getenv("REHEARSE_CLOCK");
-    if (path) follow(path);
+    if (path) follow_clock(path);
 }

@@ -66,7 +66,7 @@ struct entry {
     word thread, process, deadline, length, is_timer;
 };
 struct table {
-    word offset, arrived, used, overflowed, alarm, busy_until, proc_device;
+    word offset, arrived, used, overflowed, alarm, busy_until, proc_device, skippers;
     word arrivals[CAPACITY];
     struct entry entries[CAPACITY];
 };
@@ -80,6 +80,7 @@ INTERNAL int64_t own_process(void);
 /* Returns null if the table is full. The harness then stops skipping. */
 INTERNAL struct entry *publish(nanos deadline, nanos length, bool is_timer);
 INTERNAL void withdraw(struct entry *entry);
+INTERNAL void follow_clock(const char *path);
 INTERNAL void follow_database(const char *packet, ssize_t size);
 
 /* wake.c */

@@ -23,6 +23,13 @@ THREAD_LOCAL volatile sig_atomic_t was_woken;
 static pthread_key_t thread_exit;
 static bool has_thread_exit;
 
+/* A thread that ticks every millisecond is never seen asleep on a busy machine. While the harness is
+ * looking, such a wait gets a longer timeout in the kernel, and WAKE ends it at its deadline. */
+#define MAX_TICK (5 * MILLISECOND)
+#define MIN_TICKS 100
+#define STRETCHED_TICK (50 * MILLISECOND)
+THREAD_LOCAL int64_t ticks;
+
 /* Waiting */
 
 static void update_real_time(void) { real_time = to_timespec(current.absolute - table->offset); }
@@ -62,9 +69,11 @@ static void add_deadline(struct wait *wait, nanos length, nanos absolute) {
 void begin_for(struct wait *wait, const struct timespec *length) {
     begin(wait, length);
     if (!table || !is_valid(length) || to_nanos(length) == 0) return;
-    wait->left = *length;
+    nanos asked = to_nanos(length);
+    ticks = asked <= MAX_TICK ? ticks + 1 : 0;
+    wait->left = ticks > MIN_TICKS && table->skippers ? to_timespec(STRETCHED_TICK) : *length;
     wait->timeout = &wait->left;
-    add_deadline(wait, to_nanos(length), 0);
+    add_deadline(wait, asked, 0);
 }
 
 void begin_for_millis(struct wait *wait, int length) {

@@ -17,8 +17,8 @@ impl System for Program {
         ))
     }
 
-    fn next_step(&mut self) -> Option<Duration> {
-        Some(Duration::ZERO)
+    fn next_step(&mut self) -> Option<Step> {
+        Some(Step::EXACT)
     }
 }
 
@@ -111,8 +111,8 @@ impl System for OneStep {
         self.0.processes()
     }
 
-    fn next_step(&mut self) -> Option<Duration> {
-        self.1.take()
+    fn next_step(&mut self) -> Option<Step> {
+        self.1.take().map(Step::AtLeast)
     }
 }
 
@@ -134,7 +134,21 @@ fn only_short_waits_can_be_late() {
         step_length(waits, millis(min_step))
     };
     assert_eq!(step(&[(30, 100), (900, 30_000)], 0), millis(30));
-    assert_eq!(step(&[(30, 100), (900, 30_000)], 500), millis(500));
-    assert_eq!(step(&[(30, 100), (900, 30_000)], 4000), millis(900));
+    assert_eq!(step(&[(30, 100), (1900, 30_000)], 500), millis(500));
+    assert_eq!(
+        step(&[(30, 100), (900, 30_000)], 4000),
+        millis(900).saturating_sub(HEAD_START)
+    );
     assert_eq!(step(&[(20_000, 30_000)], 4000), millis(20_000));
+}
+
+#[test]
+fn a_late_poll_ends_before_the_timeout_of_its_client() {
+    let step = |timeout| {
+        let waits = [(100, 100), (timeout, 5000)];
+        let waits = waits
+            .map(|(left, length)| (Duration::from_millis(left), Duration::from_millis(length)));
+        step_length(waits.into_iter(), Duration::from_secs(15)).as_millis()
+    };
+    assert_eq!([step(5000), step(500)], [4500, 500]);
 }

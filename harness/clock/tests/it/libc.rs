@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
-use rehearsal_clock::{Clock, Library, Obstacle, System, Variables};
+use rehearsal_clock::{Clock, Library, Obstacle, Step, System, Variables};
 use rehearsal_preload::stacks::Recorder;
 use tempfile::TempDir;
 use test_support::needs::Requirement;
@@ -35,8 +35,8 @@ impl System for Group {
         Some(Vec::from_iter(self.is_running().then_some(id)))
     }
 
-    fn next_step(&mut self) -> Option<Duration> {
-        self.is_running().then_some(Duration::ZERO)
+    fn next_step(&mut self) -> Option<Step> {
+        self.is_running().then_some(Step::EXACT)
     }
 }
 

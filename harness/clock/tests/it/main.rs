@@ -6,7 +6,7 @@ use std::io::{ErrorKind, Read as _};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use rehearsal_clock::{Clock, Library, Obstacle, System, Variables};
+use rehearsal_clock::{Clock, Library, Obstacle, Step, System, Variables};
 
 struct Program(Child);
 
@@ -18,9 +18,9 @@ impl System for Program {
         ))
     }
 
-    fn next_step(&mut self) -> Option<Duration> {
+    fn next_step(&mut self) -> Option<Step> {
         let is_running = matches!(self.0.try_wait(), Ok(None));
-        is_running.then_some(Duration::from_secs(30))
+        is_running.then_some(Step::AtLeast(Duration::from_secs(30)))
     }
 }
 

@@ -201,6 +201,6 @@ void check_others(void) {
     check("sigsuspend", "keeps its mask", keeps_mask);
     check("pthread_cancel", "many threads", cancels_many);
     check("usleep", "_Fork", forks_without_handlers);
-    check("write writev send sendto sendmsg", "TCP", writes_to_tcp);
+    check("listen connect write writev send sendto sendmsg", "TCP", writes_to_tcp);
     check("fopen fopen64", "results", opens_files);
 }

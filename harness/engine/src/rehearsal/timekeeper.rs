@@ -8,13 +8,14 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use rehearsal_clock::{Clock, MAX_IDLE_STEP, MAX_STEP, Obstacle, Occurrence, Pace, System, Time};
+use rehearsal_clock::{Clock, Course, Obstacle, Occurrence, Pace, Step, Stride, System, Time};
 use rehearsal_core::call::ReplyKind;
 use rehearsal_core::ids::{CallId, Incarnation};
-use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_core::normalized::{NormalizedCall, Signature};
 use rehearsal_manifest::Provide;
 use rehearsal_process::Pid;
 use rehearsal_proxy::dependency::ClockScope;
+use tokio::sync::Notify;
 
 use super::coordinator::Coordinator;
 use super::dependencies::Dependencies;
@@ -29,9 +30,6 @@ const LOGIN_TIME: Duration = Duration::from_secs(1);
 const STATEMENT_TIME: Duration = Duration::from_millis(250);
 /// A wait that has taken this much real time is given up, however far it has come.
 const MAX_REAL_TIME: Duration = Duration::from_mins(10);
-/// A system whose timers were shortened for testing uses up a wait before this much time is skipped.
-/// If it gets further, it may have production timers that are longer than the wait.
-const LONG_TIMERS: Duration = Duration::from_mins(10);
 /// A start takes real time, so a crash loop would need minutes to reach the horizon.
 const MAX_RESTARTS: usize = 12;
 
@@ -70,6 +68,7 @@ pub struct WaitOptions {
     pub max_stall: Duration,
     /// Whether no work is pending, which allows longer steps.
     pub is_idle: bool,
+    pub stride: Stride,
 }
 
 /// The reason why [`LongWait::next`] has returned.
@@ -79,27 +78,10 @@ pub enum Passed {
     Activity,
     /// The whole time has passed.
     End,
-    /// The system is too busy for the time to pass.
-    Busy,
-    /// The wait has become too costly, although the system may have a timer that is still running.
-    GivenUp,
+    /// The wait has ended early, because a process never sleeps, keeps crashing, or has only very
+    /// short timers.
+    CutShort,
     Blocked(Obstacle),
-}
-
-impl Passed {
-    /// Returns the result of a wait that takes too much real time after skipping `waited`.
-    fn too_costly(waited: Duration) -> Self {
-        if waited < LONG_TIMERS {
-            Self::Busy
-        } else {
-            Self::GivenUp
-        }
-    }
-
-    /// Returns whether the system's load has ended the wait early.
-    pub fn is_cut_short(&self) -> bool {
-        matches!(self, Self::Busy | Self::GivenUp)
-    }
 }
 
 impl Timekeeper {
@@ -131,7 +113,15 @@ impl Timekeeper {
         let end = self.time().now() + duration;
         if let Some(clock) = self.time().clock() {
             // The clock keeps its obstacle for the report.
-            let _ = clock.skip(end, &mut Exactly(self)).await;
+            let _ = clock
+                .skip(
+                    end,
+                    &mut Exactly {
+                        keeper: self,
+                        steps: 0,
+                    },
+                )
+                .await;
         }
         let remaining = end.saturating_duration_since(self.time().now());
         if !remaining.is_zero() {
@@ -153,17 +143,26 @@ impl Timekeeper {
     /// Begins a wait that would be too long in real time. Returns `None` if time cannot be skipped.
     pub fn begin(&self, options: WaitOptions) -> Option<LongWait<'_>> {
         let clock = self.time().clock().filter(|it| it.obstacle().is_none())?;
+        let mut course = Course::new(
+            options.stride,
+            clock.now(),
+            options.length,
+            options.exact,
+            options.is_idle,
+        );
         if options.pause.is_some() {
-            self.state().pace.limit(options.length, clock.now());
+            course.limit();
         }
         Some(LongWait {
             keeper: self,
             clock,
             options,
+            course,
             started: clock.now(),
             deadline: Instant::now() + MAX_REAL_TIME,
             reported: clock.now(),
             restarts: Restarts::new(self.processes.ids()),
+            crash_loop: Arc::default(),
             result: None,
         })
     }
@@ -237,21 +236,25 @@ impl Timekeeper {
 }
 
 /// Steps to every deadline.
-struct Exactly<'a>(&'a Timekeeper);
+struct Exactly<'a> {
+    keeper: &'a Timekeeper,
+    steps: u32,
+}
 
 impl System for Exactly<'_> {
     fn processes(&mut self) -> Option<Vec<i32>> {
         // A short wait can sit out a server's timer, and skip again afterward.
-        let is_ready = self.0.are_servers_ready().unwrap_or(false);
-        self.0.followers().filter(|_| is_ready)
+        let is_ready = self.keeper.are_servers_ready().unwrap_or(false);
+        self.keeper.followers().filter(|_| is_ready)
     }
 
-    fn next_step(&mut self) -> Option<Duration> {
-        Some(Duration::ZERO)
+    fn next_step(&mut self) -> Option<Step> {
+        self.steps += 1;
+        Some(Step::after_exact(self.steps))
     }
 
     fn abandoned_holds(&self) -> usize {
-        self.0.abandoned().into_iter().count()
+        self.keeper.abandoned().into_iter().count()
     }
 }
 
@@ -261,12 +264,14 @@ pub struct LongWait<'a> {
     keeper: &'a Timekeeper,
     clock: &'a Clock,
     options: WaitOptions,
+    course: Course,
     started: Instant,
     /// The real time at which the wait is given up.
     deadline: Instant,
     /// Earlier calls have been reported as [`Passed::Activity`].
     reported: Instant,
     restarts: Restarts,
+    crash_loop: Arc<Notify>,
     result: Option<Passed>,
 }
 
@@ -297,6 +302,15 @@ impl LongWait<'_> {
         self.clock.now() - self.started
     }
 
+    /// Updates [`WaitOptions::is_idle`].
+    pub fn set_idle(&mut self, is_idle: bool) {
+        self.course.set_idle(is_idle);
+    }
+
+    pub fn has_leaped(&self) -> bool {
+        self.course.has_leaped()
+    }
+
     /// Lets time pass. The wait is over unless the result is [`Passed::Activity`].
     pub async fn next(&mut self) -> Passed {
         // The caller may have read the calls up to now, so they must stay.
@@ -315,9 +329,11 @@ impl LongWait<'_> {
         };
         // The extra pause lets work finish that has begun just before the end.
         let end = self.started + options.length + options.pause.unwrap_or_default();
+        let crash_loop = Arc::clone(&self.crash_loop);
         let passed = tokio::select! {
             skipped = clock.skip(end, self) => skipped.err().map(Passed::Blocked),
-            () = stalled => Some(Passed::too_costly(self.waited())),
+            () = crash_loop.notified() => Some(Passed::CutShort),
+            () = stalled => Some(Passed::CutShort),
         };
         let (mut state, now) = (keeper.state(), clock.now());
         let since = state.pace.latest_new().max(self.reported);
@@ -344,7 +360,9 @@ impl LongWait<'_> {
                 );
                 let occurrence = Occurrence {
                     at: it.answered,
-                    is_write: it.is_durable && it.kind != ReplyKind::Empty,
+                    is_write: it.is_durable
+                        && it.kind != ReplyKind::Empty
+                        && !is_broadcast(&it.call.normalized),
                     moves_messages: it.sent + it.received + it.settled > 0,
                 };
                 let since = pace.latest_new().max(self.reported);
@@ -359,6 +377,12 @@ impl LongWait<'_> {
 
 impl System for LongWait<'_> {
     fn processes(&mut self) -> Option<Vec<i32>> {
+        // A process that crashes at once never sleeps, so this cannot wait for the next step.
+        if self.options.pause.is_some() && self.restarts.is_crash_loop(self.keeper.processes.ids())
+        {
+            self.crash_loop.notify_one();
+            return None;
+        }
         // A start has its own limit, and can take longer than `max_stall` on a slow machine.
         if !self.keeper.processes.starting().is_empty() {
             self.keeper.state().stepped = Instant::now();
@@ -368,13 +392,11 @@ impl System for LongWait<'_> {
         self.keeper.followers().filter(|_| is_ready)
     }
 
-    fn next_step(&mut self) -> Option<Duration> {
+    fn next_step(&mut self) -> Option<Step> {
         self.read_calls(true);
-        if self.options.pause.is_some() && self.restarts.is_crash_loop(self.keeper.processes.ids())
-        {
-            self.result = Some(Passed::Busy);
-            return None;
-        }
+        self.keeper.coordinator.deliveries().forget_work();
+        self.course
+            .set_awaits_timeout(self.keeper.abandoned().is_some());
         let (mut state, now) = (self.keeper.state(), self.clock.now());
         let latest = state.pace.latest_new();
         if latest > self.reported && self.options.pause.is_some_and(|it| now - latest >= it) {
@@ -382,17 +404,25 @@ impl System for LongWait<'_> {
             return None;
         }
         state.stepped = Instant::now();
-        let max_step = if self.options.is_idle {
-            MAX_IDLE_STEP
-        } else {
-            MAX_STEP
-        };
-        let step = state.pace.next_step(now, self.options.exact, max_step);
-        self.result = step
-            .is_none()
-            .then(|| Passed::too_costly(now - self.started));
+        let step = self.course.next_step(&state.pace, now);
+        self.result = step.is_none().then_some(Passed::CutShort);
         step
     }
+
+    fn abandoned_holds(&self) -> usize {
+        self.keeper.abandoned().into_iter().count()
+    }
+}
+
+/// Returns whether `call` stores nothing, so that it cannot renew a lease. Celery publishes an event
+/// every two seconds.
+fn is_broadcast(call: &NormalizedCall) -> bool {
+    let Signature::Commands(commands) = &call.signature else {
+        return false;
+    };
+    commands
+        .iter()
+        .all(|command| command.starts_with("PUBLISH"))
 }
 
 #[cfg(test)]
@@ -408,11 +438,5 @@ mod tests {
             assert!(!restarts.is_crash_loop(vec![Pid::from_raw(crashing)]));
         }
         assert!(restarts.is_crash_loop(vec![Pid::from_raw(99)]));
-    }
-
-    #[test]
-    fn only_a_wait_that_got_far_is_given_up() {
-        let after = |minutes| Passed::too_costly(Duration::from_mins(minutes));
-        assert_eq!([after(9), after(10)], [Passed::Busy, Passed::GivenUp]);
     }
 }

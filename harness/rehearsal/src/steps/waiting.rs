@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::OptionFuture;
 use rehearsal_core::ids::StageName;
 use rehearsal_core::text::short_list;
-use rehearsal_engine::rehearsal::{Passed, Rehearsal, RehearsalError, WaitOptions};
+use rehearsal_engine::rehearsal::{Passed, Rehearsal, RehearsalError, Stride, WaitOptions};
 use rehearsal_gherkin::{Arguments, StepDefinition, StepError, StepKind, Value};
 use rehearsal_manifest::Manifest;
 
@@ -139,6 +139,7 @@ async fn within(
             pause: None,
             max_stall: limits.idle,
             is_idle: false,
+            stride: Stride::Careful,
         };
         let passed = OptionFuture::from(keeper.begin(options).map(async |mut it| it.next().await));
         let reason = match (passed.await, keeper.time().obstacle()) {
