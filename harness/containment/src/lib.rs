@@ -23,6 +23,7 @@
 #![cfg_attr(not(target_os = "linux"), allow(dead_code))]
 
 mod container;
+mod family;
 #[cfg(target_os = "linux")]
 mod linux;
 mod machine;
@@ -32,8 +33,9 @@ mod scope;
 mod unavailable;
 
 pub use container::{Helper, LAUNCHER, LaunchError};
+pub use family::{Family, Identify, Relative};
 #[cfg(target_os = "linux")]
-pub use linux::{check, contain_launcher, contain_this_thread, needs_helper};
+pub use linux::{check, contain_family, contain_launcher, contain_this_thread, needs_helper};
 pub use machine::Machine;
 pub use policy::{Table, Target};
 pub use scope::{Event, FileUse, Report, Routes, Scope};
@@ -43,6 +45,12 @@ pub use unavailable::Unavailable;
 #[cfg(not(target_os = "linux"))]
 pub fn check() -> Result<(), Unavailable> {
     Err(Unavailable::Platform)
+}
+
+/// Always fails, as [`check`] does.
+#[cfg(not(target_os = "linux"))]
+pub fn contain_family(routes: Routes, identify: Identify) -> std::io::Result<Family> {
+    contain_this_thread(routes).map(|()| Family::new(identify))
 }
 
 /// Always fails, as [`check`] does.

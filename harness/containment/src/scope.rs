@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use rehearsal_core::endpoint::Endpoint;
 
 use crate::machine::Machine;
-use crate::policy::{Bound, Owned, Policy, Route, Table, Transport};
+use crate::policy::{Bound, Owned, Policy, Route, Table, Target, Transport};
 
 /// How often one address is reported for a process. A client may retry in a tight loop, and its
 /// first connections may be empty probes that do not show the protocol.
@@ -183,6 +183,20 @@ impl Routes {
     /// Records the address of the process's container, which the other containers may then reach.
     pub fn record_container(&self, ip: IpAddr) {
         self.scope.state().owned.containers.insert(ip);
+    }
+
+    /// Returns routes in a new scope that resolve the same names, and lead nowhere.
+    #[must_use]
+    pub fn without_network(&self) -> Self {
+        let entries = self
+            .table
+            .entries
+            .iter()
+            .map(|(address, _)| (address.clone(), Target::Refused));
+        Scope::new(Arc::clone(&self.scope.machine)).add(Table {
+            entries: entries.collect(),
+            ..Table::new(&self.table.process)
+        })
     }
 
     pub(crate) fn table(&self) -> &Table {

@@ -289,6 +289,16 @@ impl Child {
     /// # Errors
     /// Fails if the process cannot be started or registered. Nothing is left running in that case.
     pub async fn start(spec: ProcessSpec, registry: &Registry) -> Result<Self, StartError> {
+        Self::start_with(spec, registry, |_, _| None::<(Pid, ())>).await
+    }
+
+    /// Like [`Self::start`], but `copy` may provide a contained process, with a value to keep until
+    /// that process has exited.
+    pub(crate) async fn start_with<T>(
+        spec: ProcessSpec,
+        registry: &Registry,
+        copy: impl FnOnce(&Launch, &Routes) -> Option<(Pid, T)> + Send + 'static,
+    ) -> Result<Self, StartError> {
         let isolation = if spec.namespace {
             Isolation::Namespace
         } else {
@@ -325,9 +335,16 @@ impl Child {
             marker: Some(marker),
             isolation,
         };
-        let child = launch_watched(launch, spec.routes, spec.name.clone(), spec.logs, pipes)
-            .await
-            .map_err(failed)?;
+        let child = launch_watched(
+            launch,
+            spec.routes,
+            spec.name.clone(),
+            spec.logs,
+            pipes,
+            copy,
+        )
+        .await
+        .map_err(failed)?;
         let record = Leftover::Process {
             name: spec.name.clone(),
             pid: child.pid().as_raw(),
@@ -506,12 +523,13 @@ fn open_pipes(logs: &Logs) -> Result<(Pipes, File, File), (PathBuf, io::Error)> 
 }
 
 /// Starts a process from a dedicated thread. The thread then watches the process until it exits.
-async fn launch_watched(
+async fn launch_watched<T>(
     launch: Launch,
     routes: Option<Routes>,
     name: String,
     logs: Logs,
     pipes: Pipes,
+    copy: impl FnOnce(&Launch, &Routes) -> Option<(Pid, T)> + Send + 'static,
 ) -> io::Result<Child> {
     let (sender, receiver) = oneshot::channel();
     let marker = launch.marker;
@@ -519,9 +537,18 @@ async fn launch_watched(
         .name(format!("watch {name}"))
         .stack_size(256 * 1024)
         .spawn(move || {
-            // The process inherits the filter from this thread, so it never runs without it.
-            let contained = routes.map_or(Ok(()), contain_this_thread);
-            let pid = match contained.and_then(|()| launch.spawn()) {
+            let copied = routes.as_ref().and_then(|routes| copy(&launch, routes));
+            let spawned = if let Some((pid, _)) = &copied {
+                // This closes the harness's ends of the output pipes.
+                drop(launch);
+                Ok(*pid)
+            } else {
+                // The process inherits the filter from this thread, so it never runs without it.
+                routes
+                    .map_or(Ok(()), contain_this_thread)
+                    .and_then(|()| launch.spawn())
+            };
+            let pid = match spawned {
                 Ok(pid) => pid,
                 Err(error) => {
                     let _ = sender.send(Err(error));

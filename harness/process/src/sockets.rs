@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::io::{BufRead as _, BufReader};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 use nix::unistd::{Pid, Uid, getpgid};
@@ -106,7 +107,12 @@ pub fn holder(client: Endpoints, roots: &[Pid]) -> Holder {
 fn find_open(client: Endpoints) -> Option<Socket> {
     // Read the socket table up to three times, because the kernel can skip a row if the table
     // changes during a read. Ignore closed sockets, which have inode 0 and no owner.
-    let mut sockets = (0..3).flat_map(|_| table(Pid::this()));
+    let rows = (0..3).flat_map(|_| rows(Pid::this()));
+    // The table has thousands of closed connections, and parsing them all would slow down each login.
+    let port = format!(":{:04X} ", client.0.port());
+    let mut sockets = rows
+        .filter(|row| row.contains(&port))
+        .filter_map(|row| socket(&row));
     sockets.find(|it| {
         it.inode != 0 && (canonical(it.endpoints.0), canonical(it.endpoints.1)) == client
     })
@@ -132,10 +138,15 @@ pub(crate) fn socket_inodes(pid: Pid) -> BTreeSet<u64> {
 
 /// Returns the TCP sockets in a process's network namespace.
 fn table(pid: Pid) -> impl Iterator<Item = Socket> {
-    ["tcp", "tcp6"].into_iter().flat_map(move |table| {
-        let text = fs::read_to_string(format!("/proc/{pid}/net/{table}")).unwrap_or_default();
-        text.lines().skip(1).filter_map(socket).collect::<Vec<_>>()
-    })
+    rows(pid).filter_map(|row| socket(&row))
+}
+
+/// The kernel formats the rows as they are read, so a search that ends early is faster.
+fn rows(pid: Pid) -> impl Iterator<Item = String> {
+    let files = ["tcp", "tcp6"]
+        .into_iter()
+        .filter_map(move |table| fs::File::open(format!("/proc/{pid}/net/{table}")).ok());
+    files.flat_map(|file| BufReader::new(file).lines().map_while(Result::ok).skip(1))
 }
 
 fn socket(line: &str) -> Option<Socket> {

@@ -22,6 +22,7 @@ pub use self::launcher::{contain_launcher, needs_helper};
 use self::listener::Listener;
 use self::sockets::Access;
 use self::supervisor::Supervisor;
+use crate::family::{Family, Identify};
 use crate::scope::Routes;
 use crate::unavailable::Unavailable;
 
@@ -54,10 +55,20 @@ pub fn check() -> Result<(), Unavailable> {
 /// # Errors
 /// Fails if the filter cannot be installed, which [`check`] explains.
 pub fn contain_this_thread(routes: Routes) -> io::Result<()> {
-    contain_with(routes, Access::available())
+    contain_with(routes, Access::available(), None)
 }
 
-fn contain_with(routes: Routes, access: Access) -> io::Result<()> {
+/// Like [`contain_this_thread`], but descendants can be given other routes.
+///
+/// # Errors
+/// See [`contain_this_thread`].
+pub fn contain_family(routes: Routes, identify: Identify) -> io::Result<Family> {
+    let family = Family::new(identify);
+    contain_with(routes, Access::available(), Some(family.clone()))?;
+    Ok(family)
+}
+
+fn contain_with(routes: Routes, access: Access, family: Option<Family>) -> io::Result<()> {
     let filter = if routes.table().notes_files {
         filter::program_with_files(access)?
     } else {
@@ -69,7 +80,7 @@ fn contain_with(routes: Routes, access: Access) -> io::Result<()> {
         .name(format!("contain {}", routes.table().process))
         .spawn(move || {
             if let Ok(listener) = receiver.recv() {
-                Supervisor::new(listener, routes, access, Inspector::Direct).run();
+                Supervisor::new(listener, routes, access, Inspector::Direct).run(family.as_ref());
             }
         })?;
     let listener = Listener::install(&filter)?;

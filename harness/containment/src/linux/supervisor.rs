@@ -1,5 +1,6 @@
 //! Answers the system calls of one process and its descendants.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use super::files::FileCall;
 use super::inspector::Inspector;
 use super::listener::{Listener, Reply, Request};
 use super::sockets::{self, Access, Sockets};
+use crate::family::Family;
 use crate::policy::{Route, Transport};
 use crate::scope::{Event, Routes};
 
@@ -28,11 +30,12 @@ pub(super) struct Supervisor {
     shared: Arc<Shared>,
     datagrams: Datagrams,
     inspector: Inspector,
+    access: Access,
 }
 
 /// What the threads that wait for a connection need too.
 struct Shared {
-    listener: Listener,
+    listener: Arc<Listener>,
     routes: Routes,
     sockets: Sockets,
 }
@@ -46,16 +49,17 @@ struct Redirection {
 
 impl Supervisor {
     pub(super) fn new(
-        listener: Listener,
+        listener: impl Into<Arc<Listener>>,
         routes: Routes,
         access: Access,
         inspector: Inspector,
     ) -> Self {
         Self {
             inspector,
+            access,
             datagrams: Datagrams::new(routes.clone()),
             shared: Arc::new(Shared {
-                listener,
+                listener: listener.into(),
                 routes,
                 sockets: Sockets::new(access),
             }),
@@ -63,16 +67,32 @@ impl Supervisor {
     }
 
     /// Answers requests until no process has the filter any more.
-    pub(super) fn run(mut self) {
+    pub(super) fn run(mut self, family: Option<&Family>) {
+        let mut relatives: BTreeMap<u64, Self> = BTreeMap::new();
         loop {
-            let events = self.wait();
-            self.datagrams.serve_sink();
-            // A process may close a socket and then bind its port again, so this comes first.
-            self.shared.sockets.release_finished();
+            let events = self.wait(&relatives);
+            relatives.retain(|number, _| family.is_some_and(|family| family.contains(*number)));
+            for supervisor in relatives.values_mut().chain([&mut self]) {
+                supervisor.datagrams.serve_sink();
+                // A process may close a socket and then bind its port again, so this comes first.
+                supervisor.shared.sockets.release_finished();
+            }
             if events.contains(PollFlags::POLLIN) {
-                if let Ok(request) = self.shared.listener.receive() {
-                    self.answer(&request);
-                }
+                let Ok(request) = self.shared.listener.receive() else {
+                    continue;
+                };
+                let supervisor = match family.and_then(|family| family.routes_of(request.thread)) {
+                    Some((number, routes)) => relatives.entry(number).or_insert_with(|| {
+                        Self::new(
+                            Arc::clone(&self.shared.listener),
+                            routes,
+                            self.access,
+                            Inspector::Direct,
+                        )
+                    }),
+                    None => &mut self,
+                };
+                supervisor.answer(&request);
             } else if events.contains(PollFlags::POLLHUP) {
                 return;
             }
@@ -80,16 +100,15 @@ impl Supervisor {
     }
 
     /// Waits until there is something to do, and returns the listener's events.
-    fn wait(&self) -> PollFlags {
-        let files = std::iter::once(self.shared.listener.as_fd()).chain(self.datagrams.sink());
+    fn wait(&self, relatives: &BTreeMap<u64, Self>) -> PollFlags {
+        let all = || relatives.values().chain([self]);
+        let sinks = all().filter_map(|supervisor| supervisor.datagrams.sink());
+        let files = std::iter::once(self.shared.listener.as_fd()).chain(sinks);
         let mut files: Vec<_> = files
             .map(|file| PollFd::new(file, PollFlags::POLLIN))
             .collect();
-        let timeout = self
-            .shared
-            .sockets
-            .has_copies()
-            .then_some(RELEASE_INTERVAL_MS);
+        let has_copies = all().any(|supervisor| supervisor.shared.sockets.has_copies());
+        let timeout = has_copies.then_some(RELEASE_INTERVAL_MS);
         // After a signal there are no events, and the loop waits again.
         let _ = poll(&mut files, PollTimeout::from(timeout));
         files[0].revents().unwrap_or(PollFlags::empty())

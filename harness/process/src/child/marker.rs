@@ -49,6 +49,15 @@ impl Marker {
         Self((1 << 62) | ((hash >> 2) & !COUNTER_MASK))
     }
 
+    /// Returns the marker of this run that any user can replace with another, by lowering the limit.
+    pub(crate) fn highest(self) -> Self {
+        Self(self.0 | COUNTER_MASK)
+    }
+
+    pub(crate) fn number(self) -> u64 {
+        self.0
+    }
+
     /// Marks the current process and its future descendants. This only makes system calls, so it is
     /// safe to call between `clone` and `exec`.
     ///

@@ -1,0 +1,168 @@
+/* Keeps a Python process as it is after its imports, and makes copies of it. The `snapshot` module of the
+ * `process` crate is the other side, and describes the protocol.
+ *
+ * REHEARSE_SNAPSHOT=PID makes a Python process whose parent is PID a scout. Its standard input is a
+ * socket to the harness.
+ */
+#include "clock.h"
+
+#include <dirent.h>
+#include <sched.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+
+/* A start that is faster than this is not worth the fresh run that a finding on a copy needs. */
+#define MIN_SAVING (250 * MILLISECOND)
+/* Each candidate costs the scout a copy of the pages that it then touches. */
+#define CANDIDATE_INTERVAL (60 * MILLISECOND)
+
+typedef int audit_hook(const char *event, void *arguments, void *data);
+
+static pid_t scout;
+static int channel;
+/* The files that the scout has inherited, which fresh processes share too. */
+static int inherited_files;
+static nanos next_candidate = MIN_SAVING;
+
+static bool is_scout(void) { return scout && scout == getpid(); }
+
+static void tell(int32_t message) {
+    if (KERNEL(SYS_write, channel, (long)&message, sizeof message) < 0) _exit(1);
+}
+
+/* What copies cannot share */
+
+static bool has_line(const char *path, const char *part) {
+    FILE *file = fopen(path, "re");
+    if (!file) return true;
+    char line[512];
+    bool is_found = false;
+    while (!is_found && fgets(line, sizeof line, file)) is_found = strstr(line, part);
+    fclose(file);
+    return is_found;
+}
+
+/* A log does not count. Copies would share the position in any other file, and the other end of a pipe
+ * or a socket. */
+static int count_open_files(void) {
+    DIR *directory = opendir("/proc/self/fd");
+    if (!directory) return -1;
+    int count = 0;
+    for (struct dirent *entry; (entry = readdir(directory));)
+        count += !(fcntl(parse_number(entry->d_name), F_GETFL) & O_APPEND);
+    closedir(directory);
+    return count;
+}
+
+static bool can_be_copied(void) {
+    struct itimerval alarm;
+    KERNEL(SYS_getitimer, ITIMER_REAL, (long)&alarm);
+    return !timerisset(&alarm.it_value) && has_line("/proc/self/status", "Threads:\t1\n") &&
+           !has_line("/proc/thread-self/children", " ") && count_open_files() == inherited_files &&
+           !has_line("/proc/self/maps", " rw-s ");
+}
+
+/* Copying */
+
+/* Like `fork`, but the harness becomes the parent, so that it can wait for the copy as for any other
+ * process. No fork handler runs, because the program must not notice. */
+static pid_t copy_process(void) {
+    /* glibc keeps the ID of the thread at this address. */
+    pid_t *thread_id;
+    if (prctl(PR_GET_TID_ADDRESS, &thread_id) < 0) return -1;
+    pid_t harness = getppid();
+    long flags = CLONE_PARENT | CLONE_CHILD_SETTID | CLONE_CHILD_CLEARTID | SIGCHLD;
+    /* x86-64 takes the address as the fourth argument, and ARM64 as the fifth. */
+    pid_t copy = KERNEL(SYS_clone, flags, 0, 0, (long)thread_id, (long)thread_id);
+    if (copy == 0 && (prctl(PR_SET_PDEATHSIG, SIGKILL) < 0 || getppid() != harness || setpgid(0, 0) < 0)) _exit(1);
+    return copy;
+}
+
+static void redirect(int stream, const char *path, int flags) {
+    int file = open(path, flags);
+    if (file < 0 || dup2(file, stream) < 0) _exit(1);
+    close(file);
+}
+
+static const char *next_field(const char *field) { return field + strlen(field) + 1; }
+
+static void join_rehearsal(const char *marker) {
+    const char *output = next_field(marker);
+    const char *errors = next_field(output);
+    const char *clock = next_field(errors);
+    struct rlimit limit = {parse_number(marker), parse_number(marker)};
+    if (setrlimit(RLIMIT_RSS, &limit) < 0) _exit(1);
+    redirect(STDOUT_FILENO, output, O_WRONLY);
+    redirect(STDERR_FILENO, errors, O_WRONLY);
+    tell(getpid());
+    close(channel);
+    follow_clock(clock);
+    /* Python keeps its own copy of the variables, and may pass that to a child. A path of the library
+     * has no quotes. */
+    static char code[PATH_MAX + 64];
+    snprintf(code, sizeof code, "__import__('os').environ['REHEARSE_CLOCK'] = \"%s\"", clock);
+    int (*run)(const char *) = dlsym(RTLD_DEFAULT, "PyRun_SimpleString");
+    if (run) run(code);
+}
+
+/* Returns only in a copy. */
+static void serve(void) {
+    static char request[PATH_MAX];
+    while (KERNEL(SYS_read, channel, (long)request, sizeof request - 1) > 0) {
+        pid_t copy = copy_process();
+        if (copy == 0) return join_rehearsal(request);
+        if (copy < 0) tell(0);
+    }
+    _exit(0);
+}
+
+/* Scouting */
+
+/* Between two imports, the process holds no lock that records its thread's ID. */
+static int on_audit_event(const char *event, void *arguments, void *data) {
+    (void)arguments;
+    (void)data;
+    if (!scout || strcmp(event, "import") || !is_scout()) return 0;
+    nanos used = read_clock(CLOCK_PROCESS_CPUTIME_ID);
+    if (used < next_candidate) return 0;
+    next_candidate = used + CANDIDATE_INTERVAL;
+    pid_t candidate = can_be_copied() ? copy_process() : -1;
+    if (candidate > 0) tell(candidate);
+    if (candidate == 0) {
+        scout = 0;
+        serve();
+    }
+    return 0;
+}
+
+/* From its first connection on, what a process does depends on its rehearsal. */
+static void end_scouting(void) {
+    if (!is_scout()) return;
+    tell(0);
+    _exit(0);
+}
+
+int connect(int socket, __CONST_SOCKADDR_ARG address, socklen_t length) {
+    end_scouting();
+    return NEXT(connect)(socket, address, length);
+}
+
+int listen(int socket, int backlog) {
+    end_scouting();
+    return NEXT(listen)(socket, backlog);
+}
+
+__attribute__((constructor)) static void start(void) {
+    const char *harness = getenv("REHEARSE_SNAPSHOT");
+    if (!harness || parse_number(harness) != getppid()) return;
+    int (*add_hook)(audit_hook *, void *) = dlsym(RTLD_DEFAULT, "PySys_AddAuditHook");
+    /* This may be a wrapper that goes on to execute Python. */
+    if (!add_hook) return;
+    unsetenv("REHEARSE_SNAPSHOT");
+    scout = getpid();
+    channel = fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
+    redirect(STDIN_FILENO, "/dev/null", O_RDONLY);
+    inherited_files = count_open_files();
+    add_hook(on_audit_event, NULL);
+}

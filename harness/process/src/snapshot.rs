@@ -1,0 +1,262 @@
+//! Starts Python processes as copies of one that has already done its imports.
+//!
+//! A *scout* runs the command without any network. Whenever it has nothing open that copies could not
+//! share, it leaves a *candidate* behind. At its first connection it exits, and the last candidate
+//! becomes the *snapshot*. `snapshot.c` in the `preload` crate is the other side.
+//!
+//! | Sender | Message |
+//! |---|---|
+//! | scout | The PID of each candidate, and 0 when it is finished |
+//! | harness | The marker, standard output, standard error and clock of a copy, each ended by a null byte |
+//! | copy | Its PID, or 0 from the snapshot if there is no copy |
+
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::os::fd::AsRawFd as _;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, mpsc};
+use std::thread;
+use std::time::Duration;
+
+use nix::sys::signal::{Signal, kill, killpg};
+use nix::unistd::{Pid, setpgid};
+use rehearsal_containment::{Family, Relative, Routes, contain_family};
+
+use crate::Registry;
+use crate::child::marker::Marker;
+use crate::child::spawn::{Isolation, Launch, reap};
+use crate::child::{Child, ProcessSpec, StartError};
+use crate::variables::Variables;
+
+const CLOCK: &str = "REHEARSE_CLOCK";
+/// The variables with this prefix are the harness's own, and differ for each process.
+const OWN_PREFIX: &str = "REHEARSE_";
+/// A scout that leaves no candidate for this long sleeps, or can no longer be copied.
+const MAX_SILENCE: Duration = Duration::from_secs(5);
+
+/// All that a copy inherits. The name, such as `worker-1#2`, is part of it so that no two processes
+/// of a rehearsal share a value that was drawn at startup (`name-drawn-at-startup`).
+type Key = (String, PathBuf, Vec<OsString>, Variables);
+
+/// The snapshots of a run. They end when this value and their copies are gone.
+#[derive(Debug)]
+pub struct Snapshots {
+    registry: Registry,
+    all: Mutex<BTreeMap<Key, Arc<OnceLock<Option<Snapshot>>>>>,
+}
+
+impl Snapshots {
+    pub fn new(registry: Registry) -> Self {
+        Self {
+            registry,
+            all: Mutex::default(),
+        }
+    }
+
+    fn entry(&self, key: Key) -> Arc<OnceLock<Option<Snapshot>>> {
+        let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(all.entry(key).or_default())
+    }
+
+    /// Returns whether any snapshot has been taken.
+    pub fn are_in_use(&self) -> bool {
+        let all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
+        all.values()
+            .any(|entry| matches!(entry.get(), Some(Some(_))))
+    }
+
+    /// Like [`Child::start`], but the process is a copy if that is possible.
+    ///
+    /// # Errors
+    /// See [`Child::start`].
+    pub async fn start(self: &Arc<Self>, spec: ProcessSpec) -> Result<Child, StartError> {
+        let snapshots = Arc::clone(self);
+        let name = spec.name.clone();
+        let copy = move |launch: &Launch, routes: &Routes| {
+            let clock = launch
+                .variables
+                .get(OsStr::new(CLOCK))
+                .filter(|_| is_python(launch))?;
+            let entry = snapshots.entry(key(name, launch));
+            let snapshot = entry.get_or_init(|| Snapshot::take(launch, routes).ok().flatten());
+            let (pid, relative) = snapshot.as_ref()?.copy(launch, routes, clock)?;
+
+            Some((pid, (relative, entry)))
+        };
+        Child::start_with(spec, &self.registry, copy).await
+    }
+}
+
+fn key(name: String, launch: &Launch) -> Key {
+    let mut variables = launch.variables.clone();
+    variables.retain(|name, _| !name.to_string_lossy().starts_with(OWN_PREFIX));
+    (
+        name,
+        launch.program.clone(),
+        launch.arguments.clone(),
+        variables,
+    )
+}
+
+fn is_python(launch: &Launch) -> bool {
+    let search_path = launch
+        .variables
+        .get(OsStr::new("PATH"))
+        .cloned()
+        .unwrap_or_default();
+    let directories = std::env::split_paths(&search_path).chain([PathBuf::new()]);
+    let mut files =
+        directories.map(|directory| launch.directory.join(directory).join(&launch.program));
+    files
+        .find(|file| file.is_file())
+        .is_some_and(|file| is_python_program(&file))
+}
+
+fn is_python_program(file: &Path) -> bool {
+    let mut line = String::new();
+    // A compiled program has no first line that is text.
+    let _ = File::open(file).and_then(|file| BufReader::new(file.take(512)).read_line(&mut line));
+    line.starts_with("#!") && line.contains("python")
+        || file
+            .file_name()
+            .is_some_and(|name| name.to_string_lossy().starts_with("python"))
+}
+
+#[derive(Debug)]
+struct Snapshot {
+    /// `None` after a request has failed, because a late reply would be taken for the next one.
+    channel: Mutex<Option<UnixStream>>,
+    family: Family,
+    /// Dropping this ends the snapshot.
+    _owner: mpsc::Sender<()>,
+}
+
+impl Snapshot {
+    /// Runs a scout. Returns `None` if it has left no candidate.
+    fn take(launch: &Launch, routes: &Routes) -> io::Result<Option<Self>> {
+        let (mut channel, theirs) = UnixStream::pair()?;
+        channel.set_read_timeout(Some(MAX_SILENCE))?;
+        let mut variables = launch.variables.clone();
+        variables.remove(OsStr::new(CLOCK));
+        variables.insert("REHEARSE_SNAPSHOT".into(), Pid::this().to_string().into());
+        // Python finds out at its start whether it can seek in its output, and a copy gets a pipe.
+        let (mut output, writer) = io::pipe()?;
+        let writer = File::from(std::os::fd::OwnedFd::from(writer));
+        let scout = Launch {
+            program: launch.program.clone(),
+            arguments: launch.arguments.clone(),
+            variables,
+            directory: launch.directory.clone(),
+            stdin: theirs.into(),
+            stdout: writer.try_clone()?,
+            stderr: writer,
+            account: launch.account,
+            memory: launch.memory,
+            marker: launch.marker.map(Marker::highest),
+            isolation: Isolation::Group,
+        };
+        thread::Builder::new().spawn(move || io::copy(&mut output, &mut io::sink()))?;
+        let routes = routes.without_network();
+        let (sender, result) = mpsc::channel();
+        // This thread becomes the parent of all copies, which are killed if it exits.
+        thread::Builder::new()
+            .name("snapshot".to_owned())
+            .spawn(move || {
+                let family = contain_family(routes, |thread| {
+                    Marker::of(Pid::from_raw(thread)).map(Marker::number)
+                })
+                .ok()?;
+                let scout = scout.spawn().ok()?;
+                if let Some(candidate) = last_candidate(&mut channel, scout) {
+                    let (owner, dropped) = mpsc::channel();
+                    let _ = sender.send(Self {
+                        channel: Mutex::new(Some(channel)),
+                        family,
+                        _owner: owner,
+                    });
+                    let _ = dropped.recv();
+                    discard(candidate);
+                }
+                // A copy may remember the scout's PID, so no other process could be allowed to get it.
+                Some(reap(scout))
+            })?;
+        Ok(result.recv().ok())
+    }
+
+    fn copy(&self, launch: &Launch, routes: &Routes, clock: &OsStr) -> Option<(Pid, Relative)> {
+        let marker = launch.marker?.number();
+        let relative = self.family.add(marker, routes.clone());
+        let path = |file: &File| format!("/proc/{}/fd/{}", Pid::this(), file.as_raw_fd());
+        let request = format!(
+            "{marker}\0{}\0{}\0{}\0",
+            path(&launch.stdout),
+            path(&launch.stderr),
+            clock.display()
+        );
+        let mut slot = self.channel.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channel = slot.take()?;
+        channel.write_all(request.as_bytes()).ok()?;
+        let pid = read_pid(&mut channel)?;
+        *slot = Some(channel);
+        Some((pid, relative))
+    }
+}
+
+/// Waits for the end of the `scout`, and discards all its candidates but one.
+fn last_candidate(channel: &mut UnixStream, scout: Pid) -> Option<Pid> {
+    let mut last = None;
+    while let Some(candidate) = read_pid(channel) {
+        // It may not have run yet, and must not die with the scout's group.
+        let _ = setpgid(candidate, candidate);
+        if let Some(earlier) = last.replace(candidate) {
+            discard(earlier);
+        }
+    }
+    let _ = killpg(scout, Signal::SIGKILL);
+    last
+}
+
+fn discard(candidate: Pid) {
+    let _ = kill(candidate, Signal::SIGKILL);
+    reap(candidate);
+}
+
+/// Reads the PID of a child of the harness. Any other number must never get a signal.
+fn read_pid(channel: &mut UnixStream) -> Option<Pid> {
+    let mut bytes = [0; 4];
+    channel.read_exact(&mut bytes).ok()?;
+    let pid = Pid::from_raw(i32::from_ne_bytes(bytes));
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    status
+        .contains(&format!("\nPPid:\t{}\n", Pid::this()))
+        .then_some(pid)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recognizes_python_by_its_name_or_its_interpreter() {
+        let directory = tempfile::tempdir().unwrap();
+        let is_python = |name: &str, text: &str| {
+            std::fs::write(directory.path().join(name), text).unwrap();
+            is_python_program(&directory.path().join(name))
+        };
+        assert!(is_python("celery", "#!/venv/bin/python3\n"));
+        assert!(is_python("python3.11", "\x7fELF"));
+        assert!(!is_python("start", "#!/bin/sh\npython3 worker.py"));
+    }
+
+    #[test]
+    fn accepts_no_pid_of_a_stranger() {
+        let (mut ours, mut theirs) = UnixStream::pair().unwrap();
+        for pid in [0, -1, 1, Pid::this().as_raw()] {
+            theirs.write_all(&pid.to_ne_bytes()).unwrap();
+            assert_eq!(read_pid(&mut ours), None);
+        }
+    }
+}
