@@ -45,6 +45,8 @@ pub enum Point {
         reply: Option<ReplyKind>,
         /// Calls with one of these [digests](crate::rehearsal::SurveyedCall::values) do not count.
         except: Vec<u64>,
+        /// If set, only calls with this digest count.
+        only: Option<u64>,
         /// Calls count only once this other fault has been triggered.
         after: Option<FaultId>,
     },

@@ -101,7 +101,9 @@ pub use plan::{ExpectedExit, Plan, PlanError};
 pub use preflight::unchecked_warning;
 pub use process_error::ProcessError;
 pub use queue_admin::QueueAdmin;
+pub use rehearsal_clock::Stride;
 pub use rehearsal_preload::stacks::{Frame, Stack};
+pub use rehearsal_process::snapshot::Snapshots;
 pub use snapshot::Snapshot;
 pub use timekeeper::{LongWait, Passed, Timekeeper, WaitOptions};
 
@@ -237,6 +239,7 @@ impl Rehearsal {
             directory.join("processes"),
             info.real_time,
             plan.cloned_overrides(),
+            plan.snapshots(),
         );
         let injector: Arc<dyn Injector> = Arc::new(processes.clone());
         coordinator.set_injector(&injector);

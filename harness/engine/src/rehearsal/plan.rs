@@ -1,12 +1,14 @@
 //! The setup that a scenario requests before the deployment starts.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
 use rehearsal_manifest::protocol::{CallPattern, Capability};
 use rehearsal_manifest::{Manifest, Process, Provide};
+use rehearsal_process::snapshot::Snapshots;
 
 use super::coordinator::DeliveryOrder;
 use super::overrides::Overrides;
@@ -53,6 +55,7 @@ pub struct Plan {
     recorded: bool,
     has_clock: bool,
     has_stacks: bool,
+    snapshots: Option<Arc<Snapshots>>,
 }
 
 impl Plan {
@@ -69,6 +72,15 @@ impl Plan {
     /// Makes the processes record the stack of each call, which slows them down.
     pub fn enable_stacks(&mut self) {
         self.has_stacks = true;
+    }
+
+    /// Lets host processes start as copies of a snapshot.
+    pub fn set_snapshots(&mut self, snapshots: Arc<Snapshots>) {
+        self.snapshots = Some(snapshots);
+    }
+
+    pub(super) fn snapshots(&self) -> Option<Arc<Snapshots>> {
+        self.snapshots.clone()
     }
 
     pub(super) fn has_stacks(&self) -> bool {

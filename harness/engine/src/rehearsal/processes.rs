@@ -9,6 +9,7 @@
 //! ```
 
 mod injector;
+mod schedule;
 mod slot;
 
 use std::collections::BTreeMap;
@@ -35,6 +36,7 @@ use rehearsal_process::ProcessSpec;
 use rehearsal_process::readiness;
 use rehearsal_process::readiness::Cause;
 use rehearsal_process::readiness::Condition;
+use rehearsal_process::snapshot::Snapshots;
 use rehearsal_process::sockets;
 use rehearsal_process::{Driver, Placement};
 use rehearsal_proxy::dependency::Expiry;
@@ -61,6 +63,7 @@ struct ProcessesInner {
     logs: PathBuf,
     real_time: bool,
     overrides: Overrides,
+    snapshots: Option<Arc<Snapshots>>,
     slots: Mutex<BTreeMap<(RoleName, u32), Arc<Slot>>>,
 }
 
@@ -78,6 +81,7 @@ impl Processes {
         logs: PathBuf,
         real_time: bool,
         overrides: Overrides,
+        snapshots: Option<Arc<Snapshots>>,
     ) -> Self {
         let slots = Mutex::default();
         Self(Arc::new(ProcessesInner {
@@ -87,6 +91,7 @@ impl Processes {
             logs,
             real_time,
             overrides,
+            snapshots,
             slots,
         }))
     }
@@ -726,11 +731,19 @@ impl Processes {
             memory: process.memory,
             ..wiring.render_command(coordinator.manifest(), &incarnation, &process.command, logs)?
         };
+        if let Some(pause) = process.every {
+            schedule::repeat(&mut spec.program, &mut spec.arguments, pause);
+        }
         let member = wiring.member(&*placement);
         let settings = process.container.settings.clone();
         let container_settings = self.0.dependencies.attach(&member, &mut spec, settings)?;
         coordinator.processes().register(&incarnation, &wiring.gate);
-        let child = match placement.start(spec, &container_settings).await {
+        let may_fork = placement.is_host() && can_be_copied(process);
+        let started = match self.0.snapshots.as_ref().filter(|_| may_fork) {
+            Some(snapshots) => snapshots.start(spec).await,
+            None => placement.start(spec, &container_settings).await,
+        };
+        let child = match started {
             Ok(child) => child,
             Err(error) => {
                 coordinator.processes().unregister(&incarnation);
@@ -939,6 +952,15 @@ impl Processes {
         }
         visible
     }
+}
+
+/// Returns whether a copy of a snapshot can stand in for a fresh start of `process`.
+fn can_be_copied(process: &Process) -> bool {
+    // The other placeholders, such as addresses, have a new value at each start.
+    let is_constant =
+        |name: &str| matches!(name.split('.').next(), Some("root" | "env" | "setting"));
+    // A copy does not repeat what was printed before its snapshot.
+    process.command.placeholders().all(is_constant) && !matches!(process.ready, Ready::Output(_))
 }
 
 fn signal_name(number: i32) -> String {

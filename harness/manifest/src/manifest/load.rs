@@ -93,7 +93,7 @@ keys! {
     /// lines in that code (docs/guides/explore.md). An empty list turns this off.
     SOURCE("source") {
         shape: List(&Text),
-        default: Described("the manifest's directory, and a package with the system's `name`"),
+        default: Described("the manifest's directory, and the packages that the system's `name` or commands name"),
         example: "[../src, shop]",
     }
     /// Values that a scenario can override, by name. See `setting`.

@@ -132,6 +132,8 @@ pub enum Shape {
     ErrorNotRetried,
     /// A call waits for its reply without a time limit.
     NoTimeout,
+    /// A job that cannot succeed keeps later jobs from running.
+    BlockedQueue,
     /// Two actors read a value, and each writes back its own change.
     LostUpdate,
     /// An actor acts on a condition that another one has changed.
@@ -142,13 +144,15 @@ pub enum Shape {
     EnqueueBeforeCommit,
     /// A slow actor replaces a newer value with an older one.
     StaleOverwrite,
+    /// A job writes back a copy that it got in its arguments.
+    StaleArgument,
     /// Two actors wait for each other, and the one that is aborted does not recover.
     Deadlock,
 }
 
 impl Shape {
     /// All shapes, in the order in which `rehearse explain` lists them.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 16] = [
         Self::AcknowledgedTooEarly,
         Self::MarkedTooEarly,
         Self::TwoWrites,
@@ -157,11 +161,13 @@ impl Shape {
         Self::ClaimNotReleased,
         Self::ErrorNotRetried,
         Self::NoTimeout,
+        Self::BlockedQueue,
         Self::LostUpdate,
         Self::CheckThenAct,
         Self::WriteSkew,
         Self::EnqueueBeforeCommit,
         Self::StaleOverwrite,
+        Self::StaleArgument,
         Self::Deadlock,
     ];
 
@@ -176,11 +182,13 @@ impl Shape {
             Self::ClaimNotReleased => "claim-not-released",
             Self::ErrorNotRetried => "error-not-retried",
             Self::NoTimeout => "no-timeout",
+            Self::BlockedQueue => "blocked-queue",
             Self::LostUpdate => "lost-update",
             Self::CheckThenAct => "check-then-act",
             Self::WriteSkew => "write-skew",
             Self::EnqueueBeforeCommit => "enqueue-before-commit",
             Self::StaleOverwrite => "stale-overwrite",
+            Self::StaleArgument => "stale-argument",
             Self::Deadlock => "deadlock",
         }
     }

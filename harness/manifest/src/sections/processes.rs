@@ -37,6 +37,8 @@ pub struct Process {
     pub fixed_port: Option<u16>,
     pub ready: Ready,
     pub restart: Restart,
+    /// The pause before each run of the command, if it runs on a schedule.
+    pub every: Option<Duration>,
     /// The queues that the process consumes, as pairs of dependency name and queue name.
     pub consumes: Vec<(DependencyName, String)>,
     /// How long the process may take to become ready.
@@ -122,7 +124,7 @@ keys! {
         example: r#"{ DATABASE_URL: "${database.url}" }"#,
     }
     /// The number of instances to start, from 0 to 100. A scenario can override it. `explore` starts a
-    /// second instance of a consumer for some faults, unless you write `instances: 1`.
+    /// second instance for some faults, unless you write `instances: 1`.
     INSTANCES("instances") { shape: Integer, default: Literal("1"), example: "2" }
     /// The port on which the process serves HTTP. It gets a private port in its place, and other
     /// processes reach it at `NAME:PORT` or `localhost:PORT`. Write `true` to pass `${port}` to the
@@ -145,6 +147,9 @@ keys! {
         default: Literal("always"),
         example: "{ after: 500ms }",
     }
+    /// Runs the command on a schedule, as cron does, with this pause before each run. The command
+    /// may exit with any code. A container's image needs `sh` and `sleep`.
+    EVERY("every") { shape: Duration, default: Described("the command keeps running"), example: "5m" }
     /// The queue that the process receives from, as `dependency/queue`, or a list of queues. The
     /// name of a dependency stands for all of its queues, except for dead-letter queues. If the
     /// process only ever polls a different queue, the verdict is `error`.
@@ -185,8 +190,13 @@ fn read_process<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<
         Some(node) => read_restart(cx, node, table.key_path(ProcessKeys::RESTART)),
     };
     let consumes = table.or_default(cx, ProcessKeys::CONSUMES, read_consumed);
+    let every = table.optional(cx, ProcessKeys::EVERY, |cx, _| {
+        table.duration(cx, ProcessKeys::EVERY).map(Some)
+    });
     let ready = match table.get(ProcessKeys::READY) {
         Some(node) => read_ready(cx, node, name),
+        // Its first call comes only with its first run.
+        None if every.flatten().is_some() => Some(Ready::Started),
         None => Some(
             match first_receive(consumes.as_deref().unwrap_or_default()) {
                 Ready::Started if listens == Some(true) => Ready::Listening,
@@ -208,6 +218,7 @@ fn read_process<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<
         fixed_port: port?,
         ready: ready?,
         restart: restart?,
+        every: every?,
         consumes: consumes?,
         ready_within: ready_within?,
         stop_within: stop_within?,

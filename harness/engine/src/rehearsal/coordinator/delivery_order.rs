@@ -161,6 +161,11 @@ impl DeliveryGate {
         self.state().is_withholding = is_withholding;
     }
 
+    /// Counts every actor as finished. The gate measures real time, which skipping does not advance.
+    pub(crate) fn forget_work(&self) {
+        self.state().last_work = None;
+    }
+
     pub(crate) fn set_held(&self, process: Option<Incarnation>) {
         self.state().held = process;
     }

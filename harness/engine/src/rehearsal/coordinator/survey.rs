@@ -207,6 +207,7 @@ impl Survey {
                 fault,
                 incarnation,
                 call: call.id,
+                values: value_digests(call),
                 at: self.shared.time().now(),
             });
         }
@@ -326,6 +327,8 @@ pub struct Hit {
     fault: FaultId,
     pub incarnation: Incarnation,
     pub call: CallId,
+    /// See [`SurveyedCall::values`].
+    pub values: [u64; 2],
     pub at: Instant,
 }
 

@@ -456,6 +456,7 @@ fn is_counted(state: &mut State, fault: FaultId, hit_point: HitPoint<'_>, call: 
         Point::Exact {
             reply,
             except,
+            only,
             after,
             ..
         },
@@ -467,6 +468,7 @@ fn is_counted(state: &mut State, fault: FaultId, hit_point: HitPoint<'_>, call: 
     let is_retry = matches!(scope.times, Times::From(_)) && has_triggered(fault);
     (kind == *reply || is_retry)
         && after.is_none_or(has_triggered)
+        && only.is_none_or(|digest| value_digests(call).contains(&digest))
         && (except.is_empty() || !value_digests(call).iter().any(|it| except.contains(it)))
 }
 

@@ -44,6 +44,7 @@ use rehearsal_manifest::StageTrigger;
 use rehearsal_manifest::{Manifest, Provide};
 use rehearsal_process as deployment;
 use rehearsal_process::container::Engine;
+use rehearsal_process::snapshot::Snapshots;
 use rehearsal_process::{
     Child, Driver, DriverContext, DriverKind, Registry, RunGuard, RunOptions, Variables,
     WatchdogCommand,
@@ -96,6 +97,11 @@ pub struct Environment {
 }
 
 impl Environment {
+    /// Returns an empty set of snapshots for the processes of this run.
+    pub fn snapshots(&self) -> Snapshots {
+        Snapshots::new(self.registry().clone())
+    }
+
     /// Cleans up after interrupted runs, builds the system, starts the servers and prepares the
     /// template databases. Each rehearsal later gets a copy of those databases. Progress messages
     /// are sent to `report`.
