@@ -1,6 +1,6 @@
 //! Skips time, so that a recording sees the calls of delayed and periodic work.
 //!
-//! Skipping costs real time for each poll, so it needs a sign that more work will come.
+//! Skipping costs real time for each poll, so a long wait needs a sign that more work will come.
 
 use std::time::Duration;
 
@@ -21,19 +21,19 @@ enum Sign {
     DelayedJob,
     /// No worker has handled a message. Its queue may still be missing from the manifest.
     NoWork,
-    /// One of several workers has handled no message. It may have a timer, or serve other actions.
-    SilentWorker,
+    /// A worker has handled a message. More may wait for a timer, or in a table that is no known queue.
+    Worked,
 }
 
 impl Sign {
     /// `workers` says for each worker whether it has handled a message.
-    fn find(has_delayed_job: bool, workers: &[bool]) -> Option<Self> {
+    fn find(has_delayed_job: bool, workers: &[bool]) -> Self {
         if has_delayed_job {
-            Some(Self::DelayedJob)
+            Self::DelayedJob
         } else if workers.contains(&true) {
-            workers.contains(&false).then_some(Self::SilentWorker)
+            Self::Worked
         } else {
-            Some(Self::NoWork)
+            Self::NoWork
         }
     }
 
@@ -41,8 +41,7 @@ impl Sign {
     fn limits(self) -> (Duration, Duration) {
         match self {
             Self::DelayedJob => (Duration::MAX, MAX_COST),
-            Self::NoWork => (Duration::from_mins(15), MAX_GUESS_COST),
-            Self::SilentWorker => (Duration::from_mins(5), MAX_GUESS_COST),
+            Self::NoWork | Self::Worked => (Duration::from_mins(15), MAX_GUESS_COST),
         }
     }
 }
@@ -119,8 +118,8 @@ impl LateWork {
             })
             .collect();
         // A scheduler's jobs belong to no message, and would fail stages that a scenario can use.
-        Ok(Sign::find(has_delayed_job, &workers)
-            .filter(|sign| !self.tries_stages || *sign != Sign::SilentWorker))
+        Ok(Some(Sign::find(has_delayed_job, &workers))
+            .filter(|sign| !self.tries_stages || *sign != Sign::Worked))
     }
 }
 
@@ -139,12 +138,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_is_skipped_only_if_work_is_missing() {
-        assert_eq!(Sign::find(false, &[true, true]), None);
-        assert_eq!(Sign::find(true, &[true]), Some(Sign::DelayedJob));
-        assert_eq!(Sign::find(false, &[true, false]), Some(Sign::SilentWorker));
-        assert_eq!(Sign::find(false, &[false]), Some(Sign::NoWork));
+    fn only_a_delayed_job_is_awaited_for_long() {
+        assert_eq!(Sign::find(true, &[true]), Sign::DelayedJob);
+        assert_eq!(Sign::find(false, &[true, false]), Sign::Worked);
+        assert_eq!(Sign::find(false, &[false]), Sign::NoWork);
         // A server can have the timer.
-        assert_eq!(Sign::find(false, &[]), Some(Sign::NoWork));
+        assert_eq!(Sign::find(false, &[]), Sign::NoWork);
     }
 }
