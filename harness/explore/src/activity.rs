@@ -365,12 +365,19 @@ fn makes_calls_unasked(manifest: &Manifest, role: &RoleName) -> bool {
     !process.listens && (is_given || manifest.has_addresses())
 }
 
-/// Returns the longest time between two calls that did work.
-pub(crate) fn longest_pause(calls: &[AnsweredCall], routine: &Routine) -> Duration {
+/// Returns the longest time between two calls that did work, among those below `limit`.
+pub(crate) fn longest_pause(
+    calls: &[AnsweredCall],
+    routine: &Routine,
+    limit: Duration,
+) -> Duration {
     let work = || calls.iter().filter(|call| routine.is_work(call));
     let pauses = work().zip(work().skip(1));
     let pauses = pauses.map(|(earlier, later)| later.answered - earlier.answered);
-    pauses.max().unwrap_or_default()
+    pauses
+        .filter(|pause| *pause < limit)
+        .max()
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -583,7 +590,7 @@ mod tests {
     fn longest_pause_ignores_polls() {
         let calls = [receive(200), poll(700), call("INSERT", 1100), delete(1200)];
         assert_eq!(
-            longest_pause(&calls, &routine()),
+            longest_pause(&calls, &routine(), Duration::MAX),
             Duration::from_millis(900)
         );
     }

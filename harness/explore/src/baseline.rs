@@ -13,17 +13,18 @@ use rehearsal_manifest::protocol::sql::SqlConfig;
 use rehearsal_manifest::{Dependency, Manifest, nearest};
 use rehearsal_run::Slot;
 
-use crate::activity::longest_pause;
 use crate::compare::{Comparison, DifferenceKind, Expected, Filter, State};
-use crate::control::{Controls, FaultFree, Serial, run_serial};
+use crate::control::Controls;
 use crate::coverage::Coverage;
 use crate::deployment::Context;
 use crate::error::ExploreError;
 use crate::finish::Pace;
+use crate::flow::FlowCall;
 use crate::health::StackTrace;
 use crate::horizon::{Age, Drift};
 use crate::plan::kinds;
 use crate::point::Load;
+use crate::serial::{FaultFree, Serial, run_serial};
 use crate::trace::GeneratedNames;
 
 /// With more messages than this, only some of their orders are run.
@@ -38,6 +39,10 @@ pub(crate) struct Baseline {
     queue_bookkeeping: BTreeSet<String>,
     pub(crate) generated_names: GeneratedNames,
     pub(crate) libraries: Vec<(DependencyName, Library)>,
+    /// Whether a workload leaves a delayed job, although an idle system has none.
+    pub(crate) has_unawaited_job: bool,
+    /// See [`Controls::startup`].
+    pub(crate) startup: Vec<FlowCall>,
     pub(crate) workloads: BTreeMap<Load, Workload>,
     /// The workloads of the race tests. Their controls run when the first test needs them.
     races: BTreeMap<Load, OnceLock<Result<Workload, ExploreError>>>,
@@ -63,7 +68,7 @@ pub(crate) struct Workload {
 }
 
 impl Baseline {
-    pub(crate) fn new(context: &Context, controls: Controls) -> Result<Self, ExploreError> {
+    pub(crate) async fn new(context: &Context, controls: Controls) -> Result<Self, ExploreError> {
         let manifest = context.manifest();
         let first = controls.fault_free.values().flatten().next();
         let first = first.expect("there is at least one workload");
@@ -94,10 +99,11 @@ impl Baseline {
             check_job(manifest, &load, &runs, &controls.idle_exceptions)?;
             generated_names.learn([&runs[0].calls, &runs[1].calls], &context.routine.borrow());
             let orders = orders(load.messages);
-            workloads.insert(
-                load.clone(),
-                Workload::new(context, &filter, (load, orders), runs)?,
-            );
+            let mut workload = Workload::new(context, &filter, (load.clone(), orders), runs)?;
+            if workload.expected.is_in_doubt() {
+                workload.expected = workload.sample_more(context, &filter).await?;
+            }
+            workloads.insert(load, workload);
         }
         check_effects(manifest, &workloads)?;
         let kinds = kinds(manifest);
@@ -118,6 +124,15 @@ impl Baseline {
             queue_bookkeeping,
             generated_names,
             libraries,
+            has_unawaited_job: !controls.has_recurring_job
+                && workloads
+                    .values()
+                    .any(|workload| workload.runs[0].leaves_delayed),
+            startup: controls
+                .startup
+                .iter()
+                .map(|call| FlowCall::of(call, manifest))
+                .collect(),
             workloads,
             races: races.collect(),
         })
@@ -138,18 +153,26 @@ impl Baseline {
             let slowest = paces
                 .max_by_key(|it| it.longest_pause)
                 .expect("there is a workload");
-            let runs = [0, 1].map(|variant| Serial {
-                load: load.clone(),
-                order: vec![1, 2],
-                has_extra: false,
-                has_restart: false,
-                variant,
-                observe: slowest.control_observe(),
-                age: None,
-            });
-            let runs = slot
-                .block_on(run_serial(context, &runs))
-                .map_err(RehearsalError::Thread)??;
+            let runs = if let Some(runs) = self.known_race_runs(load) {
+                runs
+            } else {
+                let is_racing = |workload: &&Workload| {
+                    [1, 2]
+                        .map(|number| load.kind_of(number))
+                        .contains(&workload.load.kind.as_deref())
+                };
+                let late = self
+                    .workloads
+                    .values()
+                    .filter(is_racing)
+                    .flat_map(|workload| workload.runs[0].late.clone());
+                let runs = [0, 1].map(|variant| Serial {
+                    late: late.clone().collect(),
+                    ..Serial::new(load, variant, slowest.control_observe())
+                });
+                slot.block_on(run_serial(context, &runs))
+                    .map_err(RehearsalError::Thread)??
+            };
             let workload = Workload::new(context, &self.filter, (load.clone(), orders(2)), runs)?;
             Ok(Workload {
                 pace: slowest,
@@ -157,6 +180,21 @@ impl Baseline {
             })
         };
         race.get_or_init(run_controls).as_ref()
+    }
+
+    /// Returns the controls for a race of two equal messages, if the first runs have gone that far.
+    fn known_race_runs(&self, race: &Load) -> Option<Vec<FaultFree>> {
+        let single = self.workloads.get(&Load {
+            messages: 1,
+            is_race: false,
+            ..race.clone()
+        })?;
+        let runs = single.runs.iter().map(|run| {
+            let mut both = run.with_next_message()?;
+            both.earlier = Some(run.state.clone());
+            Some(both)
+        });
+        runs.collect()
     }
 
     /// Records what is compared. Call this again after the tests, because a test can cause
@@ -211,7 +249,7 @@ impl Workload {
             orders,
             pace: Pace {
                 observe: context.manifest().limits.observe,
-                longest_pause: longest_pause(&runs[0].calls, &context.routine()),
+                longest_pause: runs[0].longest_pause(context),
             },
             expected: expected(filter, &runs.iter().collect::<Vec<_>>())?,
             runs,
@@ -234,12 +272,18 @@ impl Workload {
             let messages = self.load.messages + 1;
             let orders = self.orders.iter().map(|it| [it, &[messages][..]].concat());
             let orders: Vec<Vec<u32>> = orders.collect();
-            let runs = [0, 1].map(|variant| Serial {
-                has_extra: variant == 0,
-                ..self.serial(&orders[0], variant)
-            });
-            let runs = slot.block_on(run_serial(context, &runs));
-            let runs = runs.map_err(RehearsalError::Thread)??;
+            let known: Option<Vec<FaultFree>> =
+                self.runs.iter().map(FaultFree::with_next_message).collect();
+            let runs = if let Some(runs) = known {
+                runs
+            } else {
+                let runs = [0, 1].map(|variant| Serial {
+                    extra: u32::from(variant == 0),
+                    ..self.serial(&orders[0], variant)
+                });
+                slot.block_on(run_serial(context, &runs))
+                    .map_err(RehearsalError::Thread)??
+            };
             let load = Load {
                 messages,
                 ..self.load.clone()
@@ -312,9 +356,11 @@ impl Workload {
     /// can agree on a varying value by chance, and they cover only one order of the messages.
     pub(crate) fn could_explain(&self, comparison: &Comparison) -> bool {
         let has = |kind| comparison.differences.iter().any(|it| it.kind == kind);
+        let is_certain = self.orders.len() == 1 && comparison.is_plainly_wrong();
         !comparison.differences.is_empty()
             && !matches!(self.refined.get(), Some(Ok(_)))
             && !comparison.is_untouched
+            && !is_certain
             && (self.load.messages > 1
                 || has(DifferenceKind::Changed)
                 || has(DifferenceKind::Missing) && has(DifferenceKind::Unexpected))
@@ -339,17 +385,38 @@ impl Workload {
         refined.as_ref().map(|_| ())
     }
 
-    fn serial(&self, order: &[u32], variant: u8) -> Serial {
+    pub(crate) fn has_late_work(&self) -> bool {
+        !self.runs[0].late.is_empty()
+    }
+
+    pub(crate) fn serial(&self, order: &[u32], variant: u8) -> Serial {
         Serial {
-            load: self.load.clone(),
             order: order.to_vec(),
             // The first of the further runs shows which values belong to a process.
-            has_extra: variant == 2 && !self.load.is_race,
-            has_restart: false,
-            variant,
-            observe: self.pace.control_observe(),
-            age: None,
+            extra: u32::from(variant == 2 && !self.load.is_race),
+            late: self.runs[0].late.clone(),
+            ..Serial::new(&self.load, variant, self.pace.control_observe())
         }
+    }
+
+    /// Derives the expected state from as many more runs as it takes to remove any doubt.
+    async fn sample_more(
+        &self,
+        context: &Context,
+        filter: &Arc<Filter>,
+    ) -> Result<Expected, ExploreError> {
+        let mut runs = self.runs.clone();
+        let mut sampled = self.expected.clone();
+        // No other control run has these variants, so the directories are unique.
+        for variants in [[10, 11], [12, 13]] {
+            if sampled.is_in_doubt() {
+                let more = variants.map(|variant| self.serial(&self.orders[0], variant));
+                // Copies of a snapshot would repeat its random values.
+                runs.extend(run_serial(&context.careful(), &more).await?);
+                sampled = expected(filter, &runs.iter().collect::<Vec<_>>())?;
+            }
+        }
+        Ok(sampled)
     }
 
     async fn run_more_controls(
@@ -369,6 +436,17 @@ impl Workload {
         let (again, runs): (Vec<_>, Vec<_>) = runs.map(|(it, run)| (serial(it, 3), run)).unzip();
         for (run, again) in runs.iter().zip(run_serial(context, &again).await?) {
             all.push(expected(filter, &[run, &again])?);
+        }
+        if self.load.is_race && self.has_late_work() {
+            // If a late call is held, the first message is nearly finished when the second comes.
+            for order in &self.orders {
+                let runs = [8, 9].map(|variant| Serial {
+                    defers_late_work: false,
+                    ..serial(order, variant)
+                });
+                let runs = run_serial(context, &runs).await?;
+                all.push(expected(filter, &[&runs[0], &runs[1]])?);
+            }
         }
         if self.has_follow_up {
             all.extend(self.run_with_new_instance(context, filter, &all[0]).await?);
@@ -458,7 +536,7 @@ fn check_effects(
 
 fn expected(filter: &Arc<Filter>, runs: &[&FaultFree]) -> Result<Expected, ExploreError> {
     let states: Vec<&State> = runs.iter().map(|run| &run.state).collect();
-    let expected = Expected::new(filter, &states, runs[0].later.as_ref());
+    let expected = Expected::new(filter, &states, runs[0].later.first());
     let mut expected = expected.map_err(ExploreError::Unstable)?;
     // A race has two instances, so a worker's ID differs between its messages (`two-workers`).
     if let Some(earlier) = &runs[0].earlier {
@@ -491,6 +569,35 @@ fn libraries(manifest: &Manifest) -> Vec<(DependencyName, Library)> {
     named.collect()
 }
 
+/// Returns the columns of `table` that only the statements which claim a job update.
+fn claimed_columns<'a>(
+    calls: impl Iterator<Item = &'a AnsweredCall>,
+    table: &str,
+) -> BTreeSet<String> {
+    let mut claims = BTreeSet::new();
+    let mut others = BTreeSet::new();
+    for answered in calls {
+        if let Signature::Statements(sql) | Signature::Commit(sql) =
+            &answered.call.normalized.signature
+        {
+            let statements = if answered.received > 0 {
+                &mut claims
+            } else {
+                &mut others
+            };
+            statements.extend(sql.split("; "));
+        }
+    }
+    let columns = |statements: &BTreeSet<&str>| -> BTreeSet<String> {
+        statements
+            .iter()
+            .flat_map(|sql| updated_columns(sql, table))
+            .collect()
+    };
+    // An empty poll and a commit repeat the claim's statement without receiving anything.
+    &columns(&claims) - &columns(&(&others - &claims))
+}
+
 /// Returns the state in which worker libraries keep their own records. That is what their presets
 /// list, and the columns of a queue's table that only the claim of a job writes.
 fn queue_bookkeeping(
@@ -511,18 +618,8 @@ fn queue_bookkeeping(
         let mut own = library.map(|(_, it)| it.bookkeeping()).unwrap_or_default();
         let tables = dependency.config.get::<SqlConfig>().into_iter();
         for queue in tables.flat_map(|config| config.queues.values()) {
-            let columns = |is_claim: bool| -> BTreeSet<String> {
-                let calls = calls().filter(|call| (call.received > 0) == is_claim);
-                let table = queue.table.rsplit('.').next().unwrap_or_default();
-                let columns = calls.flat_map(|it| match &it.call.normalized.signature {
-                    Signature::Statements(sql) | Signature::Commit(sql) => {
-                        updated_columns(sql, table)
-                    }
-                    _ => Vec::new(),
-                });
-                columns.collect()
-            };
-            let claimed = &columns(true) - &columns(false);
+            let claimed =
+                claimed_columns(calls(), queue.table.rsplit('.').next().unwrap_or_default());
             let claimed = claimed.iter().filter(|it| !queue.waiting.contains(*it));
             own.extend(claimed.map(|column| format!("{}.{column}", queue.table)));
         }
@@ -545,5 +642,23 @@ mod tests {
         let distinct = |count| orders(count).into_iter().collect::<BTreeSet<_>>().len();
         assert_eq!([1, 2, 3, 10].map(distinct), [1, 2, 6, 6]);
         assert_eq!(orders(3)[0], [1, 2, 3]);
+    }
+
+    #[test]
+    fn an_empty_poll_does_not_make_the_counter_of_a_claim_data() {
+        let poll = crate::for_tests::call("update jobs set state = ?, tries = tries + ?", 1);
+        let claim = AnsweredCall {
+            received: 1,
+            ..poll.clone()
+        };
+        let calls = [
+            poll,
+            claim,
+            crate::for_tests::call("update jobs set state = ?", 2),
+        ];
+        assert_eq!(
+            claimed_columns(calls.iter(), "jobs"),
+            ["tries".to_owned()].into()
+        );
     }
 }

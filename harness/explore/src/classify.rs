@@ -35,7 +35,7 @@ pub(crate) struct Observation<'a> {
 }
 
 /// Everything that is wrong with one rehearsal.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Assessment {
     marks: Vec<Mark>,
     reasons: Vec<MarkReason>,
@@ -188,10 +188,9 @@ impl Assessment {
             it.kind == DifferenceKind::Unexpected && it.store_kind != StoreKind::Requests
         });
         let timer = comparison.timer.as_deref().or(comparison.expiry.as_deref());
-        let may_recover = unfinished.is_given_up && has_extra_record;
         if !unfinished.reasons.is_empty() {
             self.add_unfinished(unfinished, timer, manifest);
-        } else if may_recover || comparison.has_leftovers && timer.is_some() {
+        } else if comparison.has_leftovers && timer.is_some() {
             // A record with a time in the future is a lease or a retry that is not due yet.
             self.add_limit(
                 Mark::Inconclusive,
@@ -227,8 +226,7 @@ impl Assessment {
             .then_some("the system is still working"));
         let is_harness =
             |it: &Reason| it.is_caused_by_fault() || matches!(it, Reason::Outage { .. });
-        let is_open = timer.is_some() || unfinished.is_given_up;
-        let mark = if is_open || reasons().any(|it| is_harness(it) || it.is_scheduled()) {
+        let mark = if timer.is_some() || reasons().any(|it| is_harness(it) || it.is_scheduled()) {
             Mark::Inconclusive
         } else {
             Mark::Stuck
@@ -321,13 +319,7 @@ fn time_limit(unfinished: &Unfinished, manifest: &Manifest) -> (String, String) 
         Some(waited) => (rehearsal_core::duration::describe(waited), "horizon"),
         None => (format!("{:?}", manifest.limits.idle), "idle"),
     };
-    let advice = if unfinished.is_given_up {
-        "the system is too busy to reach `limits.horizon`; let it poll less often, or lower the \
-         limit to its longest recovery time"
-            .to_owned()
-    } else {
-        format!("if the system recovers later, increase `limits.{key}` in the manifest")
-    };
+    let advice = format!("if the system recovers later, increase `limits.{key}` in the manifest");
     (limit, advice)
 }
 
@@ -678,20 +670,5 @@ mod tests {
                 .into_iter()
                 .any(is_retryable)
         );
-    }
-
-    #[test]
-    fn work_is_not_stuck_if_the_wait_was_given_up() {
-        let mark = |is_given_up| {
-            let unfinished = Unfinished {
-                reasons: vec![queue(1, 0)],
-                is_given_up,
-                ..Unfinished::default()
-            };
-            let mut assessment = Assessment::default();
-            assessment.add_unfinished(&unfinished, None, &manifest(""));
-            assessment.mark()
-        };
-        assert_eq!([mark(false), mark(true)], [Mark::Stuck, Mark::Inconclusive]);
     }
 }

@@ -37,6 +37,8 @@ pub struct Coverage {
     pub idle_writes: BTreeSet<NormalizedCall>,
     /// The kinds of message that were not tested, because another kind causes the same calls.
     pub equivalent_kinds: Vec<String>,
+    /// The number of tests at reads and at a library's calls that were planned and then left out.
+    pub left_out: usize,
     /// The reasons why the coverage is incomplete.
     pub gaps: Vec<Gap>,
 }
@@ -49,6 +51,8 @@ pub enum Gap {
     NoCalls(RoleName),
     /// Only the processes that answer requests have made calls for the workload.
     NoWork,
+    /// A message has caused a job that was still not due at the end of the fault-free runs.
+    NotAwaited,
     /// The process consumed a message, but left nothing to compare.
     NoEffect(RoleName),
     /// The system writes to this server, or may do so, and nothing shows the result.
@@ -110,6 +114,8 @@ impl fmt::Display for Gap {
                 "no worker did anything for the messages; check that it gets them, or increase \
                  `limits.idle` and `limits.observe` if its work starts later",
             ),
+Self::NotAwaited => f.write_str("a delayed job, which recurs or is due only after `limits.horizon` (or `limits.idle`, \
+                 if time is not skipped)"),
             Self::NoEffect(role) => write!(
                 f,
                 "`{role}` consumed a message but left no observable effect"
@@ -233,6 +239,10 @@ impl Coverage {
                 list(&mut self.equivalent_kinds.iter()),
             ),
         ];
+        if self.left_out > 0 {
+            let tests = plural(self.left_out, "test");
+            facts.push(("left out", format!("{tests} at reads and at repeated calls of a library; `--thorough` tests every call")));
+        }
         facts.retain(|(_, text)| !text.is_empty());
         facts.extend(self.gaps.iter().map(|it| (it.label(), it.to_string())));
         facts

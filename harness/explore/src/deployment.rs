@@ -5,7 +5,6 @@ use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant, SystemTime};
 
 use rehearsal_checker::check::CheckResult;
@@ -13,8 +12,8 @@ use rehearsal_checker::history::{Conclusion, Entry, Event};
 use rehearsal_core::ids::{Incarnation, MessageName};
 use rehearsal_core::state::{Record, Store, StoreKind};
 use rehearsal_engine::rehearsal::{
-    AnsweredCall, DependencyError, Environment, LongWait, Plan, Reason, Rehearsal, RehearsalError,
-    RehearsalInfo, RejectionCause, Submission,
+    AnsweredCall, DependencyError, Environment, LongWait, Passed, Plan, Reason, Rehearsal,
+    RehearsalError, RehearsalInfo, RejectionCause, Snapshots, Stride, Submission, WaitOptions,
 };
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::ReceiveMode;
@@ -33,6 +32,7 @@ use crate::horizon::Age;
 use crate::point::Load;
 use crate::request::Request;
 use crate::routine::Routine;
+use crate::timings::Timings;
 
 /// How long the client waits before it submits a rejected message again. Without a delay, its
 /// retries would fill the history while the server restarts.
@@ -53,8 +53,11 @@ pub(crate) struct Context {
     pub(crate) environment: Arc<Environment>,
     pub(crate) request: Arc<Request>,
     pub(crate) routine: SharedRoutine,
-    /// Whether any test has begun to skip time towards `limits.horizon`.
-    pub(crate) awaits_recovery: Arc<AtomicBool>,
+    pub(crate) stride: Stride,
+    /// Two sets, because two control runs must differ in the values that a process draws at startup.
+    /// `None` if every process starts afresh.
+    pub(crate) snapshots: Option<[Arc<Snapshots>; 2]>,
+    pub(crate) timings: Timings,
 }
 
 impl Context {
@@ -66,16 +69,20 @@ impl Context {
         Arc::clone(&self.routine.borrow())
     }
 
-    /// Returns a copy whose deployments do not skip time.
-    pub(crate) fn in_real_time(&self) -> Self {
-        let request = Request {
-            real_time: true,
-            ..Request::clone(&self.request)
-        };
+    /// Returns a copy whose deployments take no shortcuts.
+    pub(crate) fn careful(&self) -> Self {
         Self {
-            request: Arc::new(request),
+            stride: Stride::Careful,
+            snapshots: None,
             ..self.clone()
         }
+    }
+
+    pub(crate) fn has_forked(&self) -> bool {
+        self.snapshots
+            .iter()
+            .flatten()
+            .any(|snapshots| snapshots.are_in_use())
     }
 
     /// Returns a plan that declares the first `messages` messages of `load`. Database sequences
@@ -89,6 +96,9 @@ impl Context {
             plan.declare(&message(number), load.kind_of(number).unwrap_or(kind));
         }
         plan.enable_survey(FIRST_ID + ID_DISTANCE * i64::from(variant));
+        if let Some(sets) = &self.snapshots {
+            plan.set_snapshots(Arc::clone(&sets[usize::from(variant % 2)]));
+        }
         if !self.request.real_time {
             plan.enable_clock();
         }
@@ -115,6 +125,8 @@ impl Context {
         };
         let (started, clock) = (now(), wall_time());
         let directory = self.request.directory.join(name);
+        // A run that is repeated replaces its files. Usually there are none.
+        let _ = std::fs::remove_dir_all(&directory);
         Ok(Deployment {
             rehearsal: Rehearsal::start(&self.environment, plan, &info, directory).await?,
             routine: self.routine.clone(),
@@ -126,6 +138,8 @@ impl Context {
             uncertain_submission: OnceCell::new(),
             has_repeated: Cell::new(false),
             withholding: RefCell::default(),
+            stride: self.stride,
+            has_hurried: Cell::new(false),
             is_race: load.is_race,
             is_repeating: Cell::new(false),
             refusals: RefCell::default(),
@@ -155,6 +169,9 @@ pub(crate) struct Deployment {
     has_repeated: Cell<bool>,
     /// The messages for whose submissions the deliveries wait.
     withholding: RefCell<BTreeSet<u32>>,
+    stride: Stride,
+    /// Whether a fast wait has begun.
+    has_hurried: Cell<bool>,
     /// See [`Load::is_race`].
     is_race: bool,
     /// Whether the first message races with its own repeat.
@@ -206,21 +223,70 @@ impl Deployment {
         timeout: Duration,
         mut condition: impl FnMut() -> bool,
     ) -> bool {
-        let deadline = self.now() + timeout;
+        let started = self.now();
+        let deadline = started + timeout;
         while !condition() {
             if self.now() >= deadline {
                 return false;
             }
-            self.rehearsal.timekeeper().pass(TICK).await;
+            self.pass(poll_interval(self.now() - started, false)).await;
         }
         true
     }
 
     /// Begins to skip `age`. Returns `None` if the deployment has no clock.
     pub(crate) fn begin_wait(&self, age: Age, pace: Pace, is_idle: bool) -> Option<LongWait<'_>> {
-        self.rehearsal
-            .timekeeper()
-            .begin(age.options(self.manifest(), pace, is_idle))
+        self.begin(age.options(self.manifest(), pace, is_idle, self.stride))
+    }
+
+    fn begin(&self, options: WaitOptions) -> Option<LongWait<'_>> {
+        let wait = self.rehearsal.timekeeper().begin(options)?;
+        self.has_hurried.set(self.stride == Stride::Fast);
+        Some(wait)
+    }
+
+    pub(crate) fn has_hurried(&self) -> bool {
+        self.has_hurried.get()
+    }
+
+    /// Waits for a short time, in which every timer fires on time.
+    pub(crate) async fn pass(&self, duration: Duration) {
+        self.rehearsal.timekeeper().pass(duration).await;
+    }
+
+    /// Skips up to `length`, and asks `is_done` whenever the system has done something new. Returns
+    /// `false` if the time could not be skipped.
+    pub(crate) async fn skip_until(
+        &self,
+        length: Duration,
+        pace: Pace,
+        is_done: impl Fn() -> bool,
+    ) -> bool {
+        let options = Age::Late.options(self.manifest(), pace, true, self.stride);
+        let max_stall = if self.is_skipping() {
+            self.manifest().limits.idle
+        } else {
+            options.max_stall
+        };
+        let Some(mut wait) = self.begin(WaitOptions {
+            length,
+            max_stall,
+            ..options
+        }) else {
+            return false;
+        };
+        while !is_done() {
+            match wait.next().await {
+                Passed::Activity => {}
+                passed => return passed == Passed::End,
+            }
+        }
+        true
+    }
+
+    /// Waits until the processes have started, and follow their routine.
+    pub(crate) async fn wait_until_steady(&self) -> Result<(), RehearsalError> {
+        self.watch(async |_, _| Ok(true)).await.map(drop)
     }
 
     /// Returns the calls up to now.
@@ -490,7 +556,7 @@ impl Deployment {
                 return Ok(unfinished);
             }
             let interval = poll_interval(self.now() - latest, self.is_skipping());
-            self.rehearsal.timekeeper().pass(interval).await;
+            self.pass(interval).await;
         }
     }
 

@@ -4,6 +4,7 @@
 //! job writes something after the error that a fault-free run does not have, and leaves no
 //! *intermediate* value: one that it has written itself, and would have replaced.
 
+use rehearsal_core::ids::CallId;
 use rehearsal_core::normalized::{NormalizedCall, Signature, calls_function};
 use rehearsal_core::sql::may_write;
 use rehearsal_core::state::StoreKind;
@@ -20,7 +21,7 @@ pub(crate) enum Doomed {
     PermanentError {
         /// The differences from the fault-free runs just before the first error.
         at_error: Vec<Difference>,
-        /// The writes of its process up to that error.
+        /// Its own lasting writes up to that error.
         before: Writes,
         /// The writes of all processes since then.
         after: Writes,
@@ -53,8 +54,30 @@ impl Writes {
         )
     }
 
+    /// Returns the writes that the job with the call `error` has made before it, unless they were
+    /// rolled back. `calls` are those of its process.
+    pub(crate) fn of_job_before(calls: &[&AnsweredCall], error: CallId) -> Self {
+        let is_committed = |answered: &&AnsweredCall| {
+            match &answered.call.normalized.signature {
+            Signature::Statements(sql) if answered.is_in_transaction => calls.iter().any(|later| {
+                later.call.id > answered.call.id
+                    && matches!(&later.call.normalized.signature, Signature::Commit(all) if sql.split("; ").any(|statement| all.contains(statement)))
+            }),
+            _ => true,
+        }
+        };
+        let earlier = calls
+            .iter()
+            .rev()
+            .copied()
+            .filter(|answered| answered.call.id < error);
+        // A status that a finished job has left is not this job's to replace.
+        let own = earlier.take_while(|answered| answered.settled == 0 || answered.received > 0);
+        Self::among(own.filter(is_committed))
+    }
+
     /// Returns the calls that may have written the record of `difference`.
-    fn to(&self, difference: &Difference) -> Vec<&NormalizedCall> {
+    pub(crate) fn to(&self, difference: &Difference) -> Vec<&NormalizedCall> {
         let may_write = |call: &&NormalizedCall| match &call.signature {
             Signature::Statements(sql) if calls_function(sql) => {
                 difference.store_kind == StoreKind::Table
@@ -83,8 +106,20 @@ impl Writes {
         }
     }
 
+    /// Returns whether any statement may have given the column of `change` its value.
+    pub(crate) fn may_set(&self, difference: &Difference, change: &Change) -> bool {
+        let inserts = |call: &&NormalizedCall| {
+            let sql = call.to_string();
+            let head = sql.split(" values").next().unwrap_or_default();
+            // Without a list of columns, an insert sets them all.
+            calls_function(&sql)
+                || sql.contains("insert") && (!head.contains('(') || sql.contains(&change.path))
+        };
+        self.update(difference, change) || self.to(difference).iter().any(inserts)
+    }
+
     /// Returns whether an `update` has assigned to the column of `change`.
-    fn update(&self, difference: &Difference, change: &Change) -> bool {
+    pub(crate) fn update(&self, difference: &Difference, change: &Change) -> bool {
         self.0
             .iter()
             .any(|call| updates(&call.signature, &difference.store, &change.path))
@@ -92,8 +127,9 @@ impl Writes {
 }
 
 impl Doomed {
-    /// Drops the differences that are correct for such a job.
-    pub(crate) fn excuse(&self, comparison: &mut Comparison) {
+    /// Drops the differences that are correct for such a job. Returns whether it has recorded its
+    /// failure.
+    pub(crate) fn excuse(&self, comparison: &mut Comparison) -> bool {
         if let Self::PermanentError { after, .. } = self {
             comparison
                 .differences
@@ -106,12 +142,15 @@ impl Doomed {
         unfinished.retain(|difference| self.has_intermediate_value(difference));
         if is_recorded && unfinished.is_empty() {
             keep_only_duplicates(comparison);
-        } else if matches!(self, Self::BadMessage { .. }) {
+            return true;
+        }
+        if matches!(self, Self::BadMessage { .. }) {
             // The field may be optional, and then the job rightly writes other values.
             comparison.differences.retain(|difference| {
                 difference.kind != DifferenceKind::Changed || unfinished.contains(difference)
             });
         }
+        false
     }
 
     /// Returns whether `difference` is something that only the handling of the error has written.
@@ -306,5 +345,22 @@ mod tests {
         assert!(passes(&failing("busy", &["insert into log"]), &row));
         let adding = ["insert into log", "update log set number = number + ?"];
         assert!(!passes(&failing("busy", &adding), &row));
+    }
+
+    #[test]
+    fn a_job_owns_neither_an_earlier_job_nor_a_rollback() {
+        use crate::for_tests::{call, delete, normalized};
+        let rolled_back = AnsweredCall {
+            is_in_transaction: true,
+            ..call("update c set x = ?", 4)
+        };
+        let calls = [
+            call("update a set x = ?", 1),
+            delete(2),
+            call("update b set x = ?", 3),
+            rolled_back,
+        ];
+        let writes = Writes::of_job_before(&calls.each_ref(), CallId(5));
+        assert_eq!(writes.0, [normalized("update b set x = ?")]);
     }
 }

@@ -1,23 +1,22 @@
 //! Runs an exploration: first the control runs, then one rehearsal per test.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
-use rehearsal_engine::rehearsal::{Environment, RehearsalError};
+use rehearsal_engine::rehearsal::{Environment, RehearsalError, Stride};
 use rehearsal_run::{Interrupt, Keep, Scheduler, Slot};
 use tokio::sync::watch;
 
 use crate::baseline::{Baseline, Workload};
 use crate::clock::now;
 use crate::compare::DifferenceKind;
+use crate::confirm::{Confirmations, Shortcut};
 use crate::control::run_controls;
-use crate::control::run_with_stacks;
 use crate::coverage::Gap;
 use crate::deployment::Context;
 use crate::error::ExploreError;
@@ -28,22 +27,24 @@ use crate::health::are_workers_idle;
 use crate::mark::Mark;
 use crate::outcome::{MarkReason, Outcome, ReasonId};
 use crate::plan::{
-    Scope, TestPlan, Traces, combine, kinds, merge_kinds, order_pairs, priority, second_faults,
+    Scope, TestPlan, Traces, combine, kinds, merge_kinds, order_pairs, second_faults,
     second_faults_of_race, substitute, trace_coverage,
 };
 use crate::point::{Load, Phase, Site, TestCase, select};
+use crate::project_files::ProjectFiles;
+use crate::race::is_queued_hold;
 use crate::request::Request;
 use crate::results::{OutcomeLog, Outcomes};
+use crate::selection;
+use crate::serial::run_with_stacks;
 use crate::source::{self, Files};
+use crate::timings::Timings;
 use crate::trace::Trace;
-use crate::trial::{Inspection, Trial, TrialResult};
+use crate::trial::{Inspection, Suspicion, Trial, TrialResult};
 
 /// How often a test runs if its fault does not take effect. The second attempt may use an
 /// equivalent point, and the third allows for bad luck with a call that depends on timing.
 const MAX_ATTEMPTS: u32 = 3;
-
-/// After this long without a result, a user starts to suspect a hang.
-const MAX_SILENCE: Duration = Duration::from_secs(40);
 
 /// A progress event.
 #[derive(Debug)]
@@ -62,9 +63,10 @@ pub enum Progress<'a> {
         /// The estimated duration of the tests.
         estimate: Duration,
     },
-    /// No test has finished for a while, and a test skips time to see whether the system recovers.
-    /// This is reported only once.
-    AwaitingRecovery,
+    /// A test has a wrong state, and now waits to see whether the system repairs it.
+    Suspected(&'a Suspicion),
+    /// The system has left these paths in the project's directory, which all tests share.
+    LeftFiles(&'a BTreeSet<String>),
     /// A test has finished.
     Tested {
         outcome: &'a Outcome,
@@ -92,6 +94,7 @@ pub struct Exploration {
     /// The number of tests that ran, excluding results reused from an earlier run.
     pub tested: usize,
     pub interrupted: bool,
+    pub timings: Timings,
 }
 
 /// Runs the controls and then the tests. `environment` must already be running. The tests in
@@ -106,9 +109,27 @@ pub fn explore(
     interrupt: &Interrupt,
     on_progress: &mut dyn FnMut(Progress<'_>),
 ) -> Result<Exploration, ExploreError> {
+    let files = ProjectFiles::list(&environment.manifest().root, &request.directory);
+    let exploration = run(environment, request, done, interrupt, on_progress);
+    // Such a file can also be the reason for an error.
+    let added = files.added();
+    if !added.is_empty() {
+        on_progress(Progress::LeftFiles(&added));
+    }
+    exploration
+}
+
+fn run(
+    environment: &Arc<Environment>,
+    request: &Request,
+    done: &Outcomes,
+    interrupt: &Interrupt,
+    on_progress: &mut dyn FnMut(Progress<'_>),
+) -> Result<Exploration, ExploreError> {
     let started = now();
     on_progress(Progress::Controls);
-    let (explorer, mut plan) = Explorer::new(environment, request, interrupt)?;
+    let (sender, suspicions) = channel();
+    let (explorer, mut plan) = Explorer::new(environment, request, interrupt, sender)?;
     if let Some(id) = &request.point {
         let first = id.split('-').next().unwrap_or_default();
         let test = select(std::mem::take(&mut plan.tests), first);
@@ -116,15 +137,19 @@ pub fn explore(
     }
     let singles: Vec<TestCase> = plan.for_shard(request.shard).into_iter().cloned().collect();
     let control_time = now() - started;
+    let reused = singles
+        .iter()
+        .filter(|test| done.contains_key(&test.key()))
+        .count();
     on_progress(Progress::Planned {
         plan: &plan,
         selected: singles.len(),
-        done: singles.iter().filter_map(|it| done.get(&it.key())).count(),
+        done: reused,
         duration: control_time,
-        // A test starts the system, works and watches it, just as the control runs have done.
-        estimate: control_time.saturating_mul(
-            u32::try_from(singles.len().div_ceil(request.jobs.get())).unwrap_or(u32::MAX),
-        ),
+        // A test costs about as much as a control run. There are two of those for each workload, and
+        // two without work.
+        estimate: control_time.saturating_mul(count(singles.len() - reused))
+            / count(2 * explorer.baseline.workloads.len() + 2),
     });
     let mut run = Run {
         explorer: &explorer,
@@ -139,7 +164,7 @@ pub fn explore(
         outcomes: Vec::new(),
         total: 0,
         tested: 0,
-        has_explained_wait: Cell::new(false),
+        suspicions,
         on_progress,
     };
     run.test_all(&singles)?;
@@ -165,9 +190,14 @@ pub fn explore(
         tested: run.tested,
         duration: now() - run.started,
         outcomes: run.outcomes,
+        timings: explorer.context.timings.clone(),
         control_time,
         plan,
     })
+}
+
+fn count(number: usize) -> u32 {
+    u32::try_from(number).unwrap_or(u32::MAX)
 }
 
 /// The tests of an exploration as they finish.
@@ -179,7 +209,7 @@ struct Run<'a> {
     outcomes: Vec<Outcome>,
     total: usize,
     tested: usize,
-    has_explained_wait: Cell<bool>,
+    suspicions: Receiver<Suspicion>,
     on_progress: &'a mut dyn FnMut(Progress<'_>),
 }
 
@@ -205,25 +235,21 @@ impl Run<'_> {
             }
         }
         // Pairs have an order of their own.
-        let priority = |it: &TestCase| priority(it, explorer.flow_of(it.kind.as_ref()));
-        pending.sort_by_key(|(_, it)| it.then.is_none().then(|| priority(it)));
+        if tests.iter().all(|test| test.then.is_none()) {
+            selection::order(&mut pending, |test| explorer.flow_of(test.kind.as_ref()));
+        }
         let deadline = request.until.map(|until| self.started + until);
-        let (on_progress, last_result) = (RefCell::new(&mut *self.on_progress), Cell::new(now()));
+        let on_progress = RefCell::new(&mut *self.on_progress);
         let on_tick = || {
-            if now() - last_result.get() > MAX_SILENCE
-                && explorer.context.awaits_recovery.load(Ordering::Relaxed)
-                && !self.has_explained_wait.replace(true)
-            {
-                on_progress.borrow_mut()(Progress::AwaitingRecovery);
+            for suspicion in self.suspicions.try_iter() {
+                on_progress.borrow_mut()(Progress::Suspected(&suspicion));
             }
         };
         for (index, outcome) in explorer.run_tests(pending, deadline, None, on_tick) {
-            last_result.set(now());
             let outcome = outcome.unwrap_or_else(|error| Outcome::error(&tests[index], &error));
             self.log.append(&outcome)?;
             self.tested += 1;
             let done = self.outcomes.len() + outcomes.len() + 1;
-            let count = |tests: usize| u32::try_from(tests).unwrap_or(u32::MAX);
             let average = (now() - self.started) / count(self.tested);
             let remaining = average.saturating_mul(count(self.total.saturating_sub(done)));
             on_progress.borrow_mut()(Progress::Tested {
@@ -246,6 +272,8 @@ struct Explorer {
     traces: Arc<BTreeMap<Load, Traces>>,
     flows: Arc<Vec<Flow>>,
     interrupt: Interrupt,
+    confirmations: Arc<Confirmations>,
+    suspicions: Sender<Suspicion>,
 }
 
 impl Explorer {
@@ -254,20 +282,13 @@ impl Explorer {
         environment: &Arc<Environment>,
         request: &Request,
         interrupt: &Interrupt,
+        suspicions: Sender<Suspicion>,
     ) -> Result<(Self, TestPlan), ExploreError> {
-        let (sender, routine) = watch::channel(Arc::default());
-        let context = Context {
-            environment: Arc::clone(environment),
-            request: Arc::new(request.clone()),
-            routine,
-            awaits_recovery: Arc::default(),
-        };
-        let own = context.clone();
-        let job = move |slot: &Slot| slot.block_on(run_controls(&own, &sender));
-        let controls = run_jobs(vec![job], interrupt)?.remove(0);
-        let controls = controls.map_err(RehearsalError::Thread)??;
+        let (context, baseline) = find_baseline(environment, request, request.fork, interrupt)?;
         let mut explorer = Self {
-            baseline: Arc::new(Baseline::new(&context, controls)?),
+            baseline: Arc::new(baseline),
+            confirmations: Arc::default(),
+            suspicions,
             context,
             traces: Arc::default(),
             flows: Arc::default(),
@@ -298,10 +319,17 @@ impl Explorer {
         baseline.record_comparison(scope.manifest, &mut coverage);
         let uncompared = crate::uncompared::find(scope.manifest, &flows, &coverage);
         coverage.gaps.extend(uncompared);
+        coverage
+            .gaps
+            .extend(baseline.has_unawaited_job.then_some(Gap::NotAwaited));
         if are_workers_idle(scope.manifest, &flows) {
             coverage.gaps.push(Gap::NoWork);
         }
-        let plan = TestPlan::new(scope, &explorer.traces, flows, coverage);
+        let mut plan = TestPlan::new(scope, &explorer.traces, flows, coverage);
+        plan.add_startup_races(scope, &baseline.startup);
+        if request.takes_shortcuts() && !request.each_call {
+            selection::reduce(&mut plan);
+        }
         if plan.tests.is_empty() {
             return Err(ExploreError::NoPoints(plan.coverage.gaps));
         }
@@ -428,14 +456,27 @@ impl Explorer {
             .map(|it| it.tests[0].kind.clone())
             .collect();
         let files = Files::new(manifest);
-        for flow in plan.flows.iter_mut().filter(|it| kinds.contains(&it.kind)) {
-            let (context, kind) = (self.context.clone(), flow.kind.clone());
-            let job = move |slot: &Slot| slot.block_on(run_with_stacks(&context, kind));
-            if !self.interrupt.is_raised()
-                && let Ok(Some(Ok(Some(calls)))) =
-                    run_jobs(vec![job], &self.interrupt).map(|mut it| it.pop())
-            {
-                source::attach(flow, &calls, &files);
+        let flows = self
+            .flows
+            .iter()
+            .enumerate()
+            .filter(|(_, flow)| kinds.contains(&flow.kind));
+        let jobs = flows.filter_map(|(index, flow)| {
+            let workload = self
+                .baseline
+                .workloads
+                .values()
+                .find(|workload| workload.load.kind == flow.kind)?;
+            let run = workload.serial(&[1], 0);
+            let context = self.context.careful();
+            Some((index, move |slot: &Slot| {
+                slot.block_on(run_with_stacks(&context, &run))
+            }))
+        });
+        let scheduler = Scheduler::new(self.context.request.jobs, 0);
+        for (index, result) in scheduler.run(jobs, || self.interrupt.is_raised()) {
+            if let Ok(Ok(Some(calls))) = result {
+                source::attach(&mut plan.flows[index], &calls, &files);
             }
         }
     }
@@ -451,10 +492,17 @@ impl Explorer {
         test: Option<&'a TestCase>,
         name: String,
     ) -> Trial<'a> {
+        let flow = self.flow_of(workload.load.kind.as_ref());
+        let race = test.and_then(|test| test.site.crash_point().zip(test.against.as_ref()));
         Trial {
             context: &self.context,
             baseline: &self.baseline,
-            flow: self.flow_of(workload.load.kind.as_ref()),
+            flow,
+            is_queued_hold: race.is_some_and(|(point, other)| {
+                is_queued_hold(flow, point, self.flow_of(Some(other)))
+            }),
+
+            suspicions: &self.suspicions,
             workload,
             forces_follow_up: false,
             test,
@@ -487,7 +535,9 @@ impl Explorer {
                 explorer.test(&test, inspect.as_ref(), slot)
             })
         });
-        let scheduler = Scheduler::new(self.context.request.jobs, 0);
+        // While tests wait and the CPU is idle, the next ones start.
+        let slots = self.context.request.jobs;
+        let scheduler = Scheduler::new(slots, 2 * (slots.get() - 1));
         let results = scheduler.run(jobs, move || {
             on_tick();
             is_canceled(&self.interrupt)
@@ -520,26 +570,58 @@ impl Explorer {
         result.unwrap_or_else(|error| Outcome::error(test, &error))
     }
 
-    /// Runs one test, and repeats it if its fault did not take effect.
+    /// Runs one test, and confirms its result if a shortcut may have caused it.
     fn test(
         &self,
         test: &TestCase,
         inspect: Option<&Sender<Inspection>>,
         slot: &Slot,
     ) -> Result<Outcome, RehearsalError> {
-        let (started, request) = (now(), &self.context.request);
-        let workload = match self.baseline.workload(&test.load(), &self.context, slot) {
+        let started = now();
+        let (outcome, shortcut) = self.attempt(test, &self.context, inspect, slot)?;
+        let rerun = || match self.attempt(test, &self.context.careful(), None, slot) {
+            Ok((outcome, _)) => outcome,
+            Err(error) => Outcome::error(test, &error),
+        };
+        let mut outcome = match self.context.stride {
+            Stride::Careful => outcome,
+            Stride::Fast => self
+                .confirmations
+                .confirm(outcome, shortcut, rerun, || slot.release()),
+        };
+        outcome.duration = now() - started;
+        Ok(outcome)
+    }
+
+    /// Runs one test, and repeats it if its fault did not take effect.
+    fn attempt(
+        &self,
+        test: &TestCase,
+        context: &Context,
+        inspect: Option<&Sender<Inspection>>,
+        slot: &Slot,
+    ) -> Result<(Outcome, Shortcut), RehearsalError> {
+        let request = &context.request;
+        let workload = match self.baseline.workload(&test.load(), context, slot) {
             Ok(workload) => workload,
-            Err(error) => return Ok(without_controls(test, error)),
+            Err(error) => return Ok((without_controls(test, error), Shortcut::None)),
         };
         let planned = &self.traces_of(test).all_messages;
         let (mut attempted, mut forces_follow_up) = (test.clone(), false);
         for attempt in 1.. {
             let name = format!("{}-{attempt}", test.id());
             let mut trial = self.trial(workload, Some(&attempted), name.clone());
+            trial.context = context;
             trial.forces_follow_up = forces_follow_up;
             trial.inspect = inspect.map(|sender| (sender.clone(), self.interrupt.clone()));
-            let result = trial.run(slot)?;
+            let result = trial.run(slot);
+            let has_forked = context.has_forked();
+            let result = match result {
+                Err(error) if has_forked => {
+                    return Ok((Outcome::error(test, &error), Shortcut::Taken));
+                }
+                result => result?,
+            };
             let mark = result.assessment.mark();
             let is_missed = mark == Mark::Unreached && !result.is_reached;
             // By chance, the held process may have prefetched the second message or timed out.
@@ -561,8 +643,12 @@ impl Explorer {
             // A second fault often lies on a path that recovery takes only sometimes.
             let is_last = attempt == MAX_ATTEMPTS || inspect.is_some() || test.then.is_some();
             if !(is_missed || is_unopposed || needs_follow_up) || is_last {
+                let shortcut = match result.shortcut {
+                    Shortcut::None if has_forked => Shortcut::Taken,
+                    shortcut => shortcut,
+                };
                 let mut outcome = self.outcome(test, result);
-                (outcome.attempts, outcome.duration) = (attempt, now() - started);
+                outcome.attempts = attempt;
                 // With one message, every run must make the same calls.
                 if is_missed && test.messages == 1 && test.then.is_none() {
                     outcome.mark = Mark::Inconclusive;
@@ -572,7 +658,7 @@ impl Explorer {
                 outcome.notes.extend(used.map(|(_, location)| {
                     format!("the call was not made, so the equivalent point {location} was used")
                 }));
-                return Ok(outcome);
+                return Ok((outcome, shortcut));
             }
             if let Some(point) = substitute(test, planned, &result.trace).filter(|_| is_missed) {
                 attempted.site = Site::Call(point.clone());
@@ -615,6 +701,7 @@ impl Explorer {
             duration: Duration::ZERO,
             history: Some(result.history),
             excerpt: result.excerpt,
+            is_cut_short: result.is_cut_short,
             sequence: result.sequence,
             second_faults: if has_pairs {
                 let scope = Scope {
@@ -633,6 +720,42 @@ impl Explorer {
                 Vec::new()
             },
         }
+    }
+}
+
+/// Runs the first controls. If they fail on forked processes, runs them again on fresh ones.
+fn find_baseline(
+    environment: &Arc<Environment>,
+    request: &Request,
+    may_fork: bool,
+    interrupt: &Interrupt,
+) -> Result<(Context, Baseline), ExploreError> {
+    let (sender, routine) = watch::channel(Arc::default());
+    // A shortcut would change the time that a recovery takes.
+    let may_hurry = request.takes_shortcuts() && environment.manifest().limits.recovery.is_none();
+    let context = Context {
+        environment: Arc::clone(environment),
+        request: Arc::new(request.clone()),
+        routine,
+        stride: if may_hurry {
+            Stride::Fast
+        } else {
+            Stride::Careful
+        },
+        snapshots: (may_hurry && may_fork)
+            .then(|| std::array::from_fn(|_| Arc::new(environment.snapshots()))),
+        timings: Timings::default(),
+    };
+    let own = context.clone();
+    let job = move |slot: &Slot| {
+        slot.block_on(async { Baseline::new(&own, run_controls(&own, &sender).await?).await })
+    };
+    match run_jobs(vec![job], interrupt)?
+        .remove(0)
+        .map_err(RehearsalError::Thread)?
+    {
+        Err(_) if context.has_forked() => find_baseline(environment, request, false, interrupt),
+        baseline => Ok((context, baseline?)),
     }
 }
 

@@ -31,9 +31,9 @@ pub struct Effect {
     /// become needless, and keeps data out of the accepted file.
     #[serde(default)]
     pub digest: Option<String>,
-    /// The number of requests for each message, if there are several.
+    /// The number of requests or committed updates for each message, if there are several.
     #[serde(default)]
-    pub requests: Option<u32>,
+    pub count: Option<u32>,
 }
 
 /// The effects of all actions.
@@ -93,9 +93,9 @@ impl Effects {
             *requests.entry(address).or_default() += u32::from(store == StoreKind::Requests);
         }
         for (address, count) in requests {
-            let requests = Some(count / load.messages).filter(|count| *count > 1);
+            let count = Some(count / load.messages).filter(|count| *count > 1);
             self.changed.insert(Effect {
-                requests,
+                count,
                 ..effect(&address)
             });
         }
@@ -108,6 +108,7 @@ impl Effects {
             let hash = Sha256::digest(format!("{:?}", column.values));
             let prefix = u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]]);
             let effect = Effect {
+                count: Some(count_updates(calls, &table, &name)).filter(|count| *count > 1),
                 column: Some(name),
                 digest: Some(format!("{prefix:08x}")),
                 ..effect(&table)
@@ -139,11 +140,17 @@ impl Effects {
                 .iter()
                 .filter(is_own)
                 .find(|new| new.has_address_of(old));
-            let is_kept = changed().any(|new| new.has_address_of(old) && new.requests >= old.requests)
+            // Fewer updates that end with another value have stopped halfway.
+            let is_whole = |new: &Effect| {
+                new.count >= old.count || old.column.is_some() && new.digest == old.digest
+            };
+            let is_kept = changed().any(|new| new.has_address_of(old) && is_whole(new))
                 || unchanged.is_some_and(|new| new.digest == old.digest)
                 // The effect on the whole table speaks for its columns.
                 || old.column.is_some() && !changed().any(|new| new.state == old.state);
-            let still_exists = unchanged.is_some() || tables.contains(&old.address());
+            let still_exists = unchanged.is_some()
+                || changed().any(|new| new.has_address_of(old))
+                || tables.contains(&old.address());
             // A new effect beside the old one is most likely that one under a new name.
             let successor = added
                 .iter()
@@ -157,6 +164,23 @@ impl Effects {
         }
         fates
     }
+}
+
+/// Counts the commits that have updated `column`.
+fn count_updates(calls: &[AnsweredCall], table: &str, column: &str) -> u32 {
+    let commits = calls
+        .iter()
+        .filter(|answered| match &answered.call.normalized.signature {
+            Signature::Statements(sql) | Signature::Commit(sql)
+                if answered.wrote && !answered.is_in_transaction =>
+            {
+                sql.split("; ").any(|statement| {
+                    updates(&Signature::Statements(statement.to_owned()), table, column)
+                })
+            }
+            _ => false,
+        });
+    u32::try_from(commits.count()).unwrap_or(u32::MAX)
 }
 
 /// Returns whether `call` has an `update` that assigns to `column`. `table` is named as in the state.
@@ -183,7 +207,7 @@ mod tests {
                 state: words.next().unwrap(),
                 column: words.next(),
                 digest: words.next(),
-                requests: None,
+                count: None,
             }
         });
         effects.collect()
@@ -234,9 +258,22 @@ mod tests {
     #[test]
     fn one_of_two_requests_can_be_lost() {
         let twice = parse(&["pay mail/"]).into_iter().map(|mail| Effect {
-            requests: Some(2),
+            count: Some(2),
             ..mail
         });
         assert_eq!(lost(&twice.collect(), &["pay mail/"], &[]), ["mail/"]);
+    }
+
+    #[test]
+    fn the_last_of_two_updates_can_be_lost() {
+        let mut accepted = parse(&["pay orders"]);
+        let status = parse(&["pay orders status shipped"]).into_iter();
+        accepted.extend(status.map(|status| Effect {
+            count: Some(2),
+            ..status
+        }));
+        let lost = |status| lost(&accepted, &["pay orders", status], &[]);
+        assert_eq!(lost("pay orders status paid"), ["orders.status"]);
+        assert!(lost("pay orders status shipped").is_empty());
     }
 }

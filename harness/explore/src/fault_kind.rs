@@ -69,12 +69,14 @@ impl FaultKind {
     ];
 
     /// The faults that cause most of the bugs that teams report.
-    pub const DEFAULT: [Self; 5] = [
+    pub const DEFAULT: [Self; 7] = [
         Self::Kill,
         Self::LostReply,
         Self::Rejected,
         Self::Redelivered,
         Self::Race,
+        Self::Hang,
+        Self::PermanentError,
     ];
 
     /// Returns the default faults. `every` is whether each is to be injected on every attempt.

@@ -60,11 +60,22 @@ struct Member<'a> {
     rank: Rank,
 }
 
-/// Returns the findings in `outcomes`, which are in plan order. Those of the application come first.
+/// Returns the findings in `outcomes`, which are in plan order. The most harmful come first.
 pub fn findings(plan: &TestPlan, outcomes: &[Outcome]) -> Vec<Finding> {
     let flows = plan.flows.iter();
     let mut findings: Vec<_> = flows.flat_map(|flow| findings_of(flow, outcomes)).collect();
-    findings.sort_by_key(|(rank, it)| (it.is_inconclusive(), it.owner.clone(), *rank));
+    findings.sort_by_key(|(rank, finding)| {
+        let is_known_window = matches!(finding.owner, Owner::Library { .. });
+        let is_harmful =
+            *rank == Rank::External || matches!(finding.damage[0].kind, Mark::Lost | Mark::Stuck);
+        (
+            finding.is_inconclusive(),
+            is_known_window,
+            !is_harmful,
+            finding.owner.clone(),
+            *rank,
+        )
+    });
     let mut joined: Vec<Finding> = Vec::new();
     for (_, finding) in findings {
         match joined.iter_mut().find(|it| it.is_same_bug(&finding)) {
@@ -157,6 +168,13 @@ impl Member<'_> {
             return false;
         }
         match (&one.positions, &two.positions) {
+            // A job that cannot succeed loses its work for a reason of its own, unless a crash at
+            // each of those calls would lose it too.
+            (Some(first), Some(second))
+                if one.trigger.fault.dooms_job() != two.trigger.fault.dooms_job() =>
+            {
+                first.contains(second.start()) && first.contains(second.end())
+            }
             (Some(first), Some(second)) => {
                 // A loop has the same window once in each iteration.
                 let calls = |it: &Window<'_>| it.bounds(flow).map(|it| it.map(|it| &it.call));
@@ -194,7 +212,7 @@ fn join(flow: &Flow, group: &[Member<'_>]) -> Finding {
     }
     // A repeat that could have been avoided makes the whole finding the application's.
     let is_avoidable =
-        |it: &Member<'_>| it.diagnosis.owner == Owner::Application && it.rank < Rank::Bookkeeping;
+        |it: &Member<'_>| it.diagnosis.owner == Owner::Application && it.rank < Rank::Library;
     let owner = match &lead.diagnosis.owner {
         Owner::TradeOff { .. } if group.iter().any(is_avoidable) => Owner::Application,
         owner => owner.clone(),
@@ -379,7 +397,7 @@ mod tests {
         ];
         assert_eq!(
             describe("receive, insert a, POST /b, ack", &outcomes),
-            ["application: a in 2", "trade-off: partner/b in 2"]
+            ["trade-off: partner/b in 2", "application: a in 2"]
         );
     }
 

@@ -18,6 +18,9 @@ pub(crate) const TICK: Duration = Duration::from_millis(20);
 /// After this many starts of one instance, another start no longer extends the time limit.
 /// Otherwise a process that exits again and again would keep its test running forever.
 pub(crate) const MAX_STARTS: u32 = 5;
+/// This many starts during one wait are a crash loop, which ends that wait. A queue that gives up on a
+/// message does so after ten deliveries or fewer.
+pub(crate) const CRASH_LOOP: u32 = 25;
 /// A system that keeps making progress gets this multiple of the time limit. That is enough for a
 /// busy machine, and it still ends a system that produces new work forever.
 const MAX_LIMITS: u32 = 3;
@@ -29,7 +32,7 @@ pub(crate) const MIN_PAUSE: Duration = Duration::from_millis(300);
 const MESSAGE_PAUSE: Duration = Duration::from_millis(500);
 /// How long a client may wait for a reply. The longest default timeout of a common client is ten
 /// minutes, which the SDKs for language models have.
-const MAX_CLIENT_TIMEOUT: Duration = Duration::from_mins(11);
+pub(crate) const MAX_CLIENT_TIMEOUT: Duration = Duration::from_mins(11);
 
 /// The work that was left when the time limit passed.
 #[derive(Debug, Default)]
@@ -39,8 +42,6 @@ pub(crate) struct Unfinished {
     pub(crate) is_progressing: bool,
     /// The time that was skipped after the limit, if any.
     pub(crate) waited: Option<Duration>,
-    /// Whether the harness stopped waiting before the system's timers may have fired.
-    pub(crate) is_given_up: bool,
 }
 
 impl Unfinished {
@@ -52,8 +53,7 @@ impl Unfinished {
                 slow_recovery.take_if(|_| *passed == Passed::End);
             }
         }
-        self.is_progressing &= passed.is_cut_short();
-        self.is_given_up = *passed == Passed::GivenUp;
+        self.is_progressing &= *passed == Passed::CutShort;
         (self.reasons, self.waited) = (reasons, Some(waited));
     }
 }
@@ -65,6 +65,8 @@ pub(crate) struct TimeLimit {
     started: Instant,
     advanced: Instant,
     progress: usize,
+    /// The number of starts at the first check.
+    first_starts: Option<u32>,
 }
 
 impl TimeLimit {
@@ -75,6 +77,7 @@ impl TimeLimit {
             started: now,
             advanced: now,
             progress: 0,
+            first_starts: None,
         }
     }
 
@@ -93,12 +96,15 @@ impl TimeLimit {
             (self.progress, self.advanced) = (progress, now);
         }
         let stalled = now - self.advanced;
-        let has_passed = stalled > self.limit || now - self.started > MAX_LIMITS * self.limit;
+        let is_crash_loop =
+            most_starts > *self.first_starts.get_or_insert(most_starts) + CRASH_LOOP;
+        let has_passed =
+            is_crash_loop || stalled > self.limit || now - self.started > MAX_LIMITS * self.limit;
         has_passed.then(|| Unfinished {
             reasons: pending,
             // A system that has stalled for half of the limit is treated as if it had stalled for
             // all of it, so that the result does not depend on which limit came first.
-            is_progressing: stalled < self.limit / 2,
+            is_progressing: stalled < self.limit / 2 && !is_crash_loop,
             ..Unfinished::default()
         })
     }
@@ -118,15 +124,6 @@ pub(crate) fn poll_interval(quiet: Duration, is_skipping: bool) -> Duration {
         return (quiet / 3).max(TICK);
     }
     (quiet / 10).clamp(TICK, 10 * TICK)
-}
-
-/// Returns how much longer to wait for a client's timeout, or `None` if the client has none. It has
-/// `waited` for its reply, which took `real` time. `limit` is `limits.idle`.
-pub(crate) fn timeout_step(waited: Duration, real: Duration, limit: Duration) -> Option<Duration> {
-    let remaining = MAX_CLIENT_TIMEOUT.max(limit).saturating_sub(waited);
-    // A step takes real time if the system cannot skip, so it must not be longer than the limit.
-    let step = (waited / 8).max(TICK).min(remaining);
-    Some(step.min(limit.saturating_sub(real))).filter(|it| !it.is_zero())
 }
 
 /// Returns whether a queue holds nothing but messages that are not due yet.
@@ -208,6 +205,12 @@ impl Pace {
     /// come, and a test is waiting for the result, so they do not take all of `observe`.
     pub(crate) fn control_observe(self) -> Duration {
         self.observe.min(2 * self.longest_pause + self.observe / 4)
+    }
+
+    /// Returns the silence after which only a timer can bring more work, so that a long wait can take
+    /// over. Abandoned messages have been made visible well before.
+    pub(crate) fn long_silence(self) -> Duration {
+        2 * (self.observe + 2 * self.longest_pause)
     }
 
     /// Decides what to do after the system has been silent for `quiet`.
@@ -302,7 +305,7 @@ mod tests {
             unfinished.update(vec![reason], Duration::from_hours(2), &passed);
             unfinished.reasons != [queue(1, 0)]
         };
-        assert!(is_excused(Passed::Busy));
+        assert!(is_excused(Passed::CutShort));
         assert!(!is_excused(Passed::End));
     }
 
@@ -432,15 +435,9 @@ mod tests {
     }
 
     #[test]
-    fn a_timeout_is_awaited_for_longer_in_skipped_time() {
-        let waits = |waited, real, limit| {
-            let [waited, real, limit] = [waited, real, limit].map(Duration::from_secs);
-            timeout_step(waited, real, limit).is_some()
-        };
-        assert!(waits(29, 29, 30));
-        assert!(!waits(30, 30, 30));
-        assert!(waits(600, 5, 30));
-        assert!(!waits(660, 5, 30));
-        assert!(waits(660, 5, 900));
+    fn a_crash_loop_ends_the_wait_early() {
+        let starts = |second: usize| u32::try_from(10 * second).unwrap();
+        let (second, is_progressing) = expiry(|second| (vec![], starts(second), second));
+        assert!(second < 5 && !is_progressing);
     }
 }

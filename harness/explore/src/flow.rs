@@ -171,7 +171,30 @@ impl CallKind {
     }
 }
 
+impl UsedLibrary {
+    /// Returns whether the key or function `name` is in the library's namespace.
+    pub(crate) fn owns(&self, name: &str) -> bool {
+        let mut prefixes = self
+            .bookkeeping
+            .iter()
+            .filter_map(|address| address.split('*').next());
+        let first_word = name.split(|c: char| !c.is_alphanumeric()).next();
+        first_word.is_some_and(|word| self.name.eq_ignore_ascii_case(word))
+            || prefixes.any(|prefix| !prefix.is_empty() && name.starts_with(prefix))
+    }
+}
+
 impl FlowCall {
+    pub(crate) fn of(answered: &AnsweredCall, manifest: &Manifest) -> Self {
+        Self {
+            process: answered.call.incarnation.role.clone(),
+            call: (*answered.call.normalized).clone(),
+            reply: answered.kind,
+            kind: CallKind::of(answered, manifest),
+            source: None,
+        }
+    }
+
     /// Returns whether this call may be the one that writes the record of `difference`.
     pub(crate) fn writes(&self, difference: &Difference) -> bool {
         may_name(&self.call, difference)
@@ -232,10 +255,8 @@ impl Flow {
             let answered = calls.iter().find(|it| it.call.id == step.id)?;
             let call = FlowCall {
                 reply: step.point.reply?,
-                kind: CallKind::of(answered, manifest),
-                process: step.point.process.clone(),
                 call: step.point.call.clone(),
-                source: None,
+                ..FlowCall::of(answered, manifest)
             };
             Some((time_of(answered), call))
         });
@@ -278,26 +299,24 @@ impl Flow {
         calls.filter(move |it| it.process.as_str() == process)
     }
 
-    /// Returns whether `call` uses only the keys or functions of a worker library.
+    /// Returns whether `call` uses the keys or functions of a worker library.
     pub(crate) fn is_library_call(&self, call: &FlowCall) -> bool {
         let mut libraries = self.libraries.iter();
         let Some(library) = libraries.find(|it| it.dependency == call.call.dependency) else {
             return false;
         };
-        let is_own = |name: &str| {
-            let mut prefixes = library
-                .bookkeeping
-                .iter()
-                .filter_map(|it| it.split('*').next());
-            let first_word = name.split(|c: char| !c.is_alphanumeric()).next();
-            first_word.is_some_and(|it| library.name.eq_ignore_ascii_case(it))
-                || prefixes.any(|it| !it.is_empty() && name.starts_with(it))
-        };
+        let is_own = |name: &str| library.owns(name);
         match &call.call.signature {
             // A script names no keys, and may be the application's.
-            Signature::Commands(commands) => commands
-                .iter()
-                .all(|it| !it.starts_with("EVAL") && it.split(' ').skip(1).all(is_own)),
+            Signature::Commands(commands) => {
+                let mut keys = commands
+                    .iter()
+                    .flat_map(|command| command.split(' ').skip(1))
+                    .peekable();
+                // A library's transaction also names its queue, whose key the user has chosen.
+                !commands.iter().any(|command| command.starts_with("EVAL"))
+                    && (keys.peek().is_none() || keys.any(is_own))
+            }
             Signature::Statements(sql) => sql.strip_prefix("select ").is_some_and(is_own),
             _ => false,
         }

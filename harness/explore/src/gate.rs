@@ -324,8 +324,13 @@ impl AcceptedFindings {
                     (Status::Note, format!("{new} has replaced {effect}"))
                 }
                 (None, Fate::Lost) => {
-                    let verb = effect.requests.map_or("change".to_owned(), |count| {
-                        format!("request {count} times")
+                    let verb = effect.count.map_or("change".to_owned(), |count| {
+                        let verb = if effect.column.is_some() {
+                            "update"
+                        } else {
+                            "request"
+                        };
+                        format!("{verb} {count} times")
                     });
                     (
                         Status::Unchecked,
@@ -459,7 +464,7 @@ fn effect_to_yaml(effect: &Effect) -> String {
             "digest",
             effect.digest.as_ref().map(|digest| format!("{digest:?}")),
         ),
-        ("requests", effect.requests.map(|count| count.to_string())),
+        ("count", effect.count.map(|count| count.to_string())),
     ];
     let fields = fields
         .into_iter()

@@ -152,7 +152,7 @@ impl fmt::Display for StackTrace {
 }
 
 /// The signs of a failed job in one fault-free run.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Symptoms {
     /// The exceptions that the workers have printed.
     pub(crate) exceptions: Vec<StackTrace>,

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rehearsal_core::state::StoreKind;
-use rehearsal_engine::rehearsal::{Passed, WaitOptions};
+use rehearsal_engine::rehearsal::{Stride, WaitOptions};
 use rehearsal_manifest::Manifest;
 
 use crate::compare::{Comparison, Difference, DifferenceKind, Direction};
@@ -16,7 +16,7 @@ use crate::finish::Pace;
 
 /// How long a correct state is watched. The longest first retry delay of a common library is
 /// Celery's three minutes.
-const LATE: Duration = Duration::from_mins(5);
+pub(crate) const LATE: Duration = Duration::from_mins(5);
 /// A system that is never idle for this long cannot skip time. A passing test then ends, because it
 /// has already been watched for `limits.observe`.
 const MAX_LATE_STALL: Duration = Duration::from_secs(5);
@@ -31,24 +31,19 @@ pub(crate) enum Age {
 }
 
 impl Age {
-    /// Explains why a wait of this length has ended early, if the system is the reason.
-    pub(crate) fn shortfall(self, passed: &Passed) -> Option<&'static str> {
-        passed.is_cut_short().then_some(match self {
-            Self::Late => "the system is too busy to skip five minutes",
-            Self::Horizon => "the system is too busy to reach `limits.horizon`",
-        })
-    }
-
-    pub(crate) fn options(self, manifest: &Manifest, pace: Pace, is_idle: bool) -> WaitOptions {
-        let recoveries = manifest.dependencies.values().filter_map(|it| it.recovery);
+    pub(crate) fn options(
+        self,
+        manifest: &Manifest,
+        pace: Pace,
+        is_idle: bool,
+        stride: Stride,
+    ) -> WaitOptions {
         let limits = &manifest.limits;
-        let horizon = recoveries
-            .chain(limits.recovery)
-            .fold(limits.horizon, Duration::max);
+        let horizon = horizon(manifest);
         let (length, max_stall) = match self {
             Self::Late => (LATE.min(horizon), MAX_LATE_STALL),
             // A lease of exactly this length must expire, and the next sweep must find it.
-            Self::Horizon => (horizon.mul_f64(1.1), limits.idle),
+            Self::Horizon => (horizon.mul_f64(1.1).max(limits.idle), limits.idle),
         };
         WaitOptions {
             length,
@@ -56,8 +51,26 @@ impl Age {
             pause: Some(pace.observe.mul_f64(1.25) + pace.job_pause()),
             max_stall,
             is_idle,
+            stride,
         }
     }
+}
+
+/// Returns the longest time that the system may need to finish its work.
+pub(crate) fn horizon(manifest: &Manifest) -> Duration {
+    let recoveries = manifest
+        .dependencies
+        .values()
+        .filter_map(|dependency| dependency.recovery);
+    // One run may fail, and the next must then repair that.
+    let schedules = manifest
+        .processes
+        .values()
+        .filter_map(|process| Some(2 * process.every?));
+    recoveries
+        .chain(schedules)
+        .chain(manifest.limits.recovery)
+        .fold(manifest.limits.horizon, Duration::max)
 }
 
 /// The kind, the address and the changed path of a difference.
@@ -94,6 +107,11 @@ impl Drift {
 pub(crate) fn is_irreparable(comparison: &Comparison) -> bool {
     let mut differences = comparison.differences.iter();
     differences.any(|it| it.kind == DifferenceKind::Duplicate)
+}
+
+/// Returns whether the same parts of the state differ in both comparisons.
+pub(crate) fn has_same_differences(one: &Comparison, other: &Comparison) -> bool {
+    all_places(one) == all_places(other)
 }
 
 /// Returns whether a wait has added differences to those from `before`.
@@ -188,14 +206,5 @@ mod tests {
         let is_new = |after, before| has_new_differences(&comparison(after), &comparison(before));
         assert!(!is_new(&[Missing], &[Missing, Unexpected]));
         assert!(is_new(&[Missing, Duplicate], &[Missing]));
-    }
-
-    #[test]
-    fn every_wait_that_a_busy_system_ends_has_a_note() {
-        for age in [Age::Late, Age::Horizon] {
-            assert!(age.shortfall(&Passed::Busy).is_some());
-            assert_eq!(age.shortfall(&Passed::End), None);
-            assert_eq!(age.shortfall(&Passed::Activity), None);
-        }
     }
 }

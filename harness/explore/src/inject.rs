@@ -16,22 +16,27 @@ use serde_json::Value;
 
 use crate::activity::{BLOCKED, Others};
 use crate::classify::Rejection;
-use crate::clock::{now, sleep, wait_until};
+use crate::clock::{sleep, wait_until};
 use crate::compare::State;
 use crate::deployment::{Deployment, message};
 use crate::fault_kind::FaultKind;
-use crate::finish::{MIN_PAUSE, Pace, TICK, timeout_step};
-use crate::point::{BadField, Phase, Site, TestCase};
+use crate::finish::{CRASH_LOOP, MAX_CLIENT_TIMEOUT, MIN_PAUSE, Pace, TICK};
+use crate::horizon::horizon;
+use crate::point::{BadField, CrashPoint, Phase, Site, TestCase};
 use crate::routine::Routine;
 
 /// The ID of the first fault that is armed.
 const FIRST_FAULT: FaultId = FaultId(1);
+
+/// How long the first instance waits before a write at startup, so that the other one overtakes it.
+const STARTUP_HOLD: Duration = Duration::from_secs(3);
 
 /// Runs the part of a test that precedes its recovery.
 pub(crate) struct FaultPhase<'a> {
     pub(crate) deployment: &'a Deployment,
     pub(crate) slot: &'a Slot,
     pub(crate) pace: Pace,
+    pub(crate) has_late_work: bool,
 }
 
 /// What happened while the faults were injected.
@@ -66,7 +71,7 @@ pub(crate) fn prepare(test: &TestCase, manifest: &Manifest, plan: &mut Plan) {
         plan.replace_body(message(1), damage_field(submit.body.clone(), field));
     }
     // Any other overlap of two jobs would be blamed on the fault.
-    if test.messages == 1 && !test.fault.overlaps() && test.fault != FaultKind::Race {
+    if test.messages == 1 && !test.fault.overlaps() && !test.races_its_repeat() {
         plan.set_delivery_order(DeliveryOrder::Spaced);
     }
     if test.fault == FaultKind::Race {
@@ -77,14 +82,18 @@ pub(crate) fn prepare(test: &TestCase, manifest: &Manifest, plan: &mut Plan) {
         return;
     };
     let role = point.process.clone();
-    // A server runs requests in parallel by itself, and a relay or a scheduler is often a singleton.
-    let is_scalable = |it: &&Process| {
+    let is_scalable = |process: &&Process| {
+        // A server runs requests in parallel by itself. A periodic task meets itself in the race of
+        // two equal messages, so a race against another action shows only that conflict.
+        let needs_twin = !process.consumes.is_empty()
+            || test.races_at_startup()
+            || !process.listens && test.against.is_none();
         test.fault.overlaps()
-            || test.fault == FaultKind::Race && !it.consumes.is_empty() && !it.is_singleton
+            || test.fault == FaultKind::Race && needs_twin && !process.is_singleton
     };
     if let Some(process) = manifest.processes.get(&role).filter(is_scalable) {
         plan.set_instances(role.clone(), process.instances.max(2));
-        if test.fault == FaultKind::Race {
+        if test.fault == FaultKind::Race && !test.races_at_startup() {
             plan.set_delivery_order(DeliveryOrder::Spread);
         }
     }
@@ -138,6 +147,8 @@ fn engine_fault(
         FaultKind::Duplicated => Effect::Duplicate,
         FaultKind::KillChild => Effect::KillChild,
         FaultKind::BadMessage | FaultKind::CancelConsumer => return None,
+        // Nothing could release a hold, because a test gets its deployment only once that is ready.
+        FaultKind::Race if part.races_at_startup() => Effect::Delay(STARTUP_HOLD),
         FaultKind::Redelivered
         | FaultKind::Race
         | FaultKind::Hang
@@ -154,6 +165,7 @@ fn engine_fault(
     let idle_values = idle_values.filter(|_| point.phase != Phase::Idle);
     let point = Point::Exact {
         except: idle_values.into_iter().flatten().copied().collect(),
+        only: None,
         role: point.process.clone(),
         call: point.call.clone(),
         reply: point.reply,
@@ -211,6 +223,13 @@ impl FaultPhase<'_> {
         let parts: Vec<&TestCase> = test.parts().collect();
         if point.phase == Phase::Startup {
             injected.faults.push(FIRST_FAULT);
+        }
+        if test.races_at_startup() {
+            self.deployment
+                .watch(async |pending, _| Ok(!pending.iter().any(Reason::is_caused_by_fault)))
+                .await?;
+            injected.rejection = self.submit(1, messages).await?;
+            return Ok(injected);
         }
         for part in &parts[injected.faults.len()..] {
             let fault = engine_fault(
@@ -356,8 +375,17 @@ impl FaultPhase<'_> {
             if quiet > self.pace.job_pause() && !self.deployment.is_skipping() {
                 self.slot.release();
             }
-            Ok(pending.is_empty() && quiet > observe)
+            Ok((pending.is_empty() || self.has_late_work) && quiet > observe)
         });
+        let finished = async {
+            finished.await?;
+            if self.has_late_work {
+                self.deployment
+                    .skip_until(horizon(self.deployment.manifest()), self.pace, || false)
+                    .await;
+            }
+            Ok::<_, RehearsalError>(())
+        };
         let triggered = async {
             // A held call waits for this loop, so it polls faster than the others.
             while hit().is_none() {
@@ -366,7 +394,7 @@ impl FaultPhase<'_> {
         };
         tokio::select! {
             () = triggered => {}
-            finished = finished => drop(finished?),
+            finished = finished => finished?,
         }
         Ok(hit())
     }
@@ -415,22 +443,85 @@ impl FaultPhase<'_> {
 
     /// Waits until the caller gives up on a held call. Returns how long it has waited if it does not.
     async fn wait_for_timeout(&self, fault: FaultId, hit: &Hit) -> Option<Duration> {
-        let (deployment, started) = (self.deployment, now());
-        let keeper = deployment.rehearsal().timekeeper();
-        keeper.abandon(hit.call);
-        self.slot.release();
-        let endless_wait = loop {
-            if !deployment.activity(|it| it.is_open(hit.call)) {
-                break None;
-            }
-            let (waited, limit) = (deployment.now() - hit.at, deployment.manifest().limits.idle);
-            match timeout_step(waited, now() - started, limit) {
-                Some(step) => keeper.pass(step).await,
-                None => break Some(waited),
+        let deployment = self.deployment;
+        let limit = deployment.manifest().limits.idle;
+        let has_given_up = || {
+            deployment
+                .rehearsal()
+                .open_calls()
+                .iter()
+                .all(|call| call.id != hit.call)
+        };
+        deployment.rehearsal().timekeeper().abandon(hit.call);
+        let waited = async {
+            if !deployment
+                .skip_until(MAX_CLIENT_TIMEOUT.max(limit), self.pace, || false)
+                .await
+            {
+                self.slot.release();
+                deployment.pass((hit.at + limit) - deployment.now()).await;
             }
         };
+        let given_up = async {
+            while !has_given_up() {
+                sleep(TICK / 4).await;
+            }
+        };
+        tokio::select! {
+            () = waited => {}
+            () = given_up => {}
+        }
+        let endless_wait = (!has_given_up()).then(|| deployment.now() - hit.at);
         deployment.rehearsal().disarm(fault);
         endless_wait
+    }
+
+    /// Replaces the permanent error `fault` with one that hits only the request that it has refused.
+    pub(crate) fn narrow_error(&self, test: &TestCase, fault: FaultId) -> Option<FaultId> {
+        let rehearsal = self.deployment.rehearsal();
+        let mut narrow =
+            engine_fault(test, rehearsal.manifest(), &self.deployment.routine(), None)?;
+        narrow.scope.times = Times::Every;
+        if let Point::Exact { only, .. } = &mut narrow.scope.point {
+            *only = Some(rehearsal.hits(fault).first()?.values[0]);
+        }
+        Some(rehearsal.arm(narrow))
+    }
+
+    /// Returns whether the call at `point` succeeds at any time after `since`. `refusal` is the fault
+    /// that still fails it for an earlier message.
+    pub(crate) async fn gets_through(
+        &self,
+        point: &CrashPoint,
+        since: Instant,
+        refusal: Option<FaultId>,
+    ) -> bool {
+        let deployment = self.deployment;
+        let is_through = || {
+            let refused = refusal
+                .map(|fault| deployment.rehearsal().hits(fault))
+                .unwrap_or_default();
+            deployment
+                .calls()
+                .answered
+                .iter()
+                .map(|answered| &answered.call)
+                .any(|call| {
+                    call.began > since
+                        && point.call.covers(&call.normalized)
+                        && refused.iter().all(|hit| hit.call != call.id)
+                })
+        };
+        let last_start = deployment.calls().most_starts() + CRASH_LOOP;
+        let is_over = || is_through() || deployment.calls().most_starts() > last_start;
+        deployment
+            .wait_until(deployment.manifest().limits.idle, is_over)
+            .await;
+        // A circuit breaker lets the next message through after a while.
+        deployment
+            .skip_until(horizon(deployment.manifest()), self.pace, is_through)
+            .await;
+        is_through()
     }
 
     /// Lets the other jobs of the first message and then the second message run while a call is
@@ -446,6 +537,10 @@ impl FaultPhase<'_> {
         let (deployment, rehearsal) = (self.deployment, self.deployment.rehearsal());
         let limits = &deployment.manifest().limits;
         rehearsal.set_held(Some(hit.incarnation.clone()));
+        if self.has_late_work {
+            // The timer of a second instance fires a moment later, because it has started later.
+            sleep(limits.observe).await;
+        }
         let second_hit = || rehearsal.hits(second_hold?).into_iter().next();
         let is_stopped = |others| others == Others::Blocked || second_hit().is_some();
         let is_done = |others| others == Others::Silent || is_stopped(others);

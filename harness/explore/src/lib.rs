@@ -18,8 +18,8 @@
 //! | Layer | Modules | Rule |
 //! |---|---|---|
 //! | data | `request`, `point`, `fault_kind`, `mark`, `outcome`, `coverage`, `error` | Text for people is derived from these types, and never read back. |
-//! | decisions | `routine`, `activity`, `finish`, `trace`, `plan`, `race`, `compare`, `classify`, `flow`, `damage`, `shape`, `finding` | They do no I/O and receive the time as a value, so their tests need no server. |
-//! | effects | `deployment`, `control`, `baseline`, `inject`, `trial`, `driver` | They start rehearsals and ask the decisions what to do. Only `clock` reads the time. |
+//! | decisions | `routine`, `activity`, `finish`, `trace`, `late`, `plan`, `selection`, `confirm`, `race`, `compare`, `classify`, `flow`, `damage`, `shape`, `finding` | They do no I/O and receive the time as a value, so their tests need no server. |
+//! | effects | `deployment`, `serial`, `control`, `baseline`, `inject`, `trial`, `driver` | They start rehearsals and ask the decisions what to do. Only `clock` reads the time. |
 //!
 //! `results` saves the outcomes and `gate` checks them. `wording`, `diagram` and `summary` present them.
 
@@ -33,6 +33,7 @@ mod baseline;
 mod classify;
 mod clock;
 mod compare;
+mod confirm;
 mod control;
 mod coverage;
 mod damage;
@@ -52,18 +53,24 @@ pub mod gate;
 mod health;
 mod horizon;
 mod inject;
+mod late;
 mod mark;
 mod outcome;
 mod place;
 mod plan;
 mod point;
+mod project_files;
 mod race;
 mod request;
 mod results;
+mod retry_traces;
 mod routine;
+mod selection;
+mod serial;
 mod shape;
 mod source;
 mod summary;
+mod timings;
 mod trace;
 mod trial;
 mod uncompared;
@@ -85,4 +92,5 @@ pub use request::Request;
 pub use results::{Outcomes, merge, read, resume};
 pub use shape::Owner;
 pub use summary::{Rerun, Section, Summary};
-pub use trial::Inspection;
+pub use timings::Timings;
+pub use trial::{Inspection, Suspicion};

@@ -38,6 +38,9 @@ pub struct Outcome {
     pub history: Option<PathBuf>,
     /// The history lines that explain the result.
     pub excerpt: Vec<String>,
+    /// Whether a long wait has ended early.
+    #[serde(skip)]
+    pub(crate) is_cut_short: bool,
     /// The work and the faults in order, if the test did not pass.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) sequence: Vec<Event>,
@@ -94,6 +97,8 @@ pub enum ReasonId {
     RehearsalFailed,
     /// A process never stopped waiting for a reply.
     NoTimeout,
+    /// After a permanent error, the next message never got as far as the refused call.
+    BlockedQueue,
     /// The recovery took longer than `limits.recovery`.
     SlowRecovery,
     /// The database aborted a statement to end a deadlock.
@@ -104,7 +109,7 @@ pub enum ReasonId {
 
 impl ReasonId {
     /// The variants that do not come from the checker.
-    const OWN: [Self; 13] = [
+    const OWN: [Self; 14] = [
         Self::UnfinishedWork,
         Self::TimeLimit,
         Self::CannotStart,
@@ -115,6 +120,7 @@ impl ReasonId {
         Self::FaultIncomplete,
         Self::RehearsalFailed,
         Self::NoTimeout,
+        Self::BlockedQueue,
         Self::SlowRecovery,
         Self::Deadlock,
         Self::UniqueViolation,
@@ -135,6 +141,7 @@ impl ReasonId {
             Self::FaultIncomplete => "fault-incomplete",
             Self::RehearsalFailed => "rehearsal-failed",
             Self::NoTimeout => "no-timeout",
+            Self::BlockedQueue => "blocked-queue",
             Self::SlowRecovery => "slow-recovery",
             Self::Deadlock => "deadlock",
             Self::UniqueViolation => "unique-violation",
@@ -201,6 +208,7 @@ impl Outcome {
             duration: Duration::ZERO,
             history: None,
             excerpt: Vec::new(),
+            is_cut_short: false,
             sequence: Vec::new(),
             second_faults: Vec::new(),
         }

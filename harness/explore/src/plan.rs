@@ -16,9 +16,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::coverage::{Coverage, Gap, Obstacle};
 use crate::fault_kind::FaultKind;
-use crate::flow::{CallKind, Flow};
+use crate::flow::{CallKind, Flow, FlowCall};
 use crate::point::{BadField, CrashPoint, Load, Phase, Site, TestCase, TestKey};
-use crate::race::{is_hold, is_work, unstable_calls};
+use crate::race::{checked_writes, is_hold, is_queued_hold, is_work, unstable_calls};
 use crate::request::Request;
 use crate::routine::Routine;
 use crate::trace::{Merge, Step, Trace};
@@ -110,6 +110,48 @@ impl TestPlan {
             pairs: 0,
             coverage,
             flows,
+        }
+    }
+
+    /// Adds the races of two instances that start together. `startup` has the calls of one start.
+    pub(crate) fn add_startup_races(&mut self, scope: Scope<'_>, startup: &[FlowCall]) {
+        let request = scope.request;
+        if !request.fault_kinds.contains(&FaultKind::Race)
+            || request.every
+            || request.messages_for(FaultKind::Race) > 1
+        {
+            return;
+        }
+        let flow = &self.flows[0];
+        let load = Load {
+            kind: flow.kind.clone(),
+            messages: 1,
+            ..Load::default()
+        };
+        let planner = Planner {
+            scope,
+            fault: FaultKind::Race,
+            load: &load,
+            known: &[],
+        };
+        for role in planner.roles() {
+            if scope.manifest.processes[role].is_singleton {
+                continue;
+            }
+            let own: Vec<&FlowCall> = startup
+                .iter()
+                .filter(|call| call.process == *role && !flow.is_library_call(call))
+                .collect();
+            for write in checked_writes(&own) {
+                let point = CrashPoint {
+                    process: role.clone(),
+                    call: write.call.clone(),
+                    reply: None,
+                    nth: 1,
+                    phase: Phase::Startup,
+                };
+                self.tests.push(planner.at_call(&[&point]));
+            }
         }
     }
 
@@ -251,7 +293,7 @@ pub(crate) fn trace_coverage(
             coverage.gaps.push(Gap::NoEffect(role.clone()));
         }
     }
-    if !request.idle_points {
+    if !request.thorough {
         // A kill after an idle lock is tested in any case.
         let only_kills = request.fault_kinds == [FaultKind::Kill];
         let writes = trace.idle_writes.iter().filter(|(role, call)| {
@@ -314,7 +356,7 @@ pub(crate) fn second_faults(
         let mut steps = fault_free.all_messages.steps.iter();
         steps.any(|it| it.point.call == point.call && it.point.reply == point.reply)
     };
-    // The startup calls of a restarted process are tested by `--idle-points`.
+    // The startup calls of a restarted process are tested by `--thorough`.
     let mut recovery = recovery.clone();
     recovery
         .steps
@@ -406,7 +448,7 @@ fn idle_points(scope: Scope<'_>) -> Vec<CrashPoint> {
         }
     }
     points.retain(|point| {
-        scope.request.idle_points
+        scope.request.thorough
             || point.reply == Some(ReplyKind::Data)
                 && routine.is_idle_lock(&point.process, &point.call)
     });
@@ -452,7 +494,7 @@ impl Planner<'_> {
             }
             let idle = idle.iter().filter(|point| {
                 point.process == *role
-                    && (self.scope.request.idle_points || fault == FaultKind::Kill)
+                    && (self.scope.request.thorough || fault == FaultKind::Kill)
                     && (fault.stops_process()
                         || point.phase == Phase::Idle
                             && fault.can_follow()
@@ -507,12 +549,12 @@ impl Planner<'_> {
         };
         // No proxy sees which files a job uses, so any of its calls may separate two that conflict.
         let is_in_doubt =
-            |it: &CrashPoint| (traces.has_files || request.unmerged) && is_work(flow, it);
+            |it: &CrashPoint| (traces.has_files || request.thorough) && is_work(flow, it);
         let mut tests = Vec::new();
         for other in flows {
-            let holds = points
-                .clone()
-                .filter(|it| is_in_doubt(it) || is_hold(flow, it, other));
+            let holds = points.clone().filter(|it| {
+                is_in_doubt(it) || is_hold(flow, it, other) || is_queued_hold(flow, it, other)
+            });
             tests.extend(holds.map(|it| at(it, other)));
         }
         // A client that has timed out repeats its request while the first one is still running.
@@ -631,7 +673,7 @@ impl Planner<'_> {
     fn at_calls(&self, role: &RoleName, trace: &Trace, has_files: bool) -> Vec<TestCase> {
         if self.fault.kills() {
             let merge = match self.fault {
-                _ if self.scope.request.unmerged => Merge::Never,
+                _ if self.scope.request.thorough => Merge::Never,
                 // The process keeps running, and its reaction depends on the call in flight.
                 FaultKind::Terminate => Merge::Never,
                 // The calls on both sides of a point can come from different processes.
@@ -658,7 +700,7 @@ impl Planner<'_> {
                 && (self.fault != FaultKind::Redelivered || step.holds_message)
         };
         let may_merge =
-            self.fault.can_follow() && self.fault.fails_call() && !self.scope.request.unmerged;
+            self.fault.can_follow() && self.fault.fails_call() && !self.scope.request.thorough;
         let mut groups: Vec<Vec<&CrashPoint>> = Vec::new();
         let mut is_open = false;
         for step in trace.steps.iter().filter(applies) {
@@ -686,7 +728,13 @@ impl Planner<'_> {
             _ => None,
         };
         let protocol = self.manifest().protocol_of(&point.call.dependency);
+        let request = self.scope.request;
+        let is_default = request.fault_kinds == FaultKind::DEFAULT;
         match self.fault {
+            // Only a service commonly stalls or refuses for good.
+            FaultKind::Hang | FaultKind::PermanentError if is_default && !protocol.is_service() => {
+                false
+            }
             FaultKind::LostReply | FaultKind::Unanswered => point.reply.is_some(),
             // A crash of the server can lose or keep a write, but does nothing to a read.
             FaultKind::Restart => is_durable && point.reply.is_some(),
@@ -917,10 +965,14 @@ mod tests {
     fn merging_loses_no_crash_point() {
         let kill = request(&[FaultKind::Kill]);
         let unmerged = plan(&Request {
-            unmerged: true,
+            thorough: true,
             ..kill.clone()
         });
-        assert_eq!(plan(&kill).points(), unmerged.tests.len());
+        let points = unmerged.tests.iter().flat_map(TestCase::points);
+        assert_eq!(
+            plan(&kill).points(),
+            points.filter(|point| point.phase == Phase::Work).count()
+        );
     }
 
     #[test]
@@ -949,7 +1001,7 @@ mod tests {
         assert_eq!(idle_sites(kill.clone()), "LOCK>");
         assert_eq!(
             idle_sites(Request {
-                idle_points: true,
+                thorough: true,
                 ..kill
             }),
             "BEAT BEAT> LOCK LOCK> poll poll>"

@@ -218,13 +218,18 @@ impl TestCase {
             kind: self.kind.clone(),
             messages: self.messages,
             against: self.against.clone(),
-            is_race: self.fault == FaultKind::Race && !self.races_its_repeat(),
+            is_race: self.fault == FaultKind::Race && self.messages > 1,
         }
     }
 
     /// Returns whether a submission races with a second submission of the same message.
     pub(crate) fn races_its_repeat(&self) -> bool {
-        self.fault == FaultKind::Race && self.messages == 1
+        self.fault == FaultKind::Race && self.messages == 1 && !self.races_at_startup()
+    }
+
+    /// Returns whether two instances of a process race while they start.
+    pub(crate) fn races_at_startup(&self) -> bool {
+        self.fault == FaultKind::Race && self.points().any(|point| point.phase == Phase::Startup)
     }
 
     /// Returns the owner of the site, followed by the kind of message if there are several.

@@ -11,8 +11,9 @@ use rehearsal_core::sql::may_write;
 use rehearsal_core::state::StoreKind;
 use rehearsal_manifest::presets::Shape;
 
-use crate::compare::{Difference, DifferenceKind, Direction};
-use crate::flow::{CallKind, Flow, FlowCall};
+use crate::compare::{Difference, DifferenceKind, Direction, REPLIES};
+use crate::effects::updates;
+use crate::flow::{CallKind, Event, Flow, FlowCall};
 use crate::point::CrashPoint;
 use crate::trace::Trace;
 
@@ -108,8 +109,11 @@ pub(crate) fn is_hold(flow: &Flow, point: &CrashPoint, other: &Flow) -> bool {
     };
     // A worker library makes dozens of calls for each job, and is built for several workers.
     let is_job = earlier.iter().any(|it| it.kind.is_delivery());
+    // Every action enqueues through the same keys, which does not make two of them conflict.
+    let trusts_library = is_job || flow.kind != other.kind;
     let conflicts = |call: &FlowCall| {
-        !(is_job && flow.is_library_call(call)) && other.calls.iter().any(|it| conflict(call, it))
+        !(trusts_library && flow.is_library_call(call))
+            && other.calls.iter().any(|it| conflict(call, it))
     };
     // The test of an action against itself also lets the jobs of one message overtake each other.
     let jobs = flow.calls.iter().filter(|it| it.kind.is_delivery()).count();
@@ -117,27 +121,125 @@ pub(crate) fn is_hold(flow: &Flow, point: &CrashPoint, other: &Flow) -> bool {
         && earlier
             .iter()
             .any(|it| it.kind == CallKind::Enqueue || it.kind.is_delivery() && jobs > 1);
-    let may_be_stale = flow.kind != other.kind && copied_read(flow, point).is_some_and(conflicts);
+    // After a write upstream, the hold is one for `is_queued_hold`.
+    let may_be_stale = flow.kind != other.kind
+        && copied_read(flow, point).is_some_and(conflicts)
+        && upstream(flow, point).all(|call| is_read(call) || !conflict(call, held));
     conflicts(held) && (has_siblings || may_be_stale || earlier.iter().any(|call| conflicts(call)))
 }
 
+/// Returns whether a hold at `point` stands for a job that waits in its queue while `other` runs:
+/// the job has not used their shared state yet, but the actor that enqueued it has.
+///
+/// `other` then rightly sees a state that no serial order has. See [`keep_overwrites`].
+pub(crate) fn is_queued_hold(flow: &Flow, point: &CrashPoint, other: &Flow) -> bool {
+    let conflicts = |call: &FlowCall| {
+        !flow.is_library_call(call) && other.calls.iter().any(|theirs| conflict(call, theirs))
+    };
+    flow.kind != other.kind
+        && point.reply.is_none()
+        && actor(flow, point).is_some_and(|(held, _)| conflicts(held))
+        && upstream(flow, point).any(conflicts)
+        && !is_hold(flow, point, other)
+}
+
+/// Keeps the differences that are wrong even after a [queued hold](is_queued_hold): columns that the
+/// job's first statement has overwritten without a read. `write` is that statement, if it has changed
+/// a row.
+pub(crate) fn keep_overwrites(differences: &mut Vec<Difference>, write: Option<&NormalizedCall>) {
+    // The other action has taken another path than in the serial orders.
+    let write = write.filter(|_| {
+        differences
+            .iter()
+            .all(|difference| difference.store != REPLIES)
+    });
+    differences.retain_mut(|row| {
+        row.changes.retain(|change| {
+            write.is_some_and(|call| updates(&call.signature, &row.store, &change.path))
+        });
+        !row.changes.is_empty()
+    });
+}
+
+/// Returns the calls that precede the delivery of the job at `point`.
+fn upstream<'f>(
+    flow: &'f Flow,
+    point: &CrashPoint,
+) -> impl Iterator<Item = &'f FlowCall> + use<'f> {
+    let first = actor(flow, point).and_then(|(_, earlier)| earlier.first().copied());
+    let delivery = first.filter(|call| call.kind.is_delivery());
+    flow.calls
+        .iter()
+        .take_while(move |call| delivery.is_some_and(|delivery| !std::ptr::eq(*call, delivery)))
+}
+
 /// Returns the read from which a job's arguments may have been copied: the job writes at `point`
-/// without a read of its own, and the actor that enqueued it has only read that state.
+/// without a read of its own, and the actor that enqueued it has read that state.
 fn copied_read<'f>(flow: &'f Flow, point: &CrashPoint) -> Option<&'f FlowCall> {
     let (held, earlier) = actor(flow, point)?;
-    let delivery = earlier.first().filter(|call| call.kind.is_delivery())?;
     if is_read(held) || earlier.iter().any(|call| conflict(call, held)) {
         return None;
     }
-    let upstream = flow
-        .calls
+    upstream(flow, point)
+        .filter(|call| is_read(call) && conflict(call, held))
+        .last()
+}
+
+/// Returns the writes among the startup `calls` of one process that follow a read of the same state.
+/// Two instances may both pass that check.
+pub(crate) fn checked_writes<'c>(calls: &[&'c FlowCall]) -> Vec<&'c FlowCall> {
+    let mut writes: Vec<&FlowCall> = Vec::new();
+    for (index, call) in calls.iter().enumerate() {
+        // Drivers call functions to set up each connection.
+        let names_state = Access::of(call).is_some_and(|access| access.names.is_some());
+        let is_checked = calls[..index]
+            .iter()
+            .any(|read| is_read(read) && conflict(read, call));
+        if names_state && is_checked && !writes.iter().any(|earlier| conflict(earlier, call)) {
+            writes.push(call);
+        }
+    }
+    writes
+}
+
+/// Returns whether a test's `events` prove the pattern that `first` starts: while `held` was held,
+/// another actor used the state of one of these two calls.
+pub(crate) fn is_proven(
+    (shape, first): (Shape, &FlowCall),
+    held: &FlowCall,
+    events: &[Event],
+) -> bool {
+    let mut later = events
         .iter()
-        .take_while(|call| !std::ptr::eq(*call, *delivery));
-    let uses: Vec<&FlowCall> = upstream.filter(|call| conflict(call, held)).collect();
-    // After a write, another action can rightly see a state that no serial order has.
-    uses.last()
-        .copied()
-        .filter(|_| uses.iter().all(|call| is_read(call)))
+        .skip_while(|event| !matches!(event, Event::Fault { .. }));
+    let Some(Event::Fault { by: holder, .. }) = later.next() else {
+        return false;
+    };
+    let later: Vec<&Event> = later.collect();
+    // Another thread of the same process can make the same call first.
+    let release = later.iter().rposition(|event| {
+        matches!(event, Event::Call { by, call, .. } if by == holder && held.call.covers(call))
+    });
+    let mut has_job_started = false;
+    for event in &later[..release.unwrap_or(later.len())] {
+        let Event::Call { call, kind, .. } = event else {
+            continue;
+        };
+        has_job_started |= kind.is_delivery();
+        let other = FlowCall {
+            call: call.clone(),
+            kind: *kind,
+            ..held.clone()
+        };
+        let is_proof = match shape {
+            Shape::EnqueueBeforeCommit => has_job_started && conflict(&other, held),
+            _ => conflict(&other, held) || conflict(&other, first),
+        };
+        if is_proof {
+            return true;
+        }
+    }
+    false
 }
 
 /// Returns whether `point` is before a call that an actor makes for its work, and not to get or to
@@ -172,7 +274,11 @@ pub(crate) fn unstable_calls(trace: &Trace) -> BTreeSet<NormalizedCall> {
         .collect()
 }
 
-fn is_read(call: &FlowCall) -> bool {
+pub(crate) fn is_write(call: &FlowCall) -> bool {
+    Access::of(call).is_some_and(|access| access.writes)
+}
+
+pub(crate) fn is_read(call: &FlowCall) -> bool {
     Access::of(call).is_some_and(|it| !it.writes)
 }
 
@@ -191,12 +297,11 @@ pub(crate) fn pattern<'f>(
 ) -> Option<(Shape, &'f FlowCall)> {
     let (held, earlier) = actor(flow, point)?;
     let last = |fits: &dyn Fn(&FlowCall) -> bool| earlier.iter().copied().rfind(|it| fits(it));
-    let is_write = Access::of(held).is_some_and(|it| it.writes);
     let is_elsewhere = |it: &FlowCall| {
         it.call.dependency != held.call.dependency || flow.databases.contains(&it.call.dependency)
     };
     if let Some(enqueue) =
-        last(&|it| it.kind == CallKind::Enqueue && is_elsewhere(it)).filter(|_| is_write)
+        last(&|it| it.kind == CallKind::Enqueue && is_elsewhere(it)).filter(|_| is_write(held))
     {
         return Some((Shape::EnqueueBeforeCommit, enqueue));
     }
@@ -204,7 +309,7 @@ pub(crate) fn pattern<'f>(
         && difference.kind == DifferenceKind::Changed
         && held.writes(difference)
     {
-        return Some((Shape::StaleOverwrite, read));
+        return Some((Shape::StaleArgument, read));
     }
     let same_read = last(&|it| is_read(it) && it.writes(difference));
     let read = same_read.or_else(|| last_read(flow, point))?;
@@ -238,7 +343,9 @@ mod tests {
     use crate::compare::DifferenceKind::{Changed, Missing, Unexpected};
     use crate::fault_kind::FaultKind::Race;
     use crate::flow::UsedLibrary;
-    use crate::for_tests::{call, damaged, flow, routine, test};
+    use crate::for_tests::{
+        call, damaged, failed, flow, normalized, routine, status, test, then_calls,
+    };
     use crate::point::Phase;
     use crate::trace::GeneratedNames;
 
@@ -386,6 +493,55 @@ mod tests {
         assert_eq!(holds("send, receive, update a, ack", Some("update a")), "");
         let flow = flow(copying);
         let found = pattern(&flow, &point("update a"), &damaged(Changed, "a"));
-        assert_eq!(found, Some((Shape::StaleOverwrite, &flow.calls[0])));
+        assert_eq!(found, Some((Shape::StaleArgument, &flow.calls[0])));
+    }
+
+    #[test]
+    fn a_queued_job_is_held_only_if_its_request_has_used_the_shared_state() {
+        let other = Flow {
+            kind: Some(String::new()),
+            ..flow("update a")
+        };
+        let is_held = |calls, at| is_queued_hold(&flow(calls), &point(at), &other);
+        let job = "insert into a, send, receive, select from a, update a";
+        assert!(is_held(job, "select from a"));
+        assert!(!is_held(job, "update a"));
+        assert!(!is_held(
+            "insert into b, send, receive, select from a",
+            "select from a"
+        ));
+    }
+
+    #[test]
+    fn a_queued_job_is_blamed_only_for_what_it_has_overwritten() {
+        let kept = |write: Option<&str>, other| {
+            let mut differences = vec![status("a", "old"), damaged(Missing, other)];
+            keep_overwrites(&mut differences, write.map(normalized).as_ref());
+            differences.len()
+        };
+        assert_eq!(kept(Some("update a set status = ?"), "partner/b"), 1);
+        assert_eq!(kept(Some("update a set status = ?"), REPLIES), 0);
+        assert_eq!(kept(Some("update a set name = ?"), "partner/b"), 0);
+        assert_eq!(kept(None, "partner/b"), 0);
+    }
+
+    #[test]
+    fn a_startup_races_at_the_first_write_after_each_check() {
+        let flow = flow("insert into b, select from a, select setup (?), insert into a, update a");
+        let calls: Vec<&FlowCall> = flow.calls.iter().collect();
+        assert_eq!(checked_writes(&calls), [calls[3]]);
+    }
+
+    #[test]
+    fn a_pattern_needs_the_other_actor_in_between() {
+        let flow = flow("select from a, update a");
+        let proves = |shape, calls| {
+            let events = then_calls(failed(test(Race, "update a"), &[]), calls).sequence;
+            is_proven((shape, &flow.calls[0]), &flow.calls[1], &events)
+        };
+        assert!(proves(Shape::LostUpdate, "update a"));
+        assert!(!proves(Shape::LostUpdate, "update b"));
+        assert!(proves(Shape::EnqueueBeforeCommit, "receive, select from a"));
+        assert!(!proves(Shape::EnqueueBeforeCommit, "select from a"));
     }
 }

@@ -25,14 +25,16 @@ pub struct Request {
     pub processes: Vec<RoleName>,
     /// The faults to inject at each crash point.
     pub fault_kinds: Vec<FaultKind>,
-    /// Whether to test equivalent crash points separately.
-    pub unmerged: bool,
-    /// Whether to also test the calls that a process makes at startup and while it is idle.
-    pub idle_points: bool,
+    /// Whether to test every call, including those at startup and while idle, without shortcuts.
+    pub thorough: bool,
+    /// Whether to test every read and every call of a library, as `thorough` does too.
+    pub each_call: bool,
     /// Whether to inject a fault every time its crash point is reached.
     pub every: bool,
     /// Whether to wait in real time, instead of skipping the time in which nothing runs.
     pub real_time: bool,
+    /// Whether tests may start Python processes as copies of a snapshot.
+    pub fork: bool,
     /// The maximum number of fault pairs to test. `None` disables pairs.
     pub pairs: Option<usize>,
     /// The ID of the only test to run.
@@ -58,10 +60,11 @@ impl Request {
             messages: None,
             processes: Vec::new(),
             fault_kinds: FaultKind::DEFAULT.into(),
-            unmerged: false,
-            idle_points: false,
+            thorough: false,
+            each_call: false,
             every: false,
             real_time: false,
+            fork: true,
             pairs: None,
             point: None,
             inspect: false,
@@ -80,6 +83,12 @@ impl Request {
             FaultKind::Terminate if !self.every => DEFAULT_BATCH,
             _ => 1,
         })
+    }
+
+    /// Returns whether the run may leave out tests and use fast waits. A single test is what a user
+    /// runs to check a result, so it does neither.
+    pub(crate) fn takes_shortcuts(&self) -> bool {
+        !self.thorough && self.point.is_none()
     }
 
     pub(crate) fn selects(&self, role: &RoleName) -> bool {

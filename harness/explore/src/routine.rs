@@ -200,6 +200,21 @@ impl Routine {
         self.0.insert(role.clone(), routine);
     }
 
+    /// Adds calls that an idle system makes only after minutes. Nothing waits for their repeats.
+    pub(crate) fn add_rare_calls(&mut self, calls: &[AnsweredCall]) {
+        for answered in calls {
+            let routine = self
+                .0
+                .entry(answered.call.incarnation.role.clone())
+                .or_default();
+            routine
+                .idle
+                .entry(Arc::clone(&answered.call.normalized))
+                .or_default()
+                .insert(answered.kind);
+        }
+    }
+
     /// Stops expecting the startup calls that another process with the same role did not make.
     pub(crate) fn confirm(&mut self, role: &RoleName, other: &ProcessCalls, is_restart: bool) {
         let Some(routine) = self.0.get_mut(role) else {

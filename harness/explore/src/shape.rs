@@ -10,9 +10,9 @@ use crate::fault_kind::FaultKind;
 use crate::flow::{CallKind, Event, Flow, FlowCall};
 use crate::mark::Mark;
 use crate::outcome::{FollowUp, Outcome, ReasonId};
-use crate::race::{last_read, pattern};
+use crate::race::{is_proven, last_read, pattern};
 
-/// Who can remove a finding. Findings are listed in this order.
+/// Who can remove a finding.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Owner {
     /// The code under test.
@@ -187,6 +187,9 @@ impl<'a, 'w> Suspects<'a, 'w> {
         if has_reason(ReasonId::NoTimeout) {
             return Some((Shape::NoTimeout, self.flow.target(&example.test)?));
         }
+        if has_reason(ReasonId::BlockedQueue) {
+            return Some((Shape::BlockedQueue, self.flow.target(&example.test)?));
+        }
         if has_reason(ReasonId::Deadlock) {
             return Some((Shape::Deadlock, self.flow.target(&example.test)?));
         }
@@ -195,7 +198,9 @@ impl<'a, 'w> Suspects<'a, 'w> {
             if has_reason(ReasonId::UniqueViolation) {
                 return Some((Shape::CheckThenAct, last_read(self.flow, point)?));
             }
-            return pattern(self.flow, point, difference?);
+            let held = self.flow.target(&example.test)?;
+            return pattern(self.flow, point, difference?)
+                .filter(|cause| is_proven(*cause, held, &example.sequence));
         }
         // A retry cannot save such a job, so the advice of the other shapes does not apply.
         if example.test.fault.dooms_job() && self.window.key.kind != Mark::Duplicated {
@@ -231,7 +236,11 @@ impl<'a, 'w> Suspects<'a, 'w> {
     fn repeated_write(&self) -> Option<&'a FlowCall> {
         let difference = self.window.difference()?;
         let is_write = |it: &&FlowCall| !it.kind.is_delivery() && it.kind != CallKind::Acknowledge;
-        let opening = self.done.last().copied().filter(is_write);
+        // A write can cause other work, but a request changes only its own service.
+        let may_cause = |call: &&FlowCall| {
+            !call.kind.is_request() || call.call.dependency.as_str() == difference.store
+        };
+        let opening = self.done.last().copied().filter(is_write).filter(may_cause);
         // With two instances, the window opens before the write.
         let mut later = self.rest.iter().copied();
         let direct = later.find(|it| it.writes(difference));
@@ -239,7 +248,13 @@ impl<'a, 'w> Suspects<'a, 'w> {
             // No call writes a file.
             StoreKind::Files => None,
             _ if self.window.trigger.fault.overlaps() => direct.or(opening),
-            _ => opening,
+            // The window can open with another call than the one that is repeated.
+            _ => self
+                .done
+                .iter()
+                .copied()
+                .rfind(|call| call.writes(difference) && is_write(call) && self.is_repeated(call))
+                .or(opening),
         }
     }
 
@@ -299,7 +314,11 @@ impl<'a, 'w> Suspects<'a, 'w> {
             let target = self.flow.target(&self.window.example().test)?;
             return Some((Shape::ErrorNotRetried, target));
         }
-        let (opening, closing) = (opening?, self.closing?);
+        let opening = opening?;
+        // Each of the remaining shapes says that this call never follows.
+        let closing = self
+            .closing
+            .filter(|closing| !self.is_made_as_usual(closing))?;
         let shape = if self.are_writes_to_one_store(opening) {
             Shape::TwoWrites
         } else if closing.kind == CallKind::Enqueue && !is_polling {
@@ -317,8 +336,14 @@ impl<'a, 'w> Suspects<'a, 'w> {
         // A library can pop a message first, and only then record it as in flight. The window
         // then closes with its next call.
         let target = self.flow.target(&self.window.example().test);
-        let is_unrecorded = self.window.trigger.fault.kills()
-            || target.is_some_and(|it| is_next_call(self.flow, last, it));
+        let mut acknowledgements = self
+            .rest
+            .iter()
+            .filter(|call| call.kind == CallKind::Acknowledge);
+        let is_unrecorded = (self.window.trigger.fault.kills()
+            || target.is_some_and(|it| is_next_call(self.flow, last, it)))
+            // A message that is acknowledged after the fault was still in its queue (`drain-deadline`).
+            && !acknowledgements.any(|call| self.is_repeated(call));
         (last.kind != CallKind::Receive || is_unrecorded && self.done.last() == Some(&last))
             .then_some(last)
     }
@@ -343,6 +368,17 @@ impl<'a, 'w> Suspects<'a, 'w> {
         let first = self.flow.calls_of(&self.window.key.process).next();
         // An error at the first call is followed by that call only if it is retried.
         delivery.or(first).is_some_and(|it| self.is_repeated(it))
+    }
+
+    /// Returns whether the example makes `call` after its fault, and that can only be this call.
+    fn is_made_as_usual(&self, call: &FlowCall) -> bool {
+        let equal = self
+            .flow
+            .calls
+            .iter()
+            .filter(|other| other.call == call.call);
+        // The sequence also has a call that the fault has failed.
+        self.window.trigger.fault.kills() && equal.count() == 1 && self.is_repeated(call)
     }
 
     /// Returns whether the example has `call` after its fault.
@@ -395,6 +431,7 @@ mod tests {
                 "",
                 "acknowledged-too-early ack",
             ),
+            ("receive, insert a, ack", "receive", "ack", ""),
             ("take, insert a", "take", "", "acknowledged-too-early take"),
             (
                 "receive, insert b, insert a, ack",
@@ -422,6 +459,13 @@ mod tests {
                 "marked-too-early update b",
             ),
             ("receive, POST /b, insert a, ack", "POST /b", "receive", ""),
+            // The retry does make the request, so the marker is not the cause.
+            (
+                "receive, insert b, POST /a, ack",
+                "insert b",
+                "receive, POST /a",
+                "",
+            ),
         ] {
             let lost = then_calls(failed(after(Kill, at), &[(Missing, "a")]), retry);
             assert_eq!(

@@ -85,10 +85,11 @@ impl Rerun {
         };
         let faults: BTreeSet<FaultKind> = test.parts().map(|part| part.fault).collect();
         let mut arguments = vec!["--point".to_owned(), test.id()];
-        // Without conflicting calls, only `--fault race` plans a race test.
+        // These faults have more tests if they are asked for than they have by default.
+        let narrowed = [FaultKind::Race, FaultKind::Hang, FaultKind::PermanentError];
         if !faults
             .iter()
-            .all(|it| FaultKind::DEFAULT.contains(it) && *it != FaultKind::Race)
+            .all(|it| FaultKind::DEFAULT.contains(it) && !narrowed.contains(it))
         {
             let faults: Vec<&str> = faults.into_iter().map(FaultKind::name).collect();
             arguments.extend(["--fault".to_owned(), faults.join(",")]);
@@ -235,6 +236,7 @@ impl Summary<'_> {
             .map(|gate| finding.damage.iter().all(|it| gate.accepts(it)));
         let status = is_known.map(|it| if it { Status::Known } else { Status::New });
         let mut details = describe(finding, example);
+        details.extend(singleton_hint(self.plan, &example.test));
         if let Some((gate, status)) = self.gate.zip(status) {
             details.extend(describe_status(finding, gate, status));
         }
@@ -272,6 +274,18 @@ impl Summary<'_> {
         };
         for finding in &findings {
             let example = &self.outcomes[finding.tests[0]];
+            // Under a gate, a new finding must say what is new about it.
+            if sql == SqlDetail::Short
+                && self.gate.is_none()
+                && let Some(line) = describe_known_window(finding)
+            {
+                add(
+                    finding.verdict,
+                    format!("{} {line}", symbol(example.mark)),
+                    "",
+                );
+                continue;
+            }
             let (mark, body) = if finding.verdict == Exit::Passed {
                 // The team has read a known finding before, so it must not bury the new ones.
                 let reasons = finding.details.iter().filter(|it| it.label == REASON);
@@ -414,6 +428,19 @@ impl Summary<'_> {
     }
 }
 
+/// Describes a library's known window in one line. It is the same in every application, and must not
+/// bury the findings that a team can fix in its own code.
+fn describe_known_window(finding: &FindingReport) -> Option<String> {
+    let fact = |label| finding.details.iter().find(|fact| fact.label == label);
+    let owner = fact("owner").filter(|_| finding.owner == "library")?;
+    Some(format!(
+        "{} ({}; {})",
+        finding.title,
+        owner.text,
+        fact("fix")?.text
+    ))
+}
+
 /// Returns the cause of a finding, its damage, its owner and the advice.
 fn describe(finding: &Finding, example: &Outcome) -> Vec<Fact> {
     let mut facts = Vec::from_iter(finding.place.as_ref().map(Place::fact));
@@ -465,6 +492,25 @@ fn describe(finding: &Finding, example: &Outcome) -> Vec<Fact> {
         .map(|(fault, count)| format!("{count} with {fault}"));
     facts.push(Fact::new("tests", faults.collect::<Vec<_>>().join(", ")));
     facts
+}
+
+/// Points out that a race of a periodic task, or at startup, assumes a second instance.
+fn singleton_hint(plan: &TestPlan, test: &TestCase) -> Option<Fact> {
+    let flow = plan.flow_of(test);
+    let process = &test.site.crash_point()?.process;
+    let is_periodic = !flow.servers.contains(process)
+        && process.as_str() != rehearsal_manifest::OPERATOR
+        && !flow
+            .calls_of(process.as_str())
+            .any(|call| call.kind.is_delivery());
+    let has_twin = test.races_at_startup()
+        || test.fault == FaultKind::Race && test.against.is_none() && is_periodic;
+    has_twin.then(|| {
+        Fact::new(
+            "hint",
+            format!("if two instances of `{process}` never run at once, give it `instances: 1`"),
+        )
+    })
 }
 
 /// Returns the team's reasons for a known finding, or the damage that makes a finding new.

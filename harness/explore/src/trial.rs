@@ -2,33 +2,40 @@
 //! compares the state.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
 use rehearsal_checker::history::{Event, ExitCause};
 use rehearsal_checker::timeline;
+use rehearsal_core::call::ReplyKind;
 use rehearsal_core::duration::describe;
 use rehearsal_core::ids::{CallId, FaultId};
+use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_core::text::short_list;
-use rehearsal_engine::rehearsal::{AnsweredCall, Conflict, Hit, Passed, Reason, RehearsalError};
+use rehearsal_engine::rehearsal::{
+    AnsweredCall, Conflict, Hit, Passed, Reason, RehearsalError, Stride,
+};
 use rehearsal_run::{Interrupt, Slot};
 
 use crate::baseline::{Baseline, Workload};
 use crate::classify::{Assessment, Observation, drop_repeats, keep_only_duplicates};
 use crate::clock::sleep;
-use crate::compare::{Comparison, Difference, Expected, State};
+use crate::compare::{Comparison, Difference, DifferenceKind, Direction, Expected, State};
+use crate::confirm::Shortcut;
 use crate::deployment::{Context, Deployment, Ended};
 use crate::doomed::{Doomed, Writes};
 use crate::error::ExploreError;
 use crate::fault_kind::FaultKind;
-use crate::finish::{Memory, Next, TICK, Unfinished, is_unusual_work};
+use crate::finish::{Memory, Next, TICK, Unfinished, is_only_delayed, is_unusual_work};
 use crate::flow::{Event as FlowEvent, Flow, FlowCall};
-use crate::horizon::{Age, discount, has_new_differences, is_irreparable};
+use crate::horizon::{Age, discount, has_new_differences, has_same_differences, is_irreparable};
 use crate::inject::{FaultPhase, Injected, prepare};
 use crate::mark::Mark;
 use crate::outcome::{FollowUp, ReasonId};
 use crate::point::{Phase, TestCase};
+use crate::race::keep_overwrites;
+use crate::retry_traces::RetryTraces;
+use crate::timings::Part;
 use crate::trace::Trace;
 
 /// A test that has been silent for this long is only waiting, so another test may start. A
@@ -47,6 +54,14 @@ pub struct Inspection {
     pub differences: Vec<Difference>,
 }
 
+/// A wrong state that the system may still repair.
+#[derive(Debug)]
+pub struct Suspicion {
+    pub test: TestCase,
+    /// The differences from the fault-free runs. There is at least one.
+    pub differences: Vec<Difference>,
+}
+
 /// The setup of one rehearsal that submits all its messages at once.
 pub(crate) struct Trial<'a> {
     pub(crate) context: &'a Context,
@@ -57,6 +72,10 @@ pub(crate) struct Trial<'a> {
     pub(crate) forces_follow_up: bool,
     /// The test, or `None` for a run without faults.
     pub(crate) test: Option<&'a TestCase>,
+    /// Whether the test is a [queued hold](crate::race::is_queued_hold).
+    pub(crate) is_queued_hold: bool,
+
+    pub(crate) suspicions: &'a Sender<Suspicion>,
     /// The name of the rehearsal's directory.
     pub(crate) name: String,
     /// If set, the deployment is sent here and keeps running until the interrupt.
@@ -79,6 +98,8 @@ pub(crate) struct TrialResult {
     pub(crate) follow_up: Option<FollowUp>,
     /// The time from the first fault to the end of the work.
     pub(crate) recovery: Option<Duration>,
+    pub(crate) shortcut: Shortcut,
+    pub(crate) is_cut_short: bool,
 }
 
 impl TrialResult {
@@ -99,6 +120,7 @@ impl TrialResult {
 }
 
 /// What a trial saw while its deployment was running.
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 struct Observed<'a> {
     submitted: Instant,
     injected: Injected,
@@ -112,6 +134,12 @@ struct Observed<'a> {
     obstacle: Option<String>,
     /// When the follow-up message was submitted, and the state after it.
     follow_up: Option<(Instant, Settled<'a>)>,
+    /// Whether the state was right until the watch for late effects, so that any damage comes from a
+    /// timer that the fault has started.
+    was_right_at_first: bool,
+    /// See [`ReasonId::BlockedQueue`].
+    is_blocked: bool,
+    has_hurried: bool,
 }
 
 impl<'a> Observed<'a> {
@@ -123,6 +151,16 @@ impl<'a> Observed<'a> {
             .differences
             .is_empty()
             .then_some(settled)
+    }
+
+    fn shortcut(&self) -> Shortcut {
+        if self.recovered.is_changed_by_leap() || self.decisive().is_changed_by_leap() {
+            Shortcut::Decisive
+        } else if self.has_hurried {
+            Shortcut::Taken
+        } else {
+            Shortcut::None
+        }
     }
 
     /// Returns the state that decides the result.
@@ -148,18 +186,49 @@ struct Settled<'a> {
     workload: &'a Workload,
     state: State,
     unfinished: Option<Unfinished>,
-    /// The reason why missing work is acceptable.
-    excuse: Option<String>,
-    /// The requests that may be repeated, each once.
-    repeats: Vec<&'a FlowCall>,
-    /// What the job has done, if the fault keeps it from succeeding.
-    doomed: Option<Doomed>,
+    allowances: Allowances<'a>,
     /// The state after two whole submissions, if that is correct too.
     twice: Option<&'a Expected>,
     /// See [`Trial::only_holds_calls`].
     only_holds_calls: bool,
     /// The long waits that have led to `state`, starting with the first.
     waits: Vec<Wait>,
+}
+
+/// The differences that do not count, given what a test has done so far.
+struct Allowances<'a> {
+    /// The reason why missing work is acceptable.
+    excuse: Option<String>,
+    /// The requests that may be repeated, each once.
+    repeats: Vec<&'a FlowCall>,
+    /// What the job has done, if the fault keeps it from succeeding.
+    doomed: Option<Doomed>,
+    is_queued_hold: bool,
+    /// The held call, if it has changed anything.
+    held_write: Option<NormalizedCall>,
+    traces: Option<RetryTraces<'a>>,
+}
+
+impl Allowances<'_> {
+    /// Removes those differences. Returns the traces of a retry among them.
+    fn apply(&self, comparison: &mut Comparison) -> Vec<Difference> {
+        drop_repeats(comparison, &self.repeats);
+        let is_handled = self
+            .doomed
+            .as_ref()
+            .is_none_or(|job| job.excuse(comparison));
+        if self.excuse.is_some() {
+            keep_only_duplicates(comparison);
+        }
+        if self.is_queued_hold {
+            keep_overwrites(&mut comparison.differences, self.held_write.as_ref());
+        }
+        self.traces
+            .as_ref()
+            .filter(|_| is_handled)
+            .map(|traces| traces.take_from(comparison))
+            .unwrap_or_default()
+    }
 }
 
 /// A wait in skipped time.
@@ -169,6 +238,9 @@ struct Wait {
     before: State,
     was_idle: bool,
     passed: Passed,
+    /// If it has leaped while no long timer was known: the state before, and whether no work was
+    /// pending then.
+    before_leap: Option<(State, bool)>,
 }
 
 impl Settled<'_> {
@@ -211,15 +283,76 @@ impl Settled<'_> {
         {
             return twice;
         }
-        drop_repeats(&mut comparison, &self.repeats);
         comparison.expiry.take_if(|_| self.only_holds_calls);
-        if let Some(job) = &self.doomed {
-            job.excuse(&mut comparison);
-        }
-        if self.excuse.is_some() {
-            keep_only_duplicates(&mut comparison);
-        }
+        self.allowances.apply(&mut comparison);
         comparison
+    }
+
+    fn is_changed_by_leap(&self) -> bool {
+        self.waits.iter().enumerate().any(|(index, wait)| {
+            wait.before_leap.as_ref().is_some_and(|(before, was_idle)| {
+                let before = self.compare_after(before, &self.waits[..=index]);
+                *was_idle != self.is_idle() || !has_same_differences(&before, &self.compare())
+            })
+        })
+    }
+
+    /// Returns whether work was done twice, and no late work is missing that would pass for lost.
+    fn is_beyond_repair(&self) -> bool {
+        let comparison = self.compare();
+        let is_incomplete = comparison
+            .differences
+            .iter()
+            .any(|difference| difference.direction() == Direction::TooLittle);
+        is_irreparable(&comparison) && !(is_incomplete && self.workload.has_late_work())
+    }
+
+    fn is_finished(&self) -> bool {
+        self.is_idle() && self.compare().differences.is_empty()
+    }
+
+    fn pending(&self) -> &[Reason] {
+        self.unfinished
+            .as_ref()
+            .map_or(&[], |unfinished| &unfinished.reasons)
+    }
+
+    /// Describes the differences that do not fail the test.
+    fn notes(&self) -> Vec<String> {
+        let list = |differences: &[Difference]| {
+            let addresses: BTreeSet<&String> = differences
+                .iter()
+                .map(|difference| &difference.address)
+                .collect();
+            (!addresses.is_empty()).then(|| short_list(addresses))
+        };
+        let mut all = self.workload.compare(&self.state);
+        let has_repeat = drop_repeats(&mut all.clone(), &self.allowances.repeats);
+        let notes = [
+            list(&self.compare().notes).map(|keys| format!("keys that expire differ: {keys}")),
+            self.allowances.excuse.as_ref().map(|excuse| format!("{excuse}, so only duplicates were checked")),
+            has_repeat.then(|| "a request was repeated, which `delivery: at-least-once` allows".to_owned()),
+            list(&self.allowances.apply(&mut all)).map(|traces| format!("the work was done, and only the error path also wrote to {traces}")),
+            self.allowances.is_queued_hold.then(|| "for a job that waits in its queue, only overwritten columns and unfinished work were checked".to_owned()),
+        ];
+        notes.into_iter().flatten().collect()
+    }
+
+    /// Says why the system may not be finished.
+    fn doubt(&self) -> String {
+        let comparison = self.workload.compare(&self.state);
+        match (
+            self.pending().first(),
+            comparison
+                .differences
+                .iter()
+                .chain(&comparison.notes)
+                .next(),
+        ) {
+            (Some(reason), _) => reason.to_string(),
+            (None, Some(difference)) => format!("`{}` differs", difference.address),
+            (None, None) => "a periodic task may still act".to_owned(),
+        }
     }
 
     fn is_idle(&self) -> bool {
@@ -246,6 +379,8 @@ impl<'a> Trial<'a> {
             is_reached: true,
             follow_up: None,
             recovery: None,
+            shortcut: Shortcut::None,
+            is_cut_short: false,
         };
         let mut fault_time = None;
         match observed {
@@ -338,6 +473,8 @@ impl<'a> Trial<'a> {
                 .submit_of(load.kind_of(1))
                 .is_idempotent()
             && !recovered.compare().differences.is_empty()
+// A second submission cannot take a request back.
+&& !recovered.compare().has_request(DifferenceKind::Missing)
         {
             recovered.twice =
                 self.workload
@@ -363,13 +500,19 @@ impl<'a> Trial<'a> {
         if let Some(test) = self.test {
             prepare(test, manifest, &mut plan);
         }
+
         let title = self
             .test
             .map_or_else(|| format!("control run {}", self.name), TestCase::to_string);
+        let timer = self.context.timings.begin(Part::Start);
         let deployment = self
             .context
             .start(&self.name, &title, (&plan, load))
             .await?;
+        while !deployment.activity(|activity| activity.starting().is_empty()) {
+            deployment.pass(2 * TICK).await;
+        }
+        drop(timer);
         let observed = self.observe(&deployment, slot, with_follow_up).await;
         let (mut assessment, mut differences) = (Assessment::default(), Vec::new());
         match &observed {
@@ -394,6 +537,7 @@ impl<'a> Trial<'a> {
                 sleep(TICK).await;
             }
         }
+        let _timer = self.context.timings.begin(Part::Stop);
         let ended = deployment
             .end(assessment.mark().conclusion(), problems)
             .await;
@@ -407,18 +551,18 @@ impl<'a> Trial<'a> {
         with_follow_up: Option<&'a Workload>,
     ) -> Result<Observed<'a>, RehearsalError> {
         let rehearsal = deployment.rehearsal();
-        while !deployment.activity(|it| it.starting().is_empty()) {
-            sleep(TICK).await;
-        }
+        let timer = self.context.timings.begin(Part::Fault);
         let injector = FaultPhase {
             deployment,
             slot,
             pace: self.workload.pace,
+            has_late_work: self.workload.has_late_work(),
         };
         deployment.set_up().await?;
         let initial = deployment.state().await?;
         let submitted = deployment.now();
         let mut injected = injector.run(self.test, self.workload.load.messages).await?;
+        drop(timer);
         let mut start = Start {
             initial: &initial,
             submitted,
@@ -440,35 +584,34 @@ impl<'a> Trial<'a> {
             && (self.workload.could_explain(&recovered.compare())
                 || recovered.compare().differences.is_empty());
         let mut follow_up = None;
-        if let Some(workload) = with_follow_up.filter(|_| may_pass) {
-            if recovered.doomed.is_some() {
-                injected.faults.iter().for_each(|it| rehearsal.disarm(*it));
-            }
+        let mut is_blocked = false;
+        let is_refused = matches!(
+            recovered.allowances.doomed,
+            Some(Doomed::PermanentError { .. })
+        );
+        if let Some(workload) = with_follow_up.filter(|_| may_pass || is_refused) {
             let followed_up = deployment.now();
             start.followed_up = Some(followed_up);
-            let rejection = deployment
-                .submit_after_restart(workload.load.messages)
+            is_blocked = self
+                .submit_follow_up(&injector, workload, &mut injected)
                 .await?;
-            injected.rejection = injected.rejection.or(rejection);
-            let settled = self.settle(deployment, slot, workload, &start, || true);
-            follow_up = Some((followed_up, settled.await?));
+            if may_pass && !is_blocked {
+                let settled = self.settle(deployment, slot, workload, &start, || true);
+                follow_up = Some((followed_up, settled.await?));
+            }
         }
-        let last = follow_up.as_mut().map_or(&mut recovered, |(_, it)| it);
-        if may_pass {
+        // The follow-up message has not been awaited if it only had to get through.
+        let is_settled = start.followed_up.is_some() == follow_up.is_some();
+        let last = follow_up
+            .as_mut()
+            .map_or(&mut recovered, |(_, settled)| settled);
+        let was_right_at_first = last.is_finished();
+        if may_pass && is_settled {
             self.watch_for_late_effects(deployment, last, &start)
                 .await?;
         }
-        let shortfall = last
-            .waits
-            .iter()
-            .find_map(|it| it.age.shortfall(&it.passed));
-        let obstacle = rehearsal
-            .timekeeper()
-            .time()
-            .obstacle()
-            .map(ToString::to_string);
-        let obstacle = obstacle.or(shortfall.map(str::to_owned));
-        if last.is_idle() {
+        let obstacle = describe_obstacle(deployment, &last.waits);
+        if last.is_idle() && is_settled {
             rehearsal.record_idle().await?;
         }
         Ok(Observed {
@@ -481,6 +624,95 @@ impl<'a> Trial<'a> {
             recovered_at,
             obstacle,
             follow_up,
+            was_right_at_first,
+            is_blocked,
+            has_hurried: deployment.has_hurried(),
+        })
+    }
+
+    /// Submits the last message of `workload`. Returns whether a permanent error for the first
+    /// message has blocked it.
+    async fn submit_follow_up(
+        &self,
+        injector: &FaultPhase<'_>,
+        workload: &Workload,
+        injected: &mut Injected,
+    ) -> Result<bool, RehearsalError> {
+        let deployment = injector.deployment;
+        let submitted = deployment.now();
+        let mut expected = None;
+        let mut refusal = None;
+        if let Some(test) = self
+            .test
+            .filter(|test| test.fault == FaultKind::PermanentError)
+            && let Some(point) = test.site.crash_point()
+        {
+            let digests = |calls: &[AnsweredCall]| -> BTreeSet<u64> {
+                let own = calls
+                    .iter()
+                    .filter(|answered| point.call.covers(&answered.call.normalized));
+                own.map(|answered| answered.call.values[0]).collect()
+            };
+            let next = digests(&workload.runs[0].next_calls);
+            // The error must end if the harness cannot tell the requests of two messages apart.
+            if next.is_disjoint(&digests(&workload.runs[0].calls)) {
+                refusal = injector.narrow_error(test, injected.faults[0]);
+            }
+            deployment.rehearsal().disarm(injected.faults[0]);
+            expected = (!next.is_empty()).then_some(point);
+        }
+        let rejection = deployment
+            .submit_after_restart(workload.load.messages)
+            .await?;
+        injected.rejection = injected.rejection.take().or(rejection);
+        Ok(match expected.filter(|_| injected.rejection.is_none()) {
+            Some(point) => !injector.gets_through(point, submitted, refusal).await,
+            None => false,
+        })
+    }
+
+    async fn allowances(
+        &self,
+        deployment: &Deployment,
+        start: &Start<'_>,
+    ) -> Result<Allowances<'a>, RehearsalError> {
+        let excuse = self.excuse(deployment).await?;
+        let doomed = self.doomed(deployment, start);
+        let hits = start
+            .faults
+            .first()
+            .map(|fault| deployment.rehearsal().hits(*fault))
+            .unwrap_or_default();
+        let calls = deployment.calls();
+        let held = hits.first().and_then(|hit| {
+            calls
+                .answered
+                .iter()
+                .find(|answered| answered.call.id == hit.call)
+        });
+        let is_doomed = doomed.is_some();
+        let may_retry = !hits.is_empty() && !self.only_holds_calls();
+        let work = &calls.answered[calls
+            .answered
+            .partition_point(|call| call.answered < start.submitted)..];
+        // A write that a process makes at each start is not part of an error path.
+        let routine = deployment.routine();
+        let work: Vec<AnsweredCall> = work
+            .iter()
+            .filter(|call| !routine.is_startup_reply(call))
+            .cloned()
+            .collect();
+        Ok(Allowances {
+            excuse,
+            repeats: self.allowed_repeats(deployment, &start.faults),
+            doomed,
+            is_queued_hold: self.is_queued_hold,
+            held_write: held
+                .filter(|held| held.kind != ReplyKind::Empty)
+                .map(|held| (*held.call.normalized).clone()),
+            traces: may_retry.then(|| {
+                RetryTraces::new(self.flow, &work, &self.workload.runs[0].calls, is_doomed)
+            }),
         })
     }
 
@@ -547,7 +779,7 @@ impl<'a> Trial<'a> {
             .filter(|answered| answered.call.incarnation == error.incarnation);
         Some(Doomed::PermanentError {
             at_error: start.at_error.clone(),
-            before: Writes::among(own.filter(|answered| answered.call.id < error.call)),
+            before: Writes::of_job_before(&own.collect::<Vec<_>>(), error.call),
             after: Writes::among(work.filter(|answered| answered.call.id > error.call)),
         })
     }
@@ -561,32 +793,34 @@ impl<'a> Trial<'a> {
         start: &Start<'_>,
         is_forgotten: impl Fn() -> bool,
     ) -> Result<Settled<'a>, RehearsalError> {
-        let Start {
-            initial, faults, ..
-        } = start;
+        let timer = self.context.timings.begin(Part::Settle);
+        let initial = start.initial;
         let mut final_state = None;
+        let mut left_to_timers = None;
+        // Reading the state is costly, so it is not read again during this part of a silence.
+        let mut known = Duration::ZERO..Duration::ZERO;
         let is_final = async |pending: &[Reason], quiet: Duration| {
             if quiet > WAITING && !deployment.is_skipping() {
                 slot.release();
             }
             let has_work = pending.iter().any(|reason| self.is_work(reason));
+            let is_long = deployment.is_skipping() && quiet > workload.pace.long_silence();
+            left_to_timers = is_long.then(|| pending.to_vec());
             match workload.pace.next(has_work, quiet) {
-                Next::Wait => return Ok(false),
                 Next::ExpireDeliveries => {
-                    skip_visibility_timeouts(deployment).await;
-                    return Ok(false);
+                    return Ok(!skip_visibility_timeouts(deployment).await && is_long);
                 }
-                Next::Compare => {}
+                Next::Compare if is_long || !known.contains(&quiet) => {}
+                Next::Compare | Next::Wait => return Ok(false),
             }
             let state = deployment.state().await?.since(initial);
             let mut comparison = workload.compare(&state);
-            drop_repeats(&mut comparison, &self.allowed_repeats(deployment, faults));
-            if let Some(job) = self.doomed(deployment, start) {
-                job.excuse(&mut comparison);
-            }
-            if !comparison.differences.is_empty() && self.excuse(deployment).await?.is_some() {
-                keep_only_duplicates(&mut comparison);
-            }
+            let traces = self
+                .allowances(deployment, start)
+                .await?
+                .apply(&mut comparison);
+            // Such a record may also be a retry that is due much later.
+            comparison.differences.extend(traces);
             if self.only_holds_calls() {
                 comparison.notes.clear();
             }
@@ -599,9 +833,16 @@ impl<'a> Trial<'a> {
             };
             let wait = workload.pace.remaining_wait(&comparison, memory);
             final_state = wait.is_some_and(|wait| quiet >= wait).then_some(state);
-            Ok(final_state.is_some())
+            known = quiet..wait.unwrap_or(quiet + workload.pace.observe / 2);
+            Ok(final_state.is_some() || is_long)
         };
         let mut unfinished = deployment.watch(is_final).await?;
+        if let Some(reasons) = left_to_timers.filter(|_| final_state.is_none()) {
+            unfinished.get_or_insert(Unfinished {
+                reasons,
+                ..Unfinished::default()
+            });
+        }
         if let Some(unfinished) = &mut unfinished {
             unfinished.reasons.retain(|reason| self.is_work(reason));
         }
@@ -614,20 +855,35 @@ impl<'a> Trial<'a> {
             workload,
             state,
             unfinished,
-            excuse: self.excuse(deployment).await?,
-            repeats: self.allowed_repeats(deployment, faults),
-            doomed: self.doomed(deployment, start),
+            allowances: self.allowances(deployment, start).await?,
             twice: None,
             only_holds_calls: self.only_holds_calls(),
             waits: Vec::new(),
         };
-        let comparison = settled.compare();
-        let is_unfinished = !settled.is_idle() || !comparison.differences.is_empty();
-        if settled.unfinished.is_some() && is_unfinished && !is_irreparable(&comparison) {
+        drop(timer);
+        if (settled.unfinished.is_some() || workload.has_late_work())
+            && !settled.is_finished()
+            && !settled.is_beyond_repair()
+        {
+            self.suspect(&settled);
             self.skip_time(deployment, &mut settled, start, Age::Horizon)
                 .await?;
         }
         Ok(settled)
+    }
+
+    /// Reports a wrong state at once, unless work is known to be on its way.
+    fn suspect(&self, settled: &Settled<'_>) {
+        if let Some(test) = self
+            .test
+            .filter(|_| settled.is_idle() && !self.workload.has_late_work())
+        {
+            // The receiver is gone only if the run is over.
+            let _ = self.suspicions.send(Suspicion {
+                test: test.clone(),
+                differences: settled.compare().differences,
+            });
+        }
     }
 
     /// Lets a test that seems to have passed run on, because a retry may still be due.
@@ -637,12 +893,20 @@ impl<'a> Trial<'a> {
         settled: &mut Settled<'a>,
         start: &Start<'_>,
     ) -> Result<(), RehearsalError> {
-        if self.test.is_none() || self.only_holds_calls() || !settled.is_idle() {
+        if self.test.is_none()
+            || self.only_holds_calls()
+            || !settled.is_idle()
+            || settled.waits.iter().any(|wait| wait.passed == Passed::End)
+        {
             return Ok(());
         }
         // A correct test that reached its time limit has shown signs of an unfinished job.
         let is_suspect = settled.unfinished.is_some() && settled.waits.is_empty();
-        let age = if is_suspect { Age::Horizon } else { Age::Late };
+        let age = if is_suspect || self.workload.has_late_work() {
+            Age::Horizon
+        } else {
+            Age::Late
+        };
         self.skip_time(deployment, settled, start, age).await
     }
 
@@ -655,41 +919,58 @@ impl<'a> Trial<'a> {
         start: &Start<'_>,
         age: Age,
     ) -> Result<(), RehearsalError> {
-        let Start {
-            initial, faults, ..
-        } = start;
         let Some(mut wait) = deployment.begin_wait(age, settled.workload.pace, settled.is_idle())
         else {
             return Ok(());
         };
-        let is_finished = |it: &Settled<'_>| it.is_idle() && it.compare().differences.is_empty();
-        let awaits_recovery = age == Age::Horizon && !is_finished(settled);
-        (self.context.awaits_recovery).fetch_or(awaits_recovery, Ordering::Relaxed);
-        let (before, was_idle) = (settled.state.clone(), settled.is_idle());
+        let timings = &self.context.timings;
+        let _timer = timings.begin(match (age, self.context.stride) {
+            (Age::Late, _) => Part::Watch,
+            (Age::Horizon, Stride::Fast) => Part::Horizon,
+            (Age::Horizon, Stride::Careful) => Part::CarefulHorizon,
+        });
+        if let Some(test) = self.test.filter(|_| age == Age::Horizon) {
+            timings.explain_horizon(test.to_string(), settled.doubt());
+        }
+        let awaits_recovery = age == Age::Horizon && !settled.is_finished();
+        // A dead process renews no lease, and a scheduled job comes due in any case.
+        let expects_timer = self.workload.has_late_work()
+            || self
+                .test
+                .is_some_and(|test| test.parts().all(|part| part.fault.stops_process()))
+            || !settled.is_idle() && settled.pending().iter().all(is_only_delayed);
         settled.waits.push(Wait {
             age,
-            before,
-            was_idle,
+            before: settled.state.clone(),
+            was_idle: settled.is_idle(),
             passed: Passed::Activity,
+            before_leap: None,
         });
         loop {
             let passed = wait.next().await;
-            settled.state = deployment.state().await?.since(initial);
-            settled.excuse = self.excuse(deployment).await?;
-            settled.doomed = self.doomed(deployment, start);
-            settled.repeats = self.allowed_repeats(deployment, faults);
+            let was_idle = settled.is_idle();
+            let previous = std::mem::replace(
+                &mut settled.state,
+                deployment.state().await?.since(start.initial),
+            );
+            settled.allowances = self.allowances(deployment, start).await?;
             if awaits_recovery && !matches!(passed, Passed::Blocked(_)) {
                 let mut reasons = deployment.pending().await?;
-                reasons.retain(|it| self.is_work(it));
+                // No fault holds a call any more, but a delivery can be waiting for its turn.
+                reasons.retain(|reason| {
+                    self.is_work(reason) && !matches!(reason, Reason::Held { .. })
+                });
                 let unfinished = settled.unfinished.get_or_insert_default();
                 unfinished.update(reasons, wait.waited(), &passed);
+                wait.set_idle(settled.is_idle());
             }
             let is_over = passed != Passed::Activity;
-            settled.waits.last_mut().expect("the wait was added").passed = passed;
-            if is_over
-                || is_irreparable(&settled.compare())
-                || awaits_recovery && is_finished(settled)
-            {
+            let record = settled.waits.last_mut().expect("the wait was added");
+            record.passed = passed;
+            if wait.has_leaped() && !expects_timer {
+                record.before_leap.get_or_insert((previous, was_idle));
+            }
+            if is_over || settled.is_beyond_repair() || awaits_recovery && settled.is_finished() {
                 return Ok(());
             }
         }
@@ -749,6 +1030,7 @@ impl<'a> Trial<'a> {
             unfinished: settled.unfinished.as_ref(),
             follow_up: observed
                 .after_follow_up()
+                .filter(|settled| settled.is_finished() || !observed.was_right_at_first)
                 .map(|it| it.workload.load.messages),
             rejection: observed.injected.rejection.as_ref(),
             uncertain_submission: observed.uncertain_submission.as_deref(),
@@ -772,34 +1054,37 @@ impl<'a> Trial<'a> {
                 .assessment
                 .add(Mark::Stuck, ReasonId::NoTimeout, text);
         }
+        if observed.is_blocked {
+            result.assessment.add(
+                Mark::Stuck,
+                ReasonId::BlockedQueue,
+                "the next message never got as far as the refused call",
+            );
+        }
         self.assess_time(observed, result);
-        let keys: BTreeSet<&String> = comparison.notes.iter().map(|it| &it.address).collect();
-        if !keys.is_empty() {
-            let keys = short_list(keys);
-            result
-                .notes
-                .push(format!("keys that expire differ: {keys}"));
-        }
-        let excuse = settled
-            .excuse
-            .as_ref()
-            .map(|it| format!("{it}, so only duplicates were checked"));
-        result.notes.extend(excuse);
-        if drop_repeats(
-            &mut settled.workload.compare(&settled.state),
-            &settled.repeats,
-        ) {
-            let note = "a request was repeated, which `delivery: at-least-once` allows";
-            result.notes.push(note.to_owned());
-        }
+        result.notes.extend(settled.notes());
         result.notes.extend_from_slice(&observed.injected.notes);
+        result.shortcut = observed.shortcut();
+        result.is_cut_short = settled
+            .waits
+            .iter()
+            .any(|wait| wait.passed == Passed::CutShort);
         result.comparison = comparison;
     }
 
     /// Adds how long the recovery took, and what limits a result after skipped time.
     fn assess_time(&self, observed: &Observed<'_>, result: &mut TrialResult) {
         let fault = observed.hits.iter().flatten().next();
-        result.recovery = fault.map(|it| observed.recovered_at - it.at);
+        // A job's own delay is not a recovery, and a leap makes that delay much longer.
+        let delay: Duration = self.workload.runs[0]
+            .late
+            .iter()
+            .map(|(_, late)| late.delay)
+            .sum();
+        let is_known = delay.is_zero() || !observed.has_hurried;
+        result.recovery = fault
+            .filter(|_| is_known)
+            .map(|hit| (observed.recovered_at - hit.at).saturating_sub(delay));
         if let Some((time, limit)) = result.recovery.zip(self.context.manifest().limits.recovery)
             && time > limit
             && result.assessment.is_empty()
@@ -871,6 +1156,17 @@ impl<'a> Trial<'a> {
     }
 }
 
+/// Says why time could not be skipped as far as a test has asked.
+fn describe_obstacle(deployment: &Deployment, waits: &[Wait]) -> Option<String> {
+    if let Some(obstacle) = deployment.rehearsal().timekeeper().time().obstacle() {
+        return Some(obstacle.to_string());
+    }
+    let is_cut_short = waits.iter().any(|wait| wait.passed == Passed::CutShort);
+    is_cut_short.then(|| {
+        "a process never sleeps, keeps crashing, or has a heartbeat of under a second".to_owned()
+    })
+}
+
 /// Reports conflicts, and the exits that the harness did not cause. A system may recover from both.
 fn note_incidents(ended: &Ended, is_race: bool, result: &mut TrialResult) {
     let has = |conflict| ended.calls.iter().any(|it| it.conflict == Some(conflict));
@@ -913,11 +1209,12 @@ fn note_incidents(ended: &Ended, is_race: bool, result: &mut TrialResult) {
 }
 
 /// Makes the messages that running processes have abandoned visible again. A real queue does the
-/// same later.
-async fn skip_visibility_timeouts(deployment: &Deployment) {
+/// same later. Returns whether there were any.
+async fn skip_visibility_timeouts(deployment: &Deployment) -> bool {
     if deployment.manifest().limits.recovery.is_some() && deployment.is_skipping() {
-        return;
+        return false;
     }
+    let mut has_expired = false;
     for process in deployment.rehearsal().incarnations() {
         let consumes = &deployment.manifest().processes[&process.role].consumes;
         let times_out = consumes.iter().any(|(dependency, _)| {
@@ -926,6 +1223,8 @@ async fn skip_visibility_timeouts(deployment: &Deployment) {
         });
         if times_out && deployment.rehearsal().expire_deliveries(&process).await > 0 {
             deployment.disturb();
+            has_expired = true;
         }
     }
+    has_expired
 }

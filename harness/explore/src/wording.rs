@@ -22,6 +22,13 @@ pub(crate) fn title(flow: &Flow, window: &Window<'_>) -> String {
     let example = window.example();
     let damage = match window.difference() {
         _ if example.mark == Mark::Inconclusive => "the result is unknown".to_owned(),
+        _ if example
+            .reasons
+            .iter()
+            .any(|reason| reason.id == ReasonId::BlockedQueue) =>
+        {
+            "later jobs are blocked".to_owned()
+        }
         Some(difference) if example.mark != Mark::Stuck => {
             describe_damage(flow, window, difference)
         }
@@ -179,6 +186,9 @@ fn describe_fault(flow: &Flow, test: &TestCase, more: &str) -> String {
         FaultKind::Redelivered => {
             format!("the message is delivered again while `{process}` is at {call}")
         }
+        FaultKind::Race if test.races_at_startup() => {
+            format!("two instances of `{process}` start together and both reach {call}")
+        }
         FaultKind::Race => {
             let other = test.against.as_ref().map(|it| format!("`{it}`"));
             let is_job = flow.calls_of(process).any(|it| it.kind.is_delivery());
@@ -237,6 +247,12 @@ pub(crate) fn cause(
             format!("a claim or lock is never released: what {call} took stays taken")
         }
         Shape::NoTimeout => format!("no timeout: {call} waits for its reply without a limit"),
+        Shape::BlockedQueue => format!(
+            "blocked queue: after {call} is refused for one message, it is never made for the next"
+        ),
+        Shape::StaleArgument => format!(
+            "stale copy in a job's arguments: {held} writes without a read, and the record has changed since {call}"
+        ),
         Shape::LostUpdate => {
             format!("lost update: {held} writes back a value from {call}, which has changed since")
         }
@@ -268,6 +284,10 @@ pub(crate) fn fix(shape: Shape, store: Option<StoreKind>) -> &'static str {
         Shape::LostUpdate | Shape::CheckThenAct | Shape::StaleOverwrite if is_object => {
             "write with `If-Match` or `If-None-Match`, and start again if that fails"
         }
+        Shape::NotIdempotent if store == Some(StoreKind::Requests) => {
+            "send the same idempotency key on every attempt; if the service has none, record each \
+             request at once and let only one attempt run at a time, which makes a repeat rare"
+        }
         Shape::AcknowledgedTooEarly => "acknowledge the message only after the work is committed",
         Shape::MarkedTooEarly => "do the work first, and mark it as done afterwards",
         Shape::TwoWrites => "make both writes in one transaction",
@@ -279,6 +299,12 @@ pub(crate) fn fix(shape: Shape, store: Option<StoreKind>) -> &'static str {
         }
         Shape::NoTimeout => {
             "give the call a timeout; if it has a longer one, set `limits.idle` above it"
+        }
+        Shape::BlockedQueue => {
+            "go on with the next job after an error, and give up on a job after a few attempts"
+        }
+        Shape::StaleArgument => {
+            "pass the record's ID to the job, and write only the columns that it changes"
         }
         Shape::LostUpdate => "change the value in one statement, or lock the row with `for update`",
         Shape::CheckThenAct => {

@@ -27,11 +27,13 @@ const SHAPES: &[Page] = pages!["shapes":
     "claim-not-released",
     "error-not-retried",
     "no-timeout",
+    "blocked-queue",
     "lost-update",
     "check-then-act",
     "write-skew",
     "enqueue-before-commit",
     "stale-overwrite",
+    "stale-argument",
     "deadlock",
 ];
 

@@ -44,8 +44,8 @@ pub(super) struct ExploreArguments {
     scope: ScopeArguments,
     /// Number of tests to run in parallel [default: two per CPU core]
     ///
-    /// This does not limit the control runs, which come first and run at the same time. Tests that
-    /// only wait for a timer do not count, up to three for each parallel test.
+    /// Tests that only wait for a timer do not count. With 2 or more, further tests start while the
+    /// CPU is idle.
     #[arg(long, short, value_name = "N", value_parser = super::number::parse_positive)]
     jobs: Option<NonZeroUsize>,
     /// Run only the test with this ID, which the `rerun:` line of a failure shows
@@ -54,6 +54,12 @@ pub(super) struct ExploreArguments {
     /// Keep the deployment of --point running after the test, and print its addresses
     #[arg(long, requires = "point")]
     inspect: bool,
+    /// Start every process afresh, instead of forking Python processes from a snapshot
+    #[arg(long)]
+    no_fork: bool,
+    /// Show where the time went, and why tests skipped to the horizon
+    #[arg(long)]
+    timings: bool,
     #[command(flatten)]
     report: ReportArgument,
     #[command(flatten)]
@@ -132,7 +138,7 @@ pub(super) fn explore(
         rerun,
         gate: checked.as_ref(),
     };
-    print_results(&summary, &exploration, &request, sql, console)?;
+    print_results(&summary, &exploration, &request, arguments, console)?;
     let interruption = exploration.interrupted.then(|| {
         let command = resume_command(arguments, &request);
         let message = format!("interrupted; resume with `{command}`");
@@ -235,13 +241,17 @@ fn print_results(
     summary: &Summary<'_>,
     exploration: &Exploration,
     request: &Request,
-    sql: SqlDetail,
+    arguments: &ExploreArguments,
     console: &mut Console,
 ) -> Result<(), CommandError> {
+    let sql = arguments.verbose.sql();
     let full_report = summary.save(exploration, &request.directory);
     let full_report = full_report.map_err(CommandError::harness_error)?;
     print_findings(summary, sql, console);
     let mut text = summary.tests(exploration, sql);
+    if arguments.timings {
+        text += &sql.format_text(&exploration.timings.to_string());
+    }
     let _ = writeln!(text, "full text: {}", full_report.display());
     let _ = writeln!(text, "results: {}", request.directory.display());
     console.print(&text);

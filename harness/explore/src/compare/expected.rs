@@ -1,7 +1,7 @@
 //! The state that a test must end in. It consists of one *template* per record of the fault-free
 //! runs, which has a pattern for each leaf.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use rehearsal_core::state::StoreKind;
@@ -18,6 +18,10 @@ const MAX_TIMER: f64 = 86_400.0;
 const MAX_HEARTBEAT: f64 = 300.0;
 /// The name of a state, such as `waiting_for_payment`, is shorter than this.
 const MAX_STATE_LEN: usize = 24;
+/// A count of a small workload is below this, and a generated ID or a timestamp is above it.
+const MAX_COUNT: u64 = 10_000;
+/// A value that takes only two forms in this many runs is not generated.
+const CONCLUSIVE_RUNS: usize = 6;
 
 /// The end state of the fault-free runs.
 #[derive(Clone, Debug)]
@@ -74,6 +78,8 @@ struct Template {
     /// The record as the first fault-free run wrote it.
     example: Item,
     patterns: BTreeMap<String, Pattern>,
+    /// Whether a masked value [may be an outcome](may_be_outcome).
+    is_in_doubt: bool,
 }
 
 /// One column of the rows that a workload changes.
@@ -103,6 +109,28 @@ pub(crate) struct Comparison {
     pub(crate) timer: Option<String>,
     /// Describes a key that differs and expires. It may be a lease on unfinished work.
     pub(crate) expiry: Option<String>,
+}
+
+impl Comparison {
+    pub(crate) fn has_request(&self, kind: DifferenceKind) -> bool {
+        self.differences.iter().any(|difference| {
+            difference.store_kind == StoreKind::Requests && difference.kind == kind
+        })
+    }
+
+    /// Returns whether a request is lost or repeated, and no other difference looks like a generated
+    /// value. More control runs would then change nothing.
+    pub(crate) fn is_plainly_wrong(&self) -> bool {
+        let is_plain_difference = |difference: &Difference| {
+            difference.kind != DifferenceKind::Unexpected
+                && difference
+                    .changes
+                    .iter()
+                    .all(|change| change.actual.iter().all(is_plain))
+        };
+        (self.has_request(DifferenceKind::Missing) || self.has_request(DifferenceKind::Duplicate))
+            && self.differences.iter().all(is_plain_difference)
+    }
 }
 
 impl Expected {
@@ -299,6 +327,11 @@ impl Expected {
         }
     }
 
+    /// Returns whether only more runs can tell if a value that varies may be masked.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.templates.iter().any(|template| template.is_in_doubt)
+    }
+
     /// Returns whether the workload changed any state that is compared.
     pub(crate) fn has_effect(&self) -> bool {
         !self.templates.is_empty() || !self.consumed.is_empty()
@@ -325,6 +358,7 @@ impl Expected {
         for Template {
             example: row,
             patterns,
+            ..
         } in &self.templates
         {
             if row.store.kind != StoreKind::Table || row.is_tombstone() {
@@ -355,7 +389,10 @@ impl Expected {
     /// that are compared with the clock.
     pub(crate) fn masked(&self) -> [BTreeSet<String>; 2] {
         let mut masked = [BTreeSet::new(), BTreeSet::new()];
-        for Template { example, patterns } in &self.templates {
+        for Template {
+            example, patterns, ..
+        } in &self.templates
+        {
             for (path, pattern) in patterns {
                 if !matches!(pattern, Pattern::Exact(_)) {
                     let address = skeleton_address(&example.leaf_address(path), &example.store);
@@ -385,6 +422,7 @@ impl Template {
         Self {
             example: item.clone(),
             patterns: item.leaves.iter().map(exact).collect(),
+            is_in_doubt: false,
         }
     }
 
@@ -568,13 +606,22 @@ fn derive(runs: &[(Vec<Item>, &Period)]) -> Result<Vec<Template>, Vec<Difference
     let first = &runs[0].0;
     let counterparts = runs.iter().map(|(items, _)| counterparts(first, items));
     let counterparts = counterparts.collect::<Result<Vec<_>, _>>()?;
+    let samples = |index: usize, path: &String| -> Vec<&Value> {
+        counterparts
+            .iter()
+            .map(|items| &items[index].leaves[path])
+            .collect()
+    };
     for (index, example) in first.iter().enumerate() {
+        let unstable = example.leaves.keys().find(|path| {
+            let values = samples(index, path);
+            may_be_outcome(&values)
+                && (runs.len() >= CONCLUSIVE_RUNS || values.iter().all(|value| value.is_boolean()))
+        });
         let mut others = counterparts.iter().map(|items| items[index]);
-        let is_unstable = |other: &&Item| {
-            let mut leaves = example.leaves.iter();
-            leaves.any(|(path, value)| is_outcome(path, [value, &other.leaves[path]]))
-        };
-        if let Some(other) = others.find(is_unstable) {
+        if let Some(other) = unstable
+            .and_then(|path| others.find(|other| other.leaves[path] != example.leaves[path]))
+        {
             let whole =
                 |it: &Item| Difference::new(DifferenceKind::Unexpected, it, &it.describe(|_| true));
             return Err(vec![whole(example), whole(other)]);
@@ -589,31 +636,31 @@ fn derive(runs: &[(Vec<Item>, &Period)]) -> Result<Vec<Template>, Vec<Difference
         Template {
             patterns: patterns.collect(),
             example: example.clone(),
+            is_in_doubt: example
+                .leaves
+                .keys()
+                .any(|path| may_be_outcome(&samples(index, path))),
         }
     };
     Ok(first.iter().enumerate().map(template).collect())
 }
 
-/// Returns whether two different `values` are results of the work, and not generated. Masking such a
-/// value would accept any result. A short random word or number looks like a state or a count, so
-/// the name of the leaf decides.
-fn is_outcome(path: &str, values: [&Value; 2]) -> bool {
-    const STATES: [&str; 6] = ["state", "status", "stage", "phase", "outcome", "result"];
-    const COUNTS: [&str; 5] = ["count", "total", "balance", "quantity", "stock"];
-    let name = path
-        .rsplit(['.', '_'])
-        .next()
-        .unwrap_or(path)
-        .to_lowercase();
-    let is_word =
-        |it: &&Value| it.is_null() || it.as_str().is_some_and(|it| !it.contains(char::is_numeric));
-    // OAuth calls a long random token `state`.
-    let is_short = |it: &&Value| text(it).len() < MAX_STATE_LEN;
-    values[0] != values[1]
-        && (values.iter().all(|it| it.is_boolean())
-            || STATES.contains(&&*name) && values.iter().all(|it| is_word(it) && is_short(it))
-            || [&STATES[..], &COUNTS].concat().contains(&&*name)
-                && values.iter().all(|it| it.is_i64()))
+/// Returns whether the `values` of one leaf in each run may be results of the work, such as a state
+/// or a count. Masking those would accept any result. A random word or a duration looks the same in
+/// two runs, but soon takes a third value.
+fn may_be_outcome(values: &[&Value]) -> bool {
+    values.iter().copied().all(is_plain) && values.iter().collect::<HashSet<_>>().len() == 2
+}
+
+/// Returns whether `value` is a word, a small number, a flag or null, and so neither an ID nor a time.
+fn is_plain(value: &Value) -> bool {
+    match value {
+        Value::String(word) => word.len() < MAX_STATE_LEN && !word.contains(char::is_numeric),
+        Value::Number(number) => number
+            .as_i64()
+            .is_some_and(|count| count.unsigned_abs() < MAX_COUNT),
+        _ => true,
+    }
 }
 
 /// Returns the most similar item of `others` for each of `items`.

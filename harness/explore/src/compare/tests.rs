@@ -422,16 +422,29 @@ fn names_a_key_that_has_lost_its_expiry() {
 
 #[test]
 fn state_or_count_that_varies_is_not_masked() {
-    let is_stable = |column: &str, values: Value| {
-        let runs = [0, 1].map(|run| state(&json!({"t": [{"id": 1, column: values[run]}]})));
-        let filter = Arc::new(Filter::new(&[], &[state(&json!({}))], &[], &runs[0]));
-        Expected::new(&filter, &[&runs[0], &runs[1]], None).is_ok()
-    };
-    assert!(!is_stable("state", json!(["new", "done"])));
-    assert!(!is_stable("sent_count", json!([1, 2])));
-    assert!(!is_stable("is_paid", json!([true, false])));
-    assert!(is_stable("code", json!(["qwzx", "plko"])));
-    assert!(is_stable("duration", json!([12, 15])));
+    for column in ["state", "sent_count", "code", "zustand"] {
+        // Like the explorer, this adds runs until there is no doubt.
+        let is_stable = |values: Value| {
+            let values = values.as_array().unwrap().iter().cycle().take(6);
+            let runs: Vec<_> = values
+                .map(|value| state(&json!({"t": [{"id": 1, column: value}]})))
+                .collect();
+            let filter = Arc::new(Filter::new(&[], &[state(&json!({}))], &[], &runs[0]));
+            let runs: Vec<_> = runs.iter().collect();
+            let mut results = [2, 4, 6]
+                .into_iter()
+                .map(|count| Expected::new(&filter, &runs[..count], None));
+            results
+                .find(|result| !result.as_ref().is_ok_and(Expected::is_in_doubt))
+                .unwrap()
+                .is_ok()
+        };
+        assert!(!is_stable(json!(["new", "done"])));
+        assert!(!is_stable(json!([1, 2])));
+        assert!(!is_stable(json!([true, false])));
+        assert!(is_stable(json!(["qwzx", "plko", "mnbv"])));
+        assert!(is_stable(json!([12, 15, 12, 15, 14])));
+    }
 }
 
 #[test]

@@ -29,8 +29,8 @@ const NOT_APPLICATION: [&str; 7] = [
 const JVM_EXTENSIONS: [&str; 4] = ["java", "kt", "scala", "groovy"];
 /// An image has its code in a directory such as `/usr/src/app`.
 const MAX_IMAGE_PREFIX: usize = 3;
-/// Together with its place, an excerpt should fit on one line.
-const MAX_EXCERPT_LEN: usize = 80;
+/// Only minified code has longer lines.
+const MAX_EXCERPT_LEN: usize = 500;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Owner {

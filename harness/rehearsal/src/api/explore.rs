@@ -32,7 +32,7 @@ pub struct ExploreOptions {
     pairs: Option<usize>,
     jobs: Option<usize>,
     every_time: bool,
-    idle_points: bool,
+    thorough: bool,
     real_time: bool,
 }
 
@@ -73,9 +73,9 @@ impl ExploreOptions {
         self
     }
 
-    /// Also tests the calls at startup and while idle, like `--idle-points`.
-    pub fn idle_points(mut self) -> Self {
-        self.idle_points = true;
+    /// Tests every call and takes no shortcuts, like `--thorough`.
+    pub fn thorough(mut self) -> Self {
+        self.thorough = true;
         self
     }
 
@@ -118,7 +118,7 @@ impl ExploreOptions {
                 .filter(|_| point.as_ref().is_none_or(|id| id.contains('-'))),
             jobs: jobs.ok_or("`jobs` must be at least 1")?,
             every: self.every_time,
-            idle_points: self.idle_points,
+            thorough: self.thorough,
             real_time: self.real_time,
             point,
             ..request

@@ -42,7 +42,7 @@ const MAX_PAIRS: usize = 400;
 
 pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
     let table = "An optional table can set `messages` (a number), `times` (`every`), `then` (a \
-        second fault) and `idle points` (`true`). The time limits of steps and scenarios do not apply.";
+        second fault) and `thorough` (`true`). The time limits of steps and scenarios do not apply.";
     let injects = |expression, example, doc| {
         let definition = StepDefinition::when(expression).untimed().example(example);
         definition.doc(format!("{doc} {table}"))
@@ -149,6 +149,7 @@ impl Explorer {
             interrupt: context.interrupt.clone(),
             base: Request {
                 seed: context.run.seed,
+
                 ..Request::new(context.run.id.to_string(), context.directory.clone())
             },
             count: 0,
@@ -229,12 +230,13 @@ fn read_request(
     let mut request = Request {
         fault_kinds: vec![parse(fault)?],
         processes: Vec::from_iter(role),
+        each_call: true,
         ..Request::new(String::new(), "".into())
     };
     let invalid = || {
         StepError::invalid("invalid option of an exploration").with_help(
             "use rows such as `| messages | 3 |`, `| times | every |`, `| then | kill |` and \
-             `| idle points | true |`",
+             `| thorough | true |`",
         )
     };
     let rows = table
@@ -248,7 +250,7 @@ fn read_request(
                 request.messages = Some(count.ok_or_else(|| at_row(invalid()))?);
             }
             ("times", "every") => request.every = true,
-            ("idle points", "true") => request.idle_points = true,
+            ("thorough", "true") => request.thorough = true,
             ("then", second) => {
                 request.fault_kinds.push(parse(second).map_err(at_row)?);
                 request.pairs = Some(MAX_PAIRS);
@@ -345,7 +347,7 @@ pub fn finding_as_scenario(finding: &Finding, manifest: &Manifest) -> String {
             .then(|| ("messages", test.messages.to_string())),
         test.every.then(|| ("times", "every".to_owned())),
         test.then.as_ref().map(|it| ("then", it.fault.to_string())),
-        is_idle.then(|| ("idle points", "true".to_owned())),
+        is_idle.then(|| ("thorough", "true".to_owned())),
     ];
     for (name, value) in options.into_iter().flatten() {
         let _ = writeln!(scenario, "      | {name} | {value} |");

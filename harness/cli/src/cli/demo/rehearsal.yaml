@@ -4,7 +4,10 @@ name: demo
 
 # `rehearse` provides these, and puts a proxy in front of each one.
 dependencies:
-  queue: { protocol: sqs, provide: embedded, queues: { orders: {} } }
+  queue:
+    protocol: sqs
+    provide: embedded
+    queues: { orders: { dead_letter: { queue: failed, max_receives: 3 } }, failed: {} }
   warehouse:
     protocol: http
     provide: stub

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use rehearsal_core::duration;
 use rehearsal_core::normalized::SqlDetail;
 use rehearsal_core::redact::printable;
-use rehearsal_core::text::plural;
+use rehearsal_core::text::{plural, short_list};
 use rehearsal_explore::gate::AcceptedFindings;
-use rehearsal_explore::{DamageKey, Inspection, Outcome, Progress, Rerun, TestPlan, findings};
+use rehearsal_explore::{
+    DamageKey, Inspection, Outcome, Progress, Rerun, Suspicion, TestPlan, findings,
+};
 use rehearsal_gherkin::report::terminal::StatusBar;
 use rehearsal_manifest::{Manifest, Provide};
 use rehearsal_run::Exit;
@@ -26,6 +27,8 @@ pub(super) struct ProgressPrinter<'a> {
     plan: TestPlan,
     /// The damage of the findings that have been printed.
     printed: BTreeSet<DamageKey>,
+    /// The parts of the state that have been printed as unconfirmed.
+    suspected: BTreeSet<String>,
     failed: usize,
 }
 
@@ -44,6 +47,7 @@ impl<'a> ProgressPrinter<'a> {
             bar: None,
             plan: TestPlan::default(),
             printed: BTreeSet::new(),
+            suspected: BTreeSet::new(),
             failed: 0,
         }
     }
@@ -74,10 +78,11 @@ impl<'a> ProgressPrinter<'a> {
                 let text = describe_plan(plan, selected, done, duration);
                 format!("{text}, which will take about {} s\n", estimate.as_secs())
             }
-            Progress::AwaitingRecovery => format!(
-                "a test has unfinished work, and skips up to {} to see whether the system recovers; \
-                 if no timer of yours is that long, a lower `limits.horizon` is faster\n",
-                duration::describe(self.manifest.limits.horizon)
+            Progress::Suspected(suspicion) => self.describe_suspicion(suspicion),
+            Progress::LeftFiles(paths) => format!(
+                "warning: new files in the project's directory: {}; all tests share that directory, so let \
+                 the system keep a lock or other state in `${{scratch}}`\n",
+                printable(&short_list(paths))
             ),
             Progress::Tested {
                 outcome,
@@ -94,6 +99,29 @@ impl<'a> ProgressPrinter<'a> {
             Some(bar) => bar.suspend(|| console.print_styled(&text)),
             None => console.print_styled(&text),
         }
+    }
+
+    fn describe_suspicion(&mut self, suspicion: &Suspicion) -> String {
+        let known = self.suspected.clone();
+        self.suspected.extend(
+            suspicion
+                .differences
+                .iter()
+                .map(|difference| difference.address.clone()),
+        );
+        let new = suspicion
+            .differences
+            .iter()
+            .find(|difference| !known.contains(&difference.address));
+        // Under a gate, most wrong states are known, and only a test's end shows which.
+        let Some(difference) = new.filter(|_| self.accepted.is_none()) else {
+            return String::new();
+        };
+        let difference = difference.to_string().replace("\n ", ",");
+        printable(&self.sql.format_text(&format!(
+            "{:10}unconfirmed   {}: {difference}\n",
+            "", suspicion.test
+        )))
     }
 
     fn update_bar(&self, done: usize, total: usize, message: String) {

@@ -21,8 +21,8 @@ const DEFAULT_FAULTS: &str = "default";
 pub(super) struct ScopeArguments {
     /// Faults to inject, separated by commas
     ///
-    /// `default` is kill, lost-reply, rejected, redelivered and race. `all` adds terminate,
-    /// lost-request, unavailable, unanswered, duplicated, paused, restart, hang, permanent-error,
+    /// `default` is kill, lost-reply, rejected, redelivered, race, hang and permanent-error. `all`
+    /// adds terminate, lost-request, unavailable, unanswered, duplicated, paused, restart,
     /// bad-message, kill-child and cancel-consumer.
     #[arg(long, value_name = "FAULT", default_value = DEFAULT_FAULTS, value_delimiter = ',')]
     fault: Vec<String>,
@@ -49,12 +49,12 @@ pub(super) struct ScopeArguments {
     /// Use `every` to simulate a poison message.
     #[arg(long, value_name = "TIMES", default_value = "once")]
     times: Frequency,
-    /// Test every crash point, including equivalent ones that are normally tested only once
+    /// Test every call, and take no shortcuts
+    ///
+    /// This adds every read, equivalent crash points, and the calls at startup and while idle. Time
+    /// is skipped only in careful steps.
     #[arg(long)]
-    unmerged: bool,
-    /// Also test the calls that a process makes at startup and while it is idle
-    #[arg(long)]
-    idle_points: bool,
+    thorough: bool,
     /// Wait in real time instead of skipping the time in which nothing runs
     ///
     /// Work that is unfinished after `limits.idle` is then not awaited any longer.
@@ -95,8 +95,7 @@ impl ScopeArguments {
         let messages = self.messages.map(|count| format!("--messages={count}"));
         let flags = [
             (self.times == Frequency::Every, "--times=every"),
-            (self.unmerged, "--unmerged"),
-            (self.idle_points, "--idle-points"),
+            (self.thorough, "--thorough"),
             (self.real_time, "--real-time"),
         ];
         let flags = flags.into_iter().filter(|(is_set, _)| *is_set);
@@ -200,10 +199,11 @@ pub(super) fn build_request(
         messages: scope.messages,
         processes,
         fault_kinds,
-        unmerged: scope.unmerged,
-        idle_points: scope.idle_points,
+        thorough: scope.thorough,
+        each_call: false,
         real_time: scope.real_time,
         point: arguments.point.clone(),
+        fork: !arguments.no_fork,
         inspect: arguments.inspect,
         keep: arguments.keep.keep,
         every: scope.is_every_time(),
