@@ -119,6 +119,52 @@ fn races_are_found_on_mysql() {
     }
 }
 
+/// Gives statuses, tables, columns and queues names that mean nothing, or suggest something else.
+fn rename(case: &Path, expect: &str) -> String {
+    const NAMES: [(&str, &str); 9] = [
+        ("status", "farbe"),
+        ("'done'", "'failing'"),
+        ("in_progress", "erledigt"),
+        ("exports", "error_log"),
+        ("letters", "audit"),
+        ("priority", "state"),
+        ("remark", "total"),
+        ("schedules", "cache"),
+        ("jobs", "dead"),
+    ];
+    let renamed = |text: &str| {
+        let text = NAMES
+            .iter()
+            .fold(text.to_owned(), |text, (old, new)| text.replace(old, new));
+        text.replace("--dead", "--jobs")
+    };
+    let files: Vec<_> = fs::read_dir(case).unwrap().map(Result::unwrap).collect();
+    for file in files.iter().filter(|file| file.path().is_file()) {
+        let text = renamed(&fs::read_to_string(file.path()).unwrap());
+        fs::write(
+            case.join(renamed(&file.file_name().to_string_lossy())),
+            text,
+        )
+        .unwrap();
+    }
+    renamed(expect)
+}
+
+#[test]
+fn renaming_changes_no_verdict() {
+    if needs::redis() {
+        for case in [
+            "stuck_status_spelling",
+            "recorded_failure_is_a_finding",
+            "permanent_error_ends_early",
+            "minutely_sender_never_runs",
+            "startup_schedules_twice",
+        ] {
+            run_case(case, &[], rename);
+        }
+    }
+}
+
 #[test]
 fn containment_works_inside_a_default_container() {
     if needs::docker() && needs::musl() && needs::redis() {
@@ -182,6 +228,20 @@ cases! {
     init_fails_on_startup_job,
     tables_made_at_startup,
     stale_prepare_cache,
+    bullmq_delayed_job,
+    minutely_sender_never_runs,
+    refused_request_blocks_queue,
+    startup_schedules_twice,
+    scenario_mistake_blamed_on_system,
+    clock_millisecond_timer,
+    dead_connection,
+    forked_worker,
+    scheduled_command,
+    lease_outlives_long_steps,
+    name_drawn_at_startup,
+    retry_waits_in_memory,
+    streaq_polls_often,
+    sweeper_repairs_late,
     call_without_timeout,
     child_killed,
     lock_left_behind,

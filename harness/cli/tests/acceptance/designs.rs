@@ -90,9 +90,9 @@ impl<'a> Row<'a> {
     }
 
     /// Explores the design. Returns a description and the output if the verdict is wrong.
-    fn wrong_verdict(&self) -> Option<String> {
+    fn wrong_verdict(&self, option: &str) -> Option<String> {
         let design = Design::new(self.design)?;
-        let output = design.explore(self.arguments);
+        let output = design.explore(&format!("{} {option}", self.arguments));
         let is_expected = |outcome| {
             let outcome: Outcome = serde_json::from_value(outcome).unwrap();
             outcome.mark == self.mark && outcome.test.to_string().starts_with(self.test)
@@ -121,6 +121,15 @@ impl<'a> Row<'a> {
 
 #[test]
 fn verdicts_match_table() {
+    assert_verdicts("");
+}
+
+#[test]
+fn thorough_verdicts_match_table() {
+    assert_verdicts("--thorough");
+}
+
+fn assert_verdicts(option: &str) {
     let page = fs::read_to_string(DESIGNS.source().join("README.md")).unwrap();
     let table = page.lines().filter(|line| line.starts_with('|'));
     let mut rows: Vec<Row<'_>> = table.skip(2).map(Row::parse).collect();
@@ -134,7 +143,8 @@ fn verdicts_match_table() {
     let wrong: Vec<String> = thread::scope(|scope| {
         let work = || {
             let rows = std::iter::from_fn(|| pending.lock().unwrap().next());
-            rows.filter_map(Row::wrong_verdict).collect::<Vec<_>>()
+            rows.filter_map(|row| row.wrong_verdict(option))
+                .collect::<Vec<_>>()
         };
         let threads = [work; PARALLEL_DESIGNS].map(|work| scope.spawn(work));
         let results = threads.into_iter();
@@ -205,11 +215,11 @@ fn depth_two_finds_crash_during_recovery() {
 }
 
 #[test]
-fn idle_points_find_crash_during_startup() {
+fn thorough_run_finds_crash_during_startup() {
     let Some(design) = Design::new("unsafe-setup") else {
         return;
     };
-    let printed = design.expect_exit(1, "--fault kill --idle-points");
+    let printed = design.expect_exit(1, "--fault kill --thorough");
     for (_, test) in failures(&design.directory) {
         assert!(test.ends_with(" at startup"), "{printed}");
     }

@@ -166,7 +166,7 @@ fn missing_read_without_an_equivalent_is_inconclusive() {
     let Some(system) = with_statement_in_controls(READ) else {
         return;
     };
-    system.expect(4, &["explore", "--fault", "kill", "--unmerged"]);
+    system.expect(4, &["explore", "--fault", "kill", "--thorough"]);
 }
 
 #[test]

@@ -119,7 +119,7 @@ fn assert_resumes(command: &str, variant: &str, code: i32) {
 
 #[test]
 fn explore_resumes_and_merges() {
-    assert_resumes("explore --fault kill --unmerged", "broken", 1);
+    assert_resumes("explore --fault kill --thorough", "broken", 1);
 }
 
 #[test]
