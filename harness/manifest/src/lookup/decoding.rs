@@ -146,12 +146,15 @@ fn bytes(content: Content) -> Option<Vec<u8>> {
 
 /// Decodes standard or URL-safe base64. Whitespace is ignored, and padding is optional.
 pub fn decode_base64(text: &[u8]) -> Option<Vec<u8>> {
-    let engine = |alphabet| {
-        let config = GeneralPurposeConfig::new()
-            .with_decode_padding_mode(DecodePaddingMode::Indifferent)
-            .with_decode_allow_trailing_bits(true);
-        GeneralPurpose::new(alphabet, config)
-    };
+    const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
+        .with_decode_padding_mode(DecodePaddingMode::Indifferent)
+        .with_decode_allow_trailing_bits(true);
+    static STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, LENIENT);
+    static URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, LENIENT);
+    // Every value of every call is tried, and most of the long ones are JSON.
+    if let [b'{' | b'[', ..] = text {
+        return None;
+    }
     let text: Vec<u8> = text
         .iter()
         .copied()
@@ -160,10 +163,8 @@ pub fn decode_base64(text: &[u8]) -> Option<Vec<u8>> {
     if text.is_empty() {
         return None;
     }
-    let standard = engine(&alphabet::STANDARD).decode(&text);
-    standard
-        .or_else(|_| engine(&alphabet::URL_SAFE).decode(&text))
-        .ok()
+    let standard = STANDARD.decode(&text);
+    standard.or_else(|_| URL_SAFE.decode(&text)).ok()
 }
 
 fn inflate(compressed: impl std::io::Read) -> Option<Vec<u8>> {

@@ -123,12 +123,23 @@ impl CallRecorder {
             .correlator
             .record_service_call(call, &ids, !messages.is_empty());
         state.correlator.record_co_occurrences(call);
-        state.correlator.link_request(call, &ids);
+        // A search decodes every value of the call, so its result is used twice.
+        let sole = match messages.len() {
+            0 => state.correlator.message_of_links(&ids),
+            1 => messages.first().cloned(),
+            _ => None,
+        };
+        state.correlator.link_request(call, sole.as_ref());
         if !messages.is_empty() {
             (messages, Attribution::Id)
         } else if let Some(message) = state.journal.sole_in_flight(&call.caller) {
             (BTreeSet::from([message]), Attribution::InFlight)
-        } else if let Some(message) = state.correlator.linked_message(&call.dependency, &ids) {
+        } else if let Some(message) = sole
+            && self
+                .shared
+                .manifest()
+                .correlates_automatically(&call.dependency)
+        {
             (BTreeSet::from([message]), Attribution::Id)
         } else {
             (messages, Attribution::None)

@@ -92,12 +92,12 @@ pub(crate) fn identified_messages<'k>(
     }
     // Base64 text can contain a short ID by chance, such as `M1` in `gAJ+M1+A`. Accept only long
     // IDs in such text.
-    let is_encoded = search::decode_likely_base64(text).is_some();
+    let is_encoded = || search::decode_likely_base64(text).is_some();
     let embedded = occurrences(known, text.as_bytes())
         .into_iter()
         .filter(|(id, _)| is_usable(id))
         .filter(|(id, _)| {
-            (!is_encoded || id.len() >= MIN_UNIQUE_LEN) && contains_as_word(text, id)
+            contains_as_word(text, id) && (id.len() >= MIN_UNIQUE_LEN || !is_encoded())
         });
     let found: Vec<&MessageName> = embedded.map(|(_, message)| message).collect();
     if !found.is_empty() {

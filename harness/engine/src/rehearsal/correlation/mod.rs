@@ -446,16 +446,20 @@ impl Correlator {
         })
     }
 
-    /// Links the generated IDs in a request to its message. `ids` are the request's candidates.
-    pub(crate) fn link_request(&mut self, call: &Call, ids: &[IdCandidate]) {
+    /// Returns the message to which the generated IDs among `ids` are linked.
+    pub(crate) fn message_of_links(&self, ids: &[IdCandidate]) -> Option<MessageName> {
+        self.links.message(ids)
+    }
+
+    /// Links the generated IDs in a request to `message`, which is the only one that it names.
+    pub(crate) fn link_request(&mut self, call: &Call, message: Option<&MessageName>) {
         if call.caller.incarnation().is_none() || !self.manifest.follows_generated_ids() {
             return;
         }
-        let message = self.sole_message(ids);
         if message.is_some() || !self.has_submission {
             let texts = call.request.inner().searchable_texts();
             let values = texts.iter().flat_map(|text| generated_ids(text));
-            self.link(values, message.as_ref(), Origin::Sent);
+            self.link(values, message, Origin::Sent);
         }
     }
 
