@@ -236,7 +236,9 @@ impl Skipping<'_> {
             for _ in 0..3 {
                 tokio::task::yield_now().await;
             }
-            if !clock.is_quiet(system)? {
+            // Most looks find a poll in progress, which the CPU times alone show at far less cost.
+            let is_polling = turn.0.elapsed() < BRIEF && clock.members().have_run();
+            if is_polling || !clock.is_quiet(system)? {
                 self.is_confirmed = false;
                 let (busy, cpu) = (turn.0.elapsed(), clock.members().cpu.saturating_sub(turn.1));
                 if cpu > MAX_TURN || busy > MAX_REAL_TURN {

@@ -114,7 +114,8 @@ impl Members {
         runs.max().unwrap_or_default()
     }
 
-    fn have_run(&mut self) -> bool {
+    /// Returns whether a process has used CPU time since the previous call.
+    pub(crate) fn have_run(&mut self) -> bool {
         let mut have_run = false;
         self.processes.retain(|id, process| {
             let cpu = cpu_time(*id);

@@ -1,6 +1,7 @@
 //! What `/proc` tells about one thread.
 
 use std::fs::File;
+use std::io::Read as _;
 use std::os::unix::fs::FileExt as _;
 
 use crate::table::WAKE;
@@ -90,12 +91,17 @@ impl Stat {
 impl Signals {
     /// Returns `None` if the thread has exited.
     pub(crate) fn of(thread: i32) -> Option<Self> {
-        let status = std::fs::read(format!("/proc/{thread}/status")).ok()?;
+        // `fs::read` would start with a tiny buffer, because the file claims to be empty.
+        let mut status = Vec::with_capacity(4096);
+        File::open(format!("/proc/{thread}/status"))
+            .ok()?
+            .read_to_end(&mut status)
+            .ok()?;
         Self::parse(&String::from_utf8_lossy(&status))
     }
 
     fn parse(status: &str) -> Option<Self> {
-        let field = |name: &str| status.lines().find_map(|line| line.strip_prefix(name));
+        let field = |name: &str| status.split_once(name)?.1.lines().next();
         let has_wake = |name| {
             let signals = u64::from_str_radix(field(name)?, 16).ok()?;
             Some(signals & (1 << (WAKE - 1)) != 0)
