@@ -103,7 +103,10 @@ static void join_rehearsal(const char *marker) {
     static char code[PATH_MAX + 64];
     snprintf(code, sizeof code, "__import__('os').environ['REHEARSE_CLOCK'] = \"%s\"", clock);
     int (*run)(const char *) = dlsym(RTLD_DEFAULT, "PyRun_SimpleString");
-    if (run) run(code);
+    if (!run) return;
+    run(code);
+    /* Otherwise the first full collection writes to every object, which copies most of the memory. */
+    run("__import__('gc').freeze()");
 }
 
 /* Returns only in a copy. */
