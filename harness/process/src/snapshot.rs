@@ -41,7 +41,7 @@ const MAX_SILENCE: Duration = Duration::from_secs(5);
 /// of a rehearsal share a value that was drawn at startup (`name-drawn-at-startup`).
 type Key = (String, PathBuf, Vec<OsString>, Variables);
 
-/// The snapshots of a run. They end when this value and their copies are gone.
+/// The snapshots of a run. They and their copies end when this value is dropped.
 #[derive(Debug)]
 pub struct Snapshots {
     registry: Registry,
@@ -90,6 +90,16 @@ impl Snapshots {
     }
 }
 
+impl Drop for Snapshots {
+    fn drop(&mut self) {
+        let all = self.all.get_mut().unwrap_or_else(PoisonError::into_inner);
+        // A snapshot that is still exiting at the end of the run would count as an escaped process.
+        for snapshot in all.values().filter_map(|entry| entry.get()?.as_ref()) {
+            snapshot.end();
+        }
+    }
+}
+
 fn key(name: String, launch: &Launch) -> Key {
     let mut variables = launch.variables.clone();
     variables.retain(|name, _| !name.to_string_lossy().starts_with(OWN_PREFIX));
@@ -130,8 +140,8 @@ struct Snapshot {
     /// `None` after a request has failed, because a late reply would be taken for the next one.
     channel: Mutex<Option<UnixStream>>,
     family: Family,
-    /// Dropping this ends the snapshot.
-    _owner: mpsc::Sender<()>,
+    /// Asks the snapshot's thread to end it. The thread then drops the sender that it was given.
+    stop: mpsc::Sender<mpsc::Sender<()>>,
 }
 
 impl Snapshot {
@@ -171,19 +181,27 @@ impl Snapshot {
                 .ok()?;
                 let scout = scout.spawn().ok()?;
                 if let Some(candidate) = last_candidate(&mut channel, scout) {
-                    let (owner, dropped) = mpsc::channel();
+                    let (stop, stop_requests) = mpsc::channel();
                     let _ = sender.send(Self {
                         channel: Mutex::new(Some(channel)),
                         family,
-                        _owner: owner,
+                        stop,
                     });
-                    let _ = dropped.recv();
+                    let waiter = stop_requests.recv();
                     discard(candidate);
+                    drop(waiter);
                 }
                 // A copy may remember the scout's PID, so no other process could be allowed to get it.
                 Some(reap(scout))
             })?;
         Ok(result.recv().ok())
+    }
+
+    /// Returns once the snapshot's process is gone.
+    fn end(&self) {
+        let (waiter, ended) = mpsc::channel();
+        let _ = self.stop.send(waiter);
+        let _ = ended.recv();
     }
 
     fn copy(&self, launch: &Launch, routes: &Routes, clock: &OsStr) -> Option<(Pid, Relative)> {
