@@ -188,12 +188,18 @@ impl<K: Eq + Hash> Pace<K> {
         self.latest_new
     }
 
-    /// Returns the shortest period of the writes that still recur.
+    /// Returns the writes that still recur, each with its period.
+    pub fn heartbeats(&self, now: Instant) -> impl Iterator<Item = (&K, Duration)> {
+        self.calls
+            .iter()
+            .filter(|(_, seen)| seen.is_write && seen.count >= ROUTINE)
+            .filter(move |(_, seen)| now - seen.last < 3 * seen.period)
+            .map(|(call, seen)| (call, seen.period))
+    }
+
     fn heartbeat(&self, now: Instant) -> Duration {
-        let writes = self.calls.values().filter(|call| call.is_write);
-        let beating = writes.filter(|call| now - call.last < call.period.saturating_mul(3));
-        beating
-            .map(|call| call.period)
+        self.heartbeats(now)
+            .map(|(_, period)| period)
             .min()
             .unwrap_or(Duration::MAX)
     }

@@ -201,6 +201,13 @@ impl FlowCall {
     }
 }
 
+fn is_script(call: &NormalizedCall) -> bool {
+    let Signature::Commands(commands) = &call.signature else {
+        return false;
+    };
+    commands.iter().any(|command| command.starts_with("EVAL"))
+}
+
 /// Returns whether `call` may name the record of `difference`.
 pub(crate) fn may_name(call: &NormalizedCall, difference: &Difference) -> bool {
     let is_own = call.dependency.as_str() == difference.store;
@@ -301,21 +308,24 @@ impl Flow {
 
     /// Returns whether `call` uses the keys or functions of a worker library.
     pub(crate) fn is_library_call(&self, call: &FlowCall) -> bool {
+        self.uses_library(&call.call) && !is_script(&call.call)
+    }
+
+    /// Like [`Self::is_library_call`], but also true for a script, which may be the application's.
+    pub(crate) fn uses_library(&self, call: &NormalizedCall) -> bool {
         let mut libraries = self.libraries.iter();
-        let Some(library) = libraries.find(|it| it.dependency == call.call.dependency) else {
+        let Some(library) = libraries.find(|library| library.dependency == call.dependency) else {
             return false;
         };
         let is_own = |name: &str| library.owns(name);
-        match &call.call.signature {
-            // A script names no keys, and may be the application's.
+        match &call.signature {
             Signature::Commands(commands) => {
                 let mut keys = commands
                     .iter()
                     .flat_map(|command| command.split(' ').skip(1))
                     .peekable();
                 // A library's transaction also names its queue, whose key the user has chosen.
-                !commands.iter().any(|command| command.starts_with("EVAL"))
-                    && (keys.peek().is_none() || keys.any(is_own))
+                is_script(call) || keys.peek().is_none() || keys.any(is_own)
             }
             Signature::Statements(sql) => sql.strip_prefix("select ").is_some_and(is_own),
             _ => false,

@@ -473,8 +473,8 @@ impl<'a> Trial<'a> {
                 .submit_of(load.kind_of(1))
                 .is_idempotent()
             && !recovered.compare().differences.is_empty()
-// A second submission cannot take a request back.
-&& !recovered.compare().has_request(DifferenceKind::Missing)
+            // A second submission cannot take a request back.
+            && !recovered.compare().has_request(DifferenceKind::Missing)
         {
             recovered.twice =
                 self.workload
@@ -967,7 +967,13 @@ impl<'a> Trial<'a> {
             let is_over = passed != Passed::Activity;
             let record = settled.waits.last_mut().expect("the wait was added");
             record.passed = passed;
-            if wait.has_leaped() && !expects_timer {
+            // But a restarted worker can keep renewing the lease of the dead one (`heartbeat-outlives-crash`).
+            // Libraries avoid that with a new name for each start.
+            let may_end_live_lease = wait
+                .paused_heartbeats()
+                .iter()
+                .any(|call| !self.flow.uses_library(call));
+            if wait.has_leaped() && (!expects_timer || may_end_live_lease) {
                 record.before_leap.get_or_insert((previous, was_idle));
             }
             if is_over || settled.is_beyond_repair() || awaits_recovery && settled.is_finished() {

@@ -242,6 +242,7 @@ cases! {
     retry_waits_in_memory,
     streaq_polls_often,
     sweeper_repairs_late,
+    heartbeat_outlives_crash,
     call_without_timeout,
     child_killed,
     lock_left_behind,

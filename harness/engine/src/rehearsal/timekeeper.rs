@@ -163,6 +163,7 @@ impl Timekeeper {
             reported: clock.now(),
             restarts: Restarts::new(self.processes.ids()),
             crash_loop: Arc::default(),
+            paused_heartbeats: Vec::new(),
             result: None,
         })
     }
@@ -272,6 +273,7 @@ pub struct LongWait<'a> {
     reported: Instant,
     restarts: Restarts,
     crash_loop: Arc<Notify>,
+    paused_heartbeats: Vec<Arc<NormalizedCall>>,
     result: Option<Passed>,
 }
 
@@ -309,6 +311,11 @@ impl LongWait<'_> {
 
     pub fn has_leaped(&self) -> bool {
         self.course.has_leaped()
+    }
+
+    /// Returns the periodic writes that a leap has left out. Each may have renewed a lease.
+    pub fn paused_heartbeats(&self) -> &[Arc<NormalizedCall>] {
+        &self.paused_heartbeats
     }
 
     /// Lets time pass. The wait is over unless the result is [`Passed::Activity`].
@@ -405,6 +412,11 @@ impl System for LongWait<'_> {
         }
         state.stepped = Instant::now();
         let step = self.course.next_step(&state.pace, now);
+        if let Some(Step::Leap(_)) = step {
+            let heartbeats = state.pace.heartbeats(now);
+            self.paused_heartbeats
+                .extend(heartbeats.map(|((_, call, _), _)| Arc::clone(call)));
+        }
         self.result = step.is_none().then_some(Passed::CutShort);
         step
     }
