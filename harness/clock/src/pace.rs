@@ -264,6 +264,15 @@ impl Course {
         self.is_idle = is_idle;
     }
 
+    /// Continues as a fast wait that begins `now`.
+    pub fn hurry(&mut self, now: Instant) {
+        if self.stride == Stride::Careful {
+            self.stride = Stride::Fast;
+            self.stretch_start = now;
+            self.stretch_steps = 0;
+        }
+    }
+
     pub fn has_leaped(&self) -> bool {
         self.has_leaped
     }

@@ -32,6 +32,7 @@ use crate::horizon::Age;
 use crate::point::Load;
 use crate::request::Request;
 use crate::routine::Routine;
+use crate::sweepers::Sweepers;
 use crate::timings::Timings;
 
 /// How long the client waits before it submits a rejected message again. Without a delay, its
@@ -58,6 +59,8 @@ pub(crate) struct Context {
     /// `None` if every process starts afresh.
     pub(crate) snapshots: Option<[Arc<Snapshots>; 2]>,
     pub(crate) timings: Timings,
+    /// Set if a careful wait may leap in a system without sweepers.
+    pub(crate) sweepers: Option<Sweepers>,
 }
 
 impl Context {
@@ -74,6 +77,7 @@ impl Context {
         Self {
             stride: Stride::Careful,
             snapshots: None,
+            sweepers: None,
             ..self.clone()
         }
     }

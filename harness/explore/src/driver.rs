@@ -38,6 +38,7 @@ use crate::results::{OutcomeLog, Outcomes};
 use crate::selection;
 use crate::serial::run_with_stacks;
 use crate::source::{self, Files};
+use crate::sweepers::Sweepers;
 use crate::timings::Timings;
 use crate::trace::Trace;
 use crate::trial::{Inspection, Suspicion, Trial, TrialResult};
@@ -273,6 +274,7 @@ struct Explorer {
     flows: Arc<Vec<Flow>>,
     interrupt: Interrupt,
     confirmations: Arc<Confirmations>,
+    sweepers: Sweepers,
     suspicions: Sender<Suspicion>,
 }
 
@@ -288,6 +290,7 @@ impl Explorer {
         let mut explorer = Self {
             baseline: Arc::new(baseline),
             confirmations: Arc::default(),
+            sweepers: Sweepers::default(),
             suspicions,
             context,
             traces: Arc::default(),
@@ -579,9 +582,9 @@ impl Explorer {
     ) -> Result<Outcome, RehearsalError> {
         let started = now();
         let (outcome, shortcut) = self.attempt(test, &self.context, inspect, slot)?;
-        let rerun = || match self.attempt(test, &self.context.careful(), None, slot) {
-            Ok((outcome, _)) => outcome,
-            Err(error) => Outcome::error(test, &error),
+        let rerun = || {
+            self.rerun(test, shortcut, slot)
+                .unwrap_or_else(|error| Outcome::error(test, &error))
         };
         let mut outcome = match self.context.stride {
             Stride::Careful => outcome,
@@ -591,6 +594,26 @@ impl Explorer {
         };
         outcome.duration = now() - started;
         Ok(outcome)
+    }
+
+    /// Runs a test whose result has relied on `shortcut` again, on fresh processes.
+    fn rerun(
+        &self,
+        test: &TestCase,
+        shortcut: Shortcut,
+        slot: &Slot,
+    ) -> Result<Outcome, RehearsalError> {
+        let may_leap = shortcut != Shortcut::Decisive;
+        let context = Context {
+            sweepers: may_leap.then(|| self.sweepers.clone()),
+            ..self.context.careful()
+        };
+        match self.attempt(test, &context, None, slot)? {
+            (_, Shortcut::Decisive) if may_leap && self.sweepers.are_ruled_out() => {
+                self.rerun(test, Shortcut::Decisive, slot)
+            }
+            (outcome, _) => Ok(outcome),
+        }
     }
 
     /// Runs one test, and repeats it if its fault did not take effect.
@@ -745,6 +768,7 @@ fn find_baseline(
         snapshots: (may_hurry && may_fork)
             .then(|| std::array::from_fn(|_| Arc::new(environment.snapshots()))),
         timings: Timings::default(),
+        sweepers: None,
     };
     let own = context.clone();
     let job = move |slot: &Slot| {

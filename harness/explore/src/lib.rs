@@ -70,6 +70,7 @@ mod serial;
 mod shape;
 mod source;
 mod summary;
+mod sweepers;
 mod timings;
 mod trace;
 mod trial;

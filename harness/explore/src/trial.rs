@@ -28,7 +28,9 @@ use crate::error::ExploreError;
 use crate::fault_kind::FaultKind;
 use crate::finish::{Memory, Next, TICK, Unfinished, is_only_delayed, is_unusual_work};
 use crate::flow::{Event as FlowEvent, Flow, FlowCall};
-use crate::horizon::{Age, discount, has_new_differences, has_same_differences, is_irreparable};
+use crate::horizon::{
+    Age, LATE, discount, has_new_differences, has_same_differences, is_irreparable,
+};
 use crate::inject::{FaultPhase, Injected, prepare};
 use crate::mark::Mark;
 use crate::outcome::{FollowUp, ReasonId};
@@ -933,12 +935,7 @@ impl<'a> Trial<'a> {
             timings.explain_horizon(test.to_string(), settled.doubt());
         }
         let awaits_recovery = age == Age::Horizon && !settled.is_finished();
-        // A dead process renews no lease, and a scheduled job comes due in any case.
-        let expects_timer = self.workload.has_late_work()
-            || self
-                .test
-                .is_some_and(|test| test.parts().all(|part| part.fault.stops_process()))
-            || !settled.is_idle() && settled.pending().iter().all(is_only_delayed);
+        let expects_timer = self.expects_timer(settled);
         settled.waits.push(Wait {
             age,
             before: settled.state.clone(),
@@ -946,8 +943,32 @@ impl<'a> Trial<'a> {
             passed: Passed::Activity,
             before_leap: None,
         });
+        // A job that a worker keeps in its memory can have timers of its own.
+        let sweepers = self
+            .context
+            .sweepers
+            .as_ref()
+            .filter(|_| age == Age::Horizon && !self.workload.has_late_work());
+        let mut idle_since = None;
         loop {
+            if let Some(sweepers) = sweepers
+                && settled.is_idle()
+            {
+                // A later start would leave too little of the horizon to show anything.
+                if wait.waited() < 2 * LATE {
+                    idle_since.get_or_insert(deployment.now());
+                }
+                if sweepers.are_ruled_out() {
+                    wait.hurry();
+                }
+            }
             let passed = wait.next().await;
+            if let Some((sweepers, since)) = sweepers.zip(idle_since)
+                && passed == Passed::End
+                && !wait.has_leaped()
+            {
+                sweepers.observe(&deployment.calls().answered, since, self.flow);
+            }
             let was_idle = settled.is_idle();
             let previous = std::mem::replace(
                 &mut settled.state,
@@ -967,7 +988,7 @@ impl<'a> Trial<'a> {
             let is_over = passed != Passed::Activity;
             let record = settled.waits.last_mut().expect("the wait was added");
             record.passed = passed;
-            // But a restarted worker can keep renewing the lease of the dead one (`heartbeat-outlives-crash`).
+            // A restarted worker can keep renewing the lease of the dead one (`heartbeat-outlives-crash`).
             // Libraries avoid that with a new name for each start.
             let may_end_live_lease = wait
                 .paused_heartbeats()
@@ -980,6 +1001,16 @@ impl<'a> Trial<'a> {
                 return Ok(());
             }
         }
+    }
+
+    /// Returns whether a change after a leap would also have come without it. A dead process renews no
+    /// lease, and a scheduled job comes due in any case.
+    fn expects_timer(&self, settled: &Settled<'_>) -> bool {
+        self.workload.has_late_work()
+            || self
+                .test
+                .is_some_and(|test| test.parts().all(|part| part.fault.stops_process()))
+            || !settled.is_idle() && settled.pending().iter().all(is_only_delayed)
     }
 
     /// Returns whether the test is a race in which no call fails and no process dies. No process

@@ -309,6 +309,11 @@ impl LongWait<'_> {
         self.course.set_idle(is_idle);
     }
 
+    /// Continues with [`Stride::Fast`].
+    pub fn hurry(&mut self) {
+        self.course.hurry(self.clock.now());
+    }
+
     pub fn has_leaped(&self) -> bool {
         self.course.has_leaped()
     }
