@@ -1,7 +1,7 @@
-/* Keeps a Python process as it is after its imports, and makes copies of it. The `snapshot` module of the
- * `process` crate is the other side, and describes the protocol.
+/* Keeps a Python or Ruby process as it is after its imports, and makes copies of it. The `snapshot` module
+ * of the `process` crate is the other side, and describes the protocol.
  *
- * REHEARSE_SNAPSHOT=PID makes a Python process whose parent is PID a scout. Its standard input is a
+ * REHEARSE_SNAPSHOT=PID makes such a process a scout if its parent is PID. Its standard input is a
  * socket to the harness.
  */
 #include "clock.h"
@@ -19,10 +19,15 @@
 
 typedef int audit_hook(const char *event, void *arguments, void *data);
 
+struct open_files {
+    int regular;
+    int other;
+};
+
 static pid_t scout;
 static int channel;
 /* The files that the scout has inherited, which fresh processes share too. */
-static int inherited_files;
+static struct open_files inherited_files;
 static nanos next_candidate = MIN_SAVING;
 
 static bool is_scout(void) { return scout && scout == getpid(); }
@@ -45,21 +50,31 @@ static bool has_line(const char *path, const char *part) {
 
 /* A log does not count. Copies would share the position in any other file, and the other end of a pipe
  * or a socket. */
-static int count_open_files(void) {
+static struct open_files count_open_files(void) {
+    struct open_files count = {0, 0};
     DIR *directory = opendir("/proc/self/fd");
-    if (!directory) return -1;
-    int count = 0;
-    for (struct dirent *entry; (entry = readdir(directory));)
-        count += !(fcntl(parse_number(entry->d_name), F_GETFL) & O_APPEND);
+    if (!directory) return count;
+    for (struct dirent *entry; (entry = readdir(directory));) {
+        int file = parse_number(entry->d_name);
+        struct stat status;
+        if (fcntl(file, F_GETFL) & O_APPEND || KERNEL(SYS_fstat, file, (long)&status) < 0) continue;
+        if (S_ISREG(status.st_mode)) count.regular++;
+        else count.other++;
+    }
     closedir(directory);
     return count;
+}
+
+static bool has_opened_files(void) {
+    struct open_files count = count_open_files();
+    return count.regular != inherited_files.regular || count.other != inherited_files.other;
 }
 
 static bool can_be_copied(void) {
     struct itimerval alarm;
     KERNEL(SYS_getitimer, ITIMER_REAL, (long)&alarm);
     return !timerisset(&alarm.it_value) && has_line("/proc/self/status", "Threads:\t1\n") &&
-           !has_line("/proc/thread-self/children", " ") && count_open_files() == inherited_files &&
+           !has_line("/proc/thread-self/children", " ") && !has_opened_files() &&
            !has_line("/proc/self/maps", " rw-s ");
 }
 
@@ -98,6 +113,7 @@ static void join_rehearsal(const char *marker) {
     tell(getpid());
     close(channel);
     follow_clock(clock);
+    setenv("REHEARSE_CLOCK", clock, true);
     /* Python keeps its own copy of the variables, and may pass that to a child. A path of the library
      * has no quotes. */
     static char code[PATH_MAX + 64];
@@ -122,7 +138,17 @@ static void serve(void) {
 
 /* Scouting */
 
-/* Between two imports, the process holds no lock that records its thread's ID. */
+/* Returns true in a copy. */
+static bool leave_candidate(void) {
+    pid_t candidate = can_be_copied() ? copy_process() : -1;
+    if (candidate > 0) tell(candidate);
+    if (candidate != 0) return false;
+    scout = 0;
+    serve();
+    return true;
+}
+
+/* Between two imports, Python holds no lock that records its thread's ID. */
 static int on_audit_event(const char *event, void *arguments, void *data) {
     (void)arguments;
     (void)data;
@@ -130,13 +156,30 @@ static int on_audit_event(const char *event, void *arguments, void *data) {
     nanos used = read_clock(CLOCK_PROCESS_CPUTIME_ID);
     if (used < next_candidate) return 0;
     next_candidate = used + CANDIDATE_INTERVAL;
-    pid_t candidate = can_be_copied() ? copy_process() : -1;
-    if (candidate > 0) tell(candidate);
-    if (candidate == 0) {
-        scout = 0;
-        serve();
-    }
+    leave_candidate();
     return 0;
+}
+
+/* `snapshot.rb` calls this. It only needs to know whether it is in a copy. */
+pid_t fork(void) {
+    if (!is_scout() || !getenv("REHEARSE_CANDIDATE")) return NEXT(fork)();
+    static bool is_first = true;
+    /* Ruby has a few eventfds from its start, and replaces them after a fork. */
+    if (is_first) inherited_files.other = count_open_files().other;
+    else if (read_clock(CLOCK_PROCESS_CPUTIME_ID) >= MIN_SAVING && leave_candidate()) return 0;
+    is_first = false;
+    return scout;
+}
+
+static void load_ruby_hook(void) {
+    Dl_info library;
+    if (!dladdr(&scout, &library)) return;
+    const char *path = library.dli_fname;
+    int directory_length = strrchr(path, '/') - path;
+    char *options;
+    if (asprintf(&options, "-r%.*s/snapshot.rb %s", directory_length, path, getenv("RUBYOPT") ?: "") < 0) return;
+    setenv("RUBYOPT", options, true);
+    free(options);
 }
 
 /* From its first connection on, what a process does depends on its rehearsal. */
@@ -160,12 +203,13 @@ __attribute__((constructor)) static void start(void) {
     const char *harness = getenv("REHEARSE_SNAPSHOT");
     if (!harness || parse_number(harness) != getppid()) return;
     int (*add_hook)(audit_hook *, void *) = dlsym(RTLD_DEFAULT, "PySys_AddAuditHook");
-    /* This may be a wrapper that goes on to execute Python. */
-    if (!add_hook) return;
+    /* This may be a wrapper that goes on to execute the interpreter. */
+    if (!add_hook && !dlsym(RTLD_DEFAULT, "ruby_init")) return;
     unsetenv("REHEARSE_SNAPSHOT");
     scout = getpid();
     channel = fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
     redirect(STDIN_FILENO, "/dev/null", O_RDONLY);
     inherited_files = count_open_files();
-    add_hook(on_audit_event, NULL);
+    if (add_hook) add_hook(on_audit_event, NULL);
+    else load_ruby_hook();
 }

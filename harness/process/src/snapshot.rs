@@ -1,4 +1,4 @@
-//! Starts Python processes as copies of one that has already done its imports.
+//! Starts Python and Ruby processes as copies of one that has already done its imports.
 //!
 //! A *scout* runs the command without any network. Whenever it has nothing open that copies could not
 //! share, it leaves a *candidate* behind. At its first connection it exits, and the last candidate
@@ -31,6 +31,7 @@ use crate::child::spawn::{Isolation, Launch, reap};
 use crate::child::{Child, ProcessSpec, StartError};
 use crate::variables::Variables;
 
+const INTERPRETERS: [&str; 2] = ["python", "ruby"];
 const CLOCK: &str = "REHEARSE_CLOCK";
 /// The variables with this prefix are the harness's own, and differ for each process.
 const OWN_PREFIX: &str = "REHEARSE_";
@@ -79,7 +80,7 @@ impl Snapshots {
             let clock = launch
                 .variables
                 .get(OsStr::new(CLOCK))
-                .filter(|_| is_python(launch))?;
+                .filter(|_| is_supported(launch))?;
             let entry = snapshots.entry(key(name, launch));
             let snapshot = entry.get_or_init(|| Snapshot::take(launch, routes).ok().flatten());
             let (pid, relative) = snapshot.as_ref()?.copy(launch, routes, clock)?;
@@ -111,7 +112,7 @@ fn key(name: String, launch: &Launch) -> Key {
     )
 }
 
-fn is_python(launch: &Launch) -> bool {
+fn is_supported(launch: &Launch) -> bool {
     let search_path = launch
         .variables
         .get(OsStr::new("PATH"))
@@ -122,17 +123,18 @@ fn is_python(launch: &Launch) -> bool {
         directories.map(|directory| launch.directory.join(directory).join(&launch.program));
     files
         .find(|file| file.is_file())
-        .is_some_and(|file| is_python_program(&file))
+        .is_some_and(|file| uses_interpreter(&file))
 }
 
-fn is_python_program(file: &Path) -> bool {
+fn uses_interpreter(file: &Path) -> bool {
     let mut line = String::new();
     // A compiled program has no first line that is text.
     let _ = File::open(file).and_then(|file| BufReader::new(file.take(512)).read_line(&mut line));
-    line.starts_with("#!") && line.contains("python")
-        || file
-            .file_name()
-            .is_some_and(|name| name.to_string_lossy().starts_with("python"))
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    let is_script = line.starts_with("#!");
+    INTERPRETERS
+        .iter()
+        .any(|interpreter| name.starts_with(interpreter) || is_script && line.contains(interpreter))
 }
 
 #[derive(Debug)]
@@ -258,15 +260,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn recognizes_python_by_its_name_or_its_interpreter() {
+    fn recognizes_an_interpreter_and_its_scripts() {
         let directory = tempfile::tempdir().unwrap();
-        let is_python = |name: &str, text: &str| {
+        let is_supported = |name: &str, text: &str| {
             std::fs::write(directory.path().join(name), text).unwrap();
-            is_python_program(&directory.path().join(name))
+            uses_interpreter(&directory.path().join(name))
         };
-        assert!(is_python("celery", "#!/venv/bin/python3\n"));
-        assert!(is_python("python3.11", "\x7fELF"));
-        assert!(!is_python("start", "#!/bin/sh\npython3 worker.py"));
+        assert!(is_supported("celery", "#!/venv/bin/python3\n"));
+        assert!(is_supported("python3.11", "\x7fELF"));
+        assert!(is_supported("bundle", "#!/usr/bin/env ruby\n"));
+        assert!(!is_supported("start", "#!/bin/sh\npython3 worker.py"));
     }
 
     #[test]

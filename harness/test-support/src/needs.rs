@@ -27,6 +27,8 @@ pub enum Requirement {
     Go,
     /// Node.js and `npm`.
     Node,
+    /// Ruby and its Redis client.
+    Ruby,
     /// Permission to create PID namespaces.
     Namespaces,
     /// Python and a package index, for the example systems written in Python.
@@ -46,6 +48,7 @@ impl Requirement {
             Self::Neovim => "neovim",
             Self::Go => "go",
             Self::Node => "node",
+            Self::Ruby => "ruby",
             Self::Namespaces => "namespaces",
             Self::Packages => "packages",
         }
@@ -113,6 +116,11 @@ pub fn mounts() -> bool {
 /// Returns whether `npm` is installed. If not, reports the test as skipped.
 pub fn node() -> bool {
     Requirement::Node.is_met_by(Command::new("npm").arg("--version"))
+}
+
+/// Returns whether Ruby and its Redis client are installed. If not, reports the test as skipped.
+pub fn ruby() -> bool {
+    Requirement::Ruby.is_met_by(Command::new("ruby").args(["-e", "require 'redis'"]))
 }
 
 /// Returns whether `rabbitmq-server` is installed. If not, reports the test as skipped.

@@ -54,7 +54,7 @@ pub(super) struct ExploreArguments {
     /// Keep the deployment of --point running after the test, and print its addresses
     #[arg(long, requires = "point")]
     inspect: bool,
-    /// Start every process afresh, instead of forking Python processes from a snapshot
+    /// Start every process afresh, instead of forking Python and Ruby from a snapshot
     #[arg(long)]
     no_fork: bool,
     /// Show where the time went, and why tests skipped to the horizon

@@ -32,6 +32,7 @@ fn assert_holds(test: &str) {
         && (!case.join("Dockerfile").exists() || needs::docker())
         && (!case.join("worker.c").exists() || needs::musl())
         && (!case.join("main.go").exists() || needs::go())
+        && (!case.join("worker.rb").exists() || needs::ruby())
         && (!case.join("noexec").exists() || needs::mounts())
         && (!case.join("package.json").exists() || needs::node())
         && (!test.ends_with("rabbitmq") || needs::rabbitmq())
@@ -243,6 +244,7 @@ cases! {
     streaq_polls_often,
     sweeper_repairs_late,
     heartbeat_outlives_crash,
+    forked_ruby_worker,
     call_without_timeout,
     child_killed,
     lock_left_behind,
