@@ -116,7 +116,8 @@ impl HistoryBuilder {
 
     fn add_message(&mut self, message: &MessageName, kind: Kind) {
         let is_exhausted = kind == Kind::Exhausted;
-        let (job, queue_id) = (format!("job-of-{message}"), format!("message-of-{message}"));
+        let job = format!("job-of-{message}");
+        let queue_id = format!("message-of-{message}");
         self.append(Event::Declared {
             message: message.clone(),
             kind: "plain".to_owned(),

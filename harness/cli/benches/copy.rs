@@ -94,7 +94,8 @@ async fn copy_in(connection: &mut PgConnection, mib: u32) {
 
 async fn copy_out(connection: &mut PgConnection, mib: u32) {
     let stream = connection.copy_out_raw("COPY loaded TO STDOUT");
-    let (mut rows, mut bytes) = (stream.await.unwrap(), 0);
+    let mut rows = stream.await.unwrap();
+    let mut bytes = 0;
     while let Some(chunk) = rows.try_next().await.unwrap() {
         bytes += chunk.len() as u64;
     }

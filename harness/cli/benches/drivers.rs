@@ -61,7 +61,8 @@ fn main() {
         }
     };
     for (index, (name, limit)) in BUDGETS.into_iter().enumerate() {
-        let (host, container) = (&hosts[index], &containers[index]);
+        let host = &hosts[index];
+        let container = &containers[index];
         let ratio = median(container).as_secs_f64() / median(host).as_secs_f64();
         let status = if median(container) < limit {
             "within"

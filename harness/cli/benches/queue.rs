@@ -163,7 +163,8 @@ fn measure_throughput(address: SocketAddr, queue: &str, clients: usize, backlog:
             let mut tasks = JoinSet::new();
             for _ in 0..clients {
                 let mut client = Client::connect(address).await;
-                let (url, send) = (url.clone(), send.clone());
+                let url = url.clone();
+                let send = send.clone();
                 tasks.spawn(async move {
                     let mut cycles = 0_u32;
                     while start.elapsed() < RUN_TIME {

@@ -78,10 +78,8 @@ fn env_numbers(variable: &str, default: &str) -> Vec<usize> {
 fn run(root: &Path, load: Load) {
     let Load { count, concurrency } = load;
     let directory = tempfile::tempdir().unwrap();
-    let (manifest, feature) = (
-        directory.path().join("rehearsal.yaml"),
-        directory.path().join("scale.feature"),
-    );
+    let manifest = directory.path().join("rehearsal.yaml");
+    let feature = directory.path().join("scale.feature");
     fs::write(&manifest, release_manifest(root)).unwrap();
     let scenario = format!(
         "Feature: Scale\n\n  Scenario: messages\n    Given the messages M1 to M{count}\n    And the concurrency is {concurrency}\n    When all messages are submitted\n    Then the totals are\n      | completed | {count} |\n"
@@ -142,7 +140,8 @@ fn release_manifest(root: &Path) -> String {
 
 /// Polls a process until it exits. Returns its peak resident memory in KiB and its CPU time.
 fn monitor(child: &mut Child) -> (u64, Duration) {
-    let (mut peak_rss, mut cpu) = (0, Duration::ZERO);
+    let mut peak_rss = 0;
+    let mut cpu = Duration::ZERO;
     let start = Instant::now();
     while child.try_wait().unwrap().is_none() {
         let read_proc = |file: &str| fs::read_to_string(format!("/proc/{}/{file}", child.id()));

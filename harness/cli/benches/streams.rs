@@ -79,7 +79,8 @@ fn main() {
             let mib = (bytes / 1024 / 1024) as f64;
             mib / start.elapsed().as_secs_f64()
         };
-        let (direct, proxied) = (rate(server), rate(proxy.address()));
+        let direct = rate(server);
+        let proxied = rate(proxy.address());
         println!(
             "{gib} GiB {direction:<5} {direct:>7.0} MiB/s direct {proxied:>7.0} MiB/s proxied; peak \
              RSS {} MiB",

@@ -240,7 +240,8 @@ impl Skipping<'_> {
             let is_polling = turn.0.elapsed() < BRIEF && clock.members().have_run();
             if is_polling || !clock.is_quiet(system)? {
                 self.is_confirmed = false;
-                let (busy, cpu) = (turn.0.elapsed(), clock.members().cpu.saturating_sub(turn.1));
+                let busy = turn.0.elapsed();
+                let cpu = clock.members().cpu.saturating_sub(turn.1);
                 if cpu > MAX_TURN || busy > MAX_REAL_TURN {
                     self.ring_alarm();
                     self.reached = Duration::ZERO;
@@ -287,7 +288,8 @@ impl Skipping<'_> {
 
     /// Returns the waits whose threads can react to a deadline.
     fn waits(&self) -> Vec<Wait> {
-        let (table, members) = (&self.clock.table, self.clock.members());
+        let table = &self.clock.table;
+        let members = self.clock.members();
         let mut waits = table.waits(|it| members.resolve(it));
         waits.retain(|it| {
             let is_member = members.contains(it.process);
@@ -333,13 +335,15 @@ impl Skipping<'_> {
         }
         self.is_confirmed = false;
         self.clock.table.advance(step);
-        (self.reached, self.has_stale_waits) = (now + step, true);
+        self.reached = now + step;
+        self.has_stale_waits = true;
         self.wakes.retain(|_, count| *count >= MAX_WAKES);
     }
 
     /// Returns whether a process has asked for its alarm.
     fn ring_alarm(&self) -> bool {
-        let (process, members) = (self.clock.table.take_alarm(), self.clock.members());
+        let process = self.clock.table.take_alarm();
+        let members = self.clock.members();
         let process = process.and_then(|it| members.resolve(it));
         let process = process.filter(|it| members.contains(*it));
         process.is_some_and(|it| kill(Pid::from_raw(it), Signal::SIGALRM).is_ok())

@@ -81,7 +81,8 @@ impl Members {
         if self.have_run() {
             return Ok(false);
         }
-        let (mut children, mut obstacle) = (Vec::new(), None);
+        let mut children = Vec::new();
+        let mut obstacle = None;
         for (id, process) in &mut self.processes {
             match process.is_asleep(*id, inode, &mut children) {
                 Ok(true) => {}
@@ -97,7 +98,8 @@ impl Members {
             return Ok(false);
         }
         for process in self.processes.values_mut() {
-            (process.has_run, process.running_since) = (false, None);
+            process.has_run = false;
+            process.running_since = None;
         }
         obstacle.map_or(Ok(true), Err)
     }
@@ -121,7 +123,9 @@ impl Members {
             let cpu = cpu_time(*id);
             if cpu != Some(process.cpu) {
                 self.cpu += cpu.unwrap_or_default().saturating_sub(process.cpu);
-                (process.cpu, process.has_run, have_run) = (cpu.unwrap_or_default(), true, true);
+                process.cpu = cpu.unwrap_or_default();
+                process.has_run = true;
+                have_run = true;
             }
             cpu.is_some()
         });
@@ -301,7 +305,8 @@ mod tests {
         };
         let mut members = Members::default();
         (members.processes).insert(std::process::id().cast_signed(), process);
-        let (start, second) = (Instant::now(), Duration::from_secs(1));
+        let start = Instant::now();
+        let second = Duration::from_secs(1);
         assert_eq!(members.longest_run(start), Duration::ZERO);
         assert_eq!(members.longest_run(start + second), second);
     }

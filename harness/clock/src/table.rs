@@ -91,9 +91,11 @@ impl Table {
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
         let mut options = File::options();
         options.read(true).write(true).create_new(true).mode(0o600);
-        let (file, size) = (options.open(path)?, size_of::<Layout>());
+        let file = options.open(path)?;
+        let size = size_of::<Layout>();
         file.set_len(size as u64)?;
-        let (access, file) = (libc::PROT_READ | libc::PROT_WRITE, file.as_raw_fd());
+        let access = libc::PROT_READ | libc::PROT_WRITE;
+        let file = file.as_raw_fd();
         // SAFETY: This creates a new mapping, so it affects no existing memory.
         let memory = unsafe {
             libc::mmap(
@@ -219,7 +221,8 @@ fn read_clock(clock: libc::clockid_t) -> Option<Duration> {
     };
     // SAFETY: `time` is valid for writing.
     let result = unsafe { libc::clock_gettime(clock, &raw mut time) };
-    let (seconds, nanos) = (time.tv_sec.try_into().ok()?, time.tv_nsec.try_into().ok()?);
+    let seconds = time.tv_sec.try_into().ok()?;
+    let nanos = time.tv_nsec.try_into().ok()?;
     (result == 0).then(|| Duration::new(seconds, nanos))
 }
 

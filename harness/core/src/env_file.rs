@@ -100,7 +100,8 @@ fn expression(text: &str, variables: &Variables) -> Result<String, String> {
 
 /// Parses the `NAME=value` lines of a `.env` file. Values can refer to earlier lines and to `outer`.
 pub fn parse_env_file(text: &str, outer: &Variables) -> Variables {
-    let (mut variables, mut visible) = (Variables::new(), outer.clone());
+    let mut variables = Variables::new();
+    let mut visible = outer.clone();
     let mut lines = text.lines();
     while let Some(line) = lines.next() {
         let line = line.trim();

@@ -19,7 +19,8 @@ pub fn terminal(text: &str) -> Cow<'_, str> {
     let mut escaped = String::with_capacity(text.len());
     // `line_start` is true while the current line has only whitespace. `word_start` is true if the
     // next character would begin a word.
-    let (mut line_start, mut word_start) = (true, true);
+    let mut line_start = true;
+    let mut word_start = true;
     for (at, character) in text.char_indices() {
         let rest = &text[at..];
         if rest.starts_with("\r\n") {

@@ -357,7 +357,9 @@ impl Redactor {
             return Cow::Borrowed(json);
         }
         let mut redacted = String::with_capacity(json.len());
-        let (mut copied, mut at, mut depth) = (0, 0, 0_usize);
+        let mut copied = 0;
+        let mut at = 0;
+        let mut depth = 0_usize;
         let mut purpose = Purpose::Display;
         while let Some(byte) = bytes.get(at) {
             at += 1;
@@ -466,7 +468,8 @@ impl Redactor {
     ) -> (Cow<'i, [u8]>, usize) {
         let state = self.read();
         let mut output = Vec::new();
-        let (mut copied, mut at) = (0, 0);
+        let mut copied = 0;
+        let mut at = 0;
         while at < input.len() {
             let rest = &input[at..];
             if rest.len() >= MIN_PATTERN_LEN && !state.passes_filter(rest) {
@@ -769,7 +772,8 @@ fn closing_quote(bytes: &[u8], quote: &[u8]) -> Option<usize> {
 
 /// Returns the length of the number, literal, array or object at the start of `bytes`.
 fn unquoted_length(bytes: &[u8]) -> Option<usize> {
-    let (mut at, mut depth) = (0, 0_usize);
+    let mut at = 0;
+    let mut depth = 0_usize;
     loop {
         let quote = opening_quote(&bytes[at..]);
         if depth > 0 && !quote.is_empty() {
@@ -877,7 +881,8 @@ mod tests {
         assert!(expected.starts_with("a *** b://u:***@h {\"pin\": \"digest:"));
         assert!(expected.ends_with("(***...) s3c."));
         for size in 1..text.len() {
-            let (mut pending, mut output) = (Vec::new(), Vec::new());
+            let mut pending = Vec::new();
+            let mut output = Vec::new();
             for chunk in text.as_bytes().chunks(size) {
                 pending.extend(chunk);
                 output.extend(redactor.drain(&mut pending, false));
@@ -912,10 +917,8 @@ mod tests {
 
     #[test]
     fn masks_the_signature_of_a_presigned_url() {
-        let (redactor, url) = (
-            Redactor::default(),
-            "/k?X-Amz-Credential=AK%2F1&X-Amz-Signature=5a6c",
-        );
+        let redactor = Redactor::default();
+        let url = "/k?X-Amz-Credential=AK%2F1&X-Amz-Signature=5a6c";
         let masked = "/k?X-Amz-Credential=***&X-Amz-Signature=***";
         assert_eq!(redactor.text(url), masked);
         let mut pending = url.as_bytes().to_vec();

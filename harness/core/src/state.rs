@@ -151,7 +151,9 @@ pub fn number(decimal: &str) -> Value {
 /// Returns the text that stands for content that is binary or too large to keep. It includes the
 /// size, which can still be compared if the content varies.
 pub fn digest(mut content: impl Read) -> io::Result<String> {
-    let (mut hasher, mut buffer, mut size) = (Context::new(&SHA256), [0; 8192], 0);
+    let mut hasher = Context::new(&SHA256);
+    let mut buffer = [0; 8192];
+    let mut size = 0;
     loop {
         match content.read(&mut buffer)? {
             0 => break,

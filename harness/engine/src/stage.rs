@@ -35,7 +35,8 @@ pub fn hits(
     if reply.is_some_and(|reply| !reply.took_effect()) {
         return Vec::new();
     }
-    let (context, request) = (call.context(manifest, queues), call.request.inner());
+    let context = call.context(manifest, queues);
+    let request = call.request.inner();
     bound_stages(manifest, call, None)
         .filter(|(name, stage, _)| is_selected(name, stage))
         .filter_map(|(name, stage, pattern)| {

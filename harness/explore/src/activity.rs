@@ -122,9 +122,12 @@ impl Activity<'_> {
 
     /// Returns whether each process has gone back to its routine since the last work.
     pub(crate) fn is_steady(&self) -> bool {
-        let (since, routine, now) = (self.latest(), self.routine, self.now);
+        let since = self.latest();
+        let routine = self.routine;
+        let now = self.now;
         let observe = self.manifest.limits.observe;
-        let (mut open, mut running) = (self.calls.open.iter(), self.calls.running.iter());
+        let mut open = self.calls.open.iter();
+        let mut running = self.calls.running.iter();
         // A call that waits for a lock which is never released would otherwise hide the state.
         open.all(|call| routine.is_idle_call(call) || now - call.began > observe)
             && running.all(|(process, own)| routine.has_polled(&process.role, own, since, now))
@@ -490,10 +493,8 @@ mod tests {
                 it.is_forgotten(&"worker".into(), at(1000))
             })
         };
-        let (first, again) = (
-            [receive(200), call("INSERT", 300)],
-            [receive(1100), call("INSERT", 1200)],
-        );
+        let first = [receive(200), call("INSERT", 300)];
+        let again = [receive(1100), call("INSERT", 1200)];
         assert!(is_forgotten(&first, &[]));
         assert!(is_forgotten(&first[..1], &again));
         assert!(!is_forgotten(&first, &again));
@@ -502,7 +503,8 @@ mod tests {
     #[test]
     fn caller_gives_up_by_settling_exiting_or_falling_silent() {
         let has_given_up = |calls: &Calls, failing, attempts: usize, now| {
-            let (failing, attempts) = (normalized(failing), vec![at(300); attempts]);
+            let failing = normalized(failing);
+            let attempts = vec![at(300); attempts];
             ask(calls, now, |it| {
                 it.has_given_up(&worker(1, 1), Some(&failing), &attempts)
             })
@@ -576,7 +578,8 @@ mod tests {
     #[test]
     fn startup_ends_sooner_if_the_runs_agree() {
         let is_over = |runs: &[&Calls], now| is_started_up(&manifest(RELAY), runs, at(now));
-        let (full, behind) = (started(&[]), calls(&[worker(1, 1)], &[call("SETUP", 10)]));
+        let full = started(&[]);
+        let behind = calls(&[worker(1, 1)], &[call("SETUP", 10)]);
         assert!(!is_over(&[&full, &full], 200) && is_over(&[&full, &full], 300));
         assert!(!is_over(&[&full, &behind], 2000) && is_over(&[&full, &behind], 2100));
         assert!(!is_over(&[&full], 2000) && is_over(&[&full], 2100));

@@ -425,7 +425,8 @@ impl Workload {
         filter: &Arc<Filter>,
     ) -> Result<Vec<Expected>, ExploreError> {
         let serial = |order: &Vec<u32>, variant| self.serial(order, variant);
-        let (first, orders) = (&self.orders[0], &self.orders[1..]);
+        let first = &self.orders[0];
+        let orders = &self.orders[1..];
         let more = run_serial(context, &[serial(first, 2), serial(first, 3)]).await?;
         let runs: Vec<&FaultFree> = more.iter().chain(&self.runs).collect();
         let mut all = vec![expected(filter, &runs)?];

@@ -533,7 +533,8 @@ mod tests {
             (&[Missing], RejectionCause::System, Mark::Stuck),
             (&[Missing], RejectionCause::Command, Mark::Error),
         ] {
-            let (comparison, reason) = (comparison(kinds), String::new());
+            let comparison = comparison(kinds);
+            let reason = String::new();
             let rejection = Rejection { reason, cause };
             let observed = Observation {
                 rejection: Some(&rejection),
@@ -607,7 +608,8 @@ mod tests {
             process: "worker".to_owned(),
         };
         let error = RehearsalError::Process(ProcessError::Failed(Arc::new(cause)));
-        let (mut assessment, mut check) = (Assessment::default(), check(&[]));
+        let mut assessment = Assessment::default();
+        let mut check = check(&[]);
         check.errors.push(Finding::new(
             FindingKind::HarnessError,
             error.to_string(),
@@ -646,10 +648,8 @@ mod tests {
 
     #[test]
     fn allowed_repeat_excuses_one_duplicate_of_its_own_request() {
-        let (own, other) = (
-            damaged(Duplicate, "partner/a"),
-            damaged(Duplicate, "partner/b"),
-        );
+        let own = damaged(Duplicate, "partner/a");
+        let other = damaged(Duplicate, "partner/b");
         let mut comparison = Comparison {
             differences: vec![other.clone(), own.clone(), own.clone()],
             ..Comparison::default()

@@ -196,7 +196,8 @@ impl Coverage {
             }
         };
         let compared = self.compared.iter().map(|(kind, names)| {
-            let (count, names) = (names.len(), list(&mut names.iter()));
+            let count = names.len();
+            let names = list(&mut names.iter());
             match kind {
                 StoreKind::Table => format!("{} ({names})", plural(count, "table")),
                 StoreKind::Schema => format!("{} ({names})", plural(count, "schema")),

@@ -86,7 +86,8 @@ pub(crate) fn windows<'a>(flow: &Flow, outcomes: &'a [Outcome]) -> Vec<Window<'a
     // A test without a verdict says nothing about its crash point, so it does not end a window.
     let outcomes = outcomes.iter().filter(|it| it.test.kind == flow.kind);
     for outcome in outcomes.filter(|it| !matches!(it.mark, Mark::Unreached | Mark::Error)) {
-        let (trigger, damage) = (Trigger::of(&outcome.test), damage(outcome));
+        let trigger = Trigger::of(&outcome.test);
+        let damage = damage(outcome);
         let open = open
             .entry((
                 trigger,
@@ -244,7 +245,8 @@ impl<'a> Window<'a> {
 
     /// Returns the last durable call before the window, and the first one after it.
     pub(crate) fn bounds<'f>(&self, flow: &'f Flow) -> [Option<&'f FlowCall>; 2] {
-        let (effects, positions) = (flow.effects(&self.key.process), self.positions.as_ref());
+        let effects = flow.effects(&self.key.process);
+        let positions = self.positions.as_ref();
         let indexes = [
             positions.and_then(|it| it.start().checked_sub(1)),
             positions.map(|it| *it.end()),
@@ -417,10 +419,8 @@ mod tests {
     #[test]
     fn failure_without_a_difference_is_damage() {
         let mut stuck = outcome(Kill, "a", &[]);
-        (stuck.mark, stuck.reasons) = (
-            Mark::Stuck,
-            vec![MarkReason::new(ReasonId::CannotStart, "")],
-        );
+        stuck.mark = Mark::Stuck;
+        stuck.reasons = vec![MarkReason::new(ReasonId::CannotStart, "")];
         assert_eq!(describe(&[stuck]), ["stuck (cannot-start): kill 1/1"]);
     }
 

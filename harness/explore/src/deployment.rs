@@ -127,7 +127,8 @@ impl Context {
             // Ending a visibility timeout early would make the recovery look faster than it is.
             real_time: self.manifest().limits.recovery.is_some() && !self.request.real_time,
         };
-        let (started, clock) = (now(), wall_time());
+        let started = now();
+        let clock = wall_time();
         let directory = self.request.directory.join(name);
         // A run that is repeated replaces its files. Usually there are none.
         let _ = std::fs::remove_dir_all(&directory);
@@ -534,7 +535,8 @@ impl Deployment {
         mut check: impl AsyncFnMut(&[Reason], Duration) -> Result<bool, RehearsalError>,
     ) -> Result<Option<Unfinished>, RehearsalError> {
         let mut limit = TimeLimit::new(&self.manifest().limits, self.now());
-        let (clock, mut computed) = (self.rehearsal.timekeeper().time().clock(), 0);
+        let clock = self.rehearsal.timekeeper().time().clock();
+        let mut computed = 0;
         loop {
             // On a slow machine, a job can be silent for much longer than in the control runs.
             if clock.is_some_and(|it| it.is_computing()) {

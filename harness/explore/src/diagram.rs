@@ -57,7 +57,8 @@ pub(crate) fn diagrams(flow: &Flow, example: &Outcome) -> [Diagram; 2] {
 }
 
 fn with_fault(flow: &Flow, example: &Outcome) -> Vec<Row> {
-    let (mut rows, mut seen) = (Vec::new(), IndexSet::new());
+    let mut rows = Vec::new();
+    let mut seen = IndexSet::new();
     for (at, event) in example.sequence.iter().enumerate() {
         let (Event::Call { by, .. } | Event::Fault { by, .. }) = event;
         if seen.insert(by) && by.start > 1 {
@@ -90,7 +91,8 @@ fn with_fault(flow: &Flow, example: &Outcome) -> Vec<Row> {
 }
 
 fn without_fault(flow: &Flow, example: &Outcome) -> Vec<Row> {
-    let (mut rows, mut fault) = (Vec::new(), 0);
+    let mut rows = Vec::new();
+    let mut fault = 0;
     let target = flow.target(&example.test);
     for (at, it) in flow.calls.iter().enumerate() {
         if target.is_some_and(|target| std::ptr::eq(target, it)) {
@@ -135,17 +137,16 @@ fn arrow(
     kind: CallKind,
     mark: Option<&str>,
 ) -> Row {
-    let (mut from, mut to) = (process, call.dependency.to_string());
+    let mut from = process;
+    let mut to = call.dependency.to_string();
     if kind.is_delivery() {
         std::mem::swap(&mut from, &mut to);
     }
-    let (name, kind) = (
-        short_name(call)
-            + &source
-                .map(|it| format!(", {}", it.label()))
-                .unwrap_or_default(),
-        mark.map_or(EventKind::Call, |_| EventKind::MarkedCall),
-    );
+    let name = short_name(call)
+        + &source
+            .map(|it| format!(", {}", it.label()))
+            .unwrap_or_default();
+    let kind = mark.map_or(EventKind::Call, |_| EventKind::MarkedCall);
     let text = mark.map(|mark| format!("{name} ({mark})")).unwrap_or(name);
     Row {
         kind,
@@ -156,7 +157,8 @@ fn arrow(
 }
 
 fn note(kind: EventKind, lane: String, text: String) -> Row {
-    let (from, to) = (lane.clone(), lane);
+    let from = lane.clone();
+    let to = lane;
     Row {
         kind,
         from,
@@ -193,7 +195,9 @@ fn describe(test: &TestCase) -> String {
 /// Replaces the rows that are far from `center` with notes that count them.
 fn shorten(rows: Vec<Row>, center: usize) -> Vec<Row> {
     let near: Range<usize> = center.saturating_sub(CONTEXT)..center + CONTEXT + 1;
-    let (mut kept, mut skipped, mut marked) = (Vec::new(), Vec::new(), 0);
+    let mut kept = Vec::new();
+    let mut skipped = Vec::new();
+    let mut marked = 0;
     let flush = |kept: &mut Vec<Row>, skipped: &mut Vec<Row>| {
         if skipped.len() > 1 {
             let text = plural(skipped.len(), "more event");

@@ -217,7 +217,8 @@ struct Run<'a> {
 impl Run<'_> {
     /// Runs `tests` in parallel, and appends their outcomes in the same order.
     fn test_all(&mut self, tests: &[TestCase]) -> Result<(), ExploreError> {
-        let (explorer, request) = (self.explorer, &self.explorer.context.request);
+        let explorer = self.explorer;
+        let request = &self.explorer.context.request;
         self.total += tests.len();
         let mut outcomes = BTreeMap::new();
         let mut pending = Vec::new();
@@ -301,7 +302,8 @@ impl Explorer {
         let equivalent_kinds = merge_kinds(environment.manifest(), &mut flows);
         explorer.flows = Arc::new(flows.clone());
         explorer.traces = Arc::new(explorer.find_points()?);
-        let (routine, baseline) = (explorer.context.routine(), &explorer.baseline);
+        let routine = explorer.context.routine();
+        let baseline = &explorer.baseline;
         let scope = Scope {
             manifest: environment.manifest(),
             request,
@@ -363,7 +365,8 @@ impl Explorer {
     }
 
     fn trace_first_message(&self, workload: &Workload) -> Trace {
-        let (routine, generated) = (self.context.routine(), &self.baseline.generated_names);
+        let routine = self.context.routine();
+        let generated = &self.baseline.generated_names;
         let trace = |run: usize| {
             Trace::new(
                 &workload.runs[run].calls,
@@ -387,13 +390,15 @@ impl Explorer {
 
     /// Returns the flow of each kind of message, which is the same in all workloads of that kind.
     fn find_flows(&self) -> Vec<Flow> {
-        let (manifest, baseline) = (self.context.manifest(), &self.baseline);
+        let manifest = self.context.manifest();
+        let baseline = &self.baseline;
         let flows = kinds(manifest).into_iter().filter_map(|kind| {
             let workload = baseline
                 .workloads
                 .values()
                 .find(|it| it.load.kind == kind)?;
-            let (trace, calls) = (self.trace_first_message(workload), &workload.runs[0].calls);
+            let trace = self.trace_first_message(workload);
+            let calls = &workload.runs[0].calls;
             Some(Flow::new(
                 manifest,
                 kind,
@@ -406,14 +411,13 @@ impl Explorer {
     }
 
     fn trace_concurrent(&self, load: &Load) -> Result<Trace, ExploreError> {
-        let (messages, kind) = (
-            load.messages,
-            kinds(self.context.manifest())
-                .iter()
-                .position(|it| *it == load.kind),
-        );
+        let messages = load.messages;
+        let kind = kinds(self.context.manifest())
+            .iter()
+            .position(|it| *it == load.kind);
         let jobs = [1, 2].map(|number| {
-            let (explorer, load) = (self.clone(), load.clone());
+            let explorer = self.clone();
+            let load = load.clone();
             let name = format!(
                 "fault-free-{messages}-at-once-{}",
                 2 * kind.unwrap_or_default() + number
@@ -533,7 +537,8 @@ impl Explorer {
             !self.interrupt.is_raised() && deadline.is_none_or(|end| now() < end)
         });
         let jobs = pending.map(move |(index, test)| {
-            let (explorer, inspect) = (self.clone(), inspect.clone());
+            let explorer = self.clone();
+            let inspect = inspect.clone();
             (index, move |slot: &Slot| {
                 explorer.test(&test, inspect.as_ref(), slot)
             })
@@ -630,7 +635,8 @@ impl Explorer {
             Err(error) => return Ok((without_controls(test, error), Shortcut::None)),
         };
         let planned = &self.traces_of(test).all_messages;
-        let (mut attempted, mut forces_follow_up) = (test.clone(), false);
+        let mut attempted = test.clone();
+        let mut forces_follow_up = false;
         for attempt in 1.. {
             let name = format!("{}-{attempt}", test.id());
             let mut trial = self.trial(workload, Some(&attempted), name.clone());

@@ -96,7 +96,8 @@ fn findings_of(flow: &Flow, outcomes: &[Outcome]) -> Vec<(Rank, Finding)> {
     // The first member of a group describes it, and a crash is the fault that is easiest to picture.
     // Among the columns of a job's row, the status says best what went wrong.
     members.sort_by_key(|it| {
-        let (window, rank) = (&it.window, it.rank);
+        let window = &it.window;
+        let rank = it.rank;
         let is_detail = !is_status(&window.key.state);
         (rank == Rank::Reason, window.trigger, rank, is_detail)
     });
@@ -150,7 +151,8 @@ impl Rank {
 
 impl Member<'_> {
     fn shares_cause(&self, other: &Self, flow: &Flow) -> bool {
-        let (one, two) = (&self.window, &other.window);
+        let one = &self.window;
+        let two = &other.window;
         let is_inconclusive = |it: &Window<'_>| it.key.kind == Mark::Inconclusive;
         if one.key.process != two.key.process || is_inconclusive(one) != is_inconclusive(two) {
             return false;
@@ -159,7 +161,8 @@ impl Member<'_> {
         if std::ptr::eq(one.example(), two.example()) {
             return true;
         }
-        let (shape, other_shape) = (self.diagnosis.shape(), other.diagnosis.shape());
+        let shape = self.diagnosis.shape();
+        let other_shape = other.diagnosis.shape();
         let is_library = |it: &Self| matches!(it.diagnosis.owner, Owner::Library { .. });
         if one.key != two.key
             || other_shape.is_some()
@@ -190,7 +193,8 @@ fn join(flow: &Flow, group: &[Member<'_>]) -> Finding {
     let lead = &group[0];
     let mut ranked: Vec<&Member<'_>> = group.iter().collect();
     ranked[1..].sort_by_key(|it| it.rank);
-    let (mut keys, mut differences) = (Vec::new(), Vec::new());
+    let mut keys = Vec::new();
+    let mut differences = Vec::new();
     for Member { window, .. } in ranked {
         if !keys.contains(&window.key) {
             keys.push(window.key.clone());
@@ -236,7 +240,8 @@ impl Finding {
     /// Returns whether `other` is this bug again, seen from another actor or kind of message. A race
     /// shows whichever side is held, and a library's window is open for every kind.
     fn is_same_bug(&self, other: &Self) -> bool {
-        let (one, two) = (&self.tests[0], &other.tests[0]);
+        let one = &self.tests[0];
+        let two = &other.tests[0];
         if self.is_inconclusive() != other.is_inconclusive() {
             return false;
         }
@@ -322,11 +327,9 @@ mod tests {
 
     #[test]
     fn losses_with_one_cause_are_one_finding_that_leads_with_the_external_effect() {
-        let (log, row, mail) = (
-            (Missing, "audit_log"),
-            (Missing, "b"),
-            (Missing, "partner/c"),
-        );
+        let log = (Missing, "audit_log");
+        let row = (Missing, "b");
+        let mail = (Missing, "partner/c");
         let outcomes = [
             failed(after(Kill, "ack"), &[log, row, mail]),
             failed(after(Kill, "insert audit_log"), &[row, mail]),
@@ -389,7 +392,8 @@ mod tests {
 
     #[test]
     fn each_write_that_is_not_idempotent_is_its_own_finding() {
-        let (row, mail) = ((Duplicate, "a"), (Duplicate, "partner/b"));
+        let row = (Duplicate, "a");
+        let mail = (Duplicate, "partner/b");
         let outcomes = [
             failed(after(Kill, "insert a"), &[row]),
             failed(after(Kill, "POST /b"), &[row, mail]),
@@ -403,10 +407,8 @@ mod tests {
 
     #[test]
     fn retry_of_a_whole_batch_differs_from_a_repeat_of_one_request() {
-        let (calls, mail) = (
-            "receive, POST /m, insert a, POST /m, insert a",
-            (Duplicate, "partner/m"),
-        );
+        let calls = "receive, POST /m, insert a, POST /m, insert a";
+        let mail = (Duplicate, "partner/m");
         let rejected =
             |name, number, damage: &[_]| failed(nth(test(Rejected, name), number), damage);
         let run = |second: &[_], last: &[_]| {

@@ -54,7 +54,8 @@ impl Unfinished {
             }
         }
         self.is_progressing &= *passed == Passed::CutShort;
-        (self.reasons, self.waited) = (reasons, Some(waited));
+        self.reasons = reasons;
+        self.waited = Some(waited);
     }
 }
 
@@ -91,9 +92,11 @@ impl TimeLimit {
         now: Instant,
     ) -> Option<Unfinished> {
         if is_starting(&pending) && most_starts <= MAX_STARTS {
-            (self.started, self.advanced) = (now, now);
+            self.started = now;
+            self.advanced = now;
         } else if progress > self.progress {
-            (self.progress, self.advanced) = (progress, now);
+            self.progress = progress;
+            self.advanced = now;
         }
         let stalled = now - self.advanced;
         let is_crash_loop =

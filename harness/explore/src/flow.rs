@@ -417,7 +417,8 @@ impl Flow {
         with_reads: bool,
     ) -> Vec<Event> {
         let calls = calls.iter().filter_map(|answered| {
-            let (by, call) = (&answered.call.incarnation, &*answered.call.normalized);
+            let by = &answered.call.incarnation;
+            let call = &*answered.call.normalized;
             let kind = CallKind::of(answered, manifest);
             let mut own = self.calls_of(by.role.as_str());
             let is_shown = match own.position(|it| it.call.covers(call)) {

@@ -62,7 +62,8 @@ pub(crate) fn worker(instance: u32, start: u32) -> Incarnation {
 /// Returns the call with this name. See [`kind_of`] for the names that are not SQL.
 pub(crate) fn normalized(name: &str) -> NormalizedCall {
     let (dependency, signature) = if let Some((method, path)) = name.split_once(" /") {
-        let (method, path) = (method.to_owned(), format!("/{path}"));
+        let method = method.to_owned();
+        let path = format!("/{path}");
         ("partner", Signature::Request { method, path })
     } else {
         let dependency = match name {
@@ -195,7 +196,8 @@ pub(crate) fn process(calls: &[AnsweredCall]) -> ProcessCalls {
 
 /// Learns the routine of the worker just after the last of its `idle_calls`.
 pub(crate) fn routine_of(idle_calls: &[AnsweredCall]) -> Routine {
-    let (mut routine, now) = (Routine::default(), idle_calls.last().unwrap().answered);
+    let mut routine = Routine::default();
+    let now = idle_calls.last().unwrap().answered;
     routine.learn(&"worker".into(), &process(idle_calls), at(STARTED_UP), now);
     routine
 }

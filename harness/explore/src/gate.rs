@@ -344,7 +344,9 @@ impl AcceptedFindings {
     }
 
     fn check_tested(&self, run: &GatedRun<'_>) -> Vec<(Status, String)> {
-        let (tested, mut lines, mut skipped) = (run.tested(), Vec::new(), Vec::new());
+        let tested = run.tested();
+        let mut lines = Vec::new();
+        let mut skipped = Vec::new();
         for (process, triggers) in &self.tested {
             for trigger in triggers {
                 let name = format!("`{trigger}` in `{process}`");
@@ -397,7 +399,8 @@ impl AcceptedFindings {
                 extent.amount = extent.amount.max(new.amount);
                 extent.windows = extent.windows.max(new.windows);
                 if run.is_exhaustive(&key.process, trigger) {
-                    (extent.bounds, extent.inside) = (new.bounds, new.inside);
+                    extent.bounds = new.bounds;
+                    extent.inside = new.inside;
                 }
             }
         }
@@ -503,7 +506,8 @@ impl AcceptedFile for AcceptedFindings {
             );
             text += "    faults:\n";
             for (trigger, extent) in &entry.faults {
-                let (amount, windows) = (extent.amount, extent.windows);
+                let amount = extent.amount;
+                let windows = extent.windows;
                 let list = |key, names: Vec<&String>| {
                     let names: Vec<String> = names.into_iter().map(|it| scalar(it)).collect();
                     let text =
@@ -566,14 +570,12 @@ mod tests {
     impl Explored {
         fn new(outcomes: &[Outcome]) -> Self {
             let tests = outcomes.iter().map(|it| it.test.clone()).collect();
-            let (plan, outcomes) = (
-                TestPlan {
-                    tests,
-                    flows: vec![crate::flow::Flow::default()],
-                    ..TestPlan::default()
-                },
-                outcomes.to_vec(),
-            );
+            let plan = TestPlan {
+                tests,
+                flows: vec![crate::flow::Flow::default()],
+                ..TestPlan::default()
+            };
+            let outcomes = outcomes.to_vec();
             Self {
                 plan,
                 outcomes,
@@ -743,7 +745,8 @@ mod tests {
     #[test]
     fn only_a_run_with_the_right_tests_can_fix_a_finding() {
         let fixed = || Explored::kills(&[("a", &[]), ("b", &[])]);
-        let (mut shard, mut other_fault) = (fixed(), Explored::new(&[outcome(Rejected, "b", &[])]));
+        let mut shard = fixed();
+        let mut other_fault = Explored::new(&[outcome(Rejected, "b", &[])]);
         shard.outcomes.pop();
         other_fault.faults = vec![Rejected];
         for (run, statuses, remaining) in [

@@ -534,7 +534,8 @@ impl FaultPhase<'_> {
         (fault, second_hold): (FaultId, Option<FaultId>),
         hit: &Hit,
     ) -> Result<(Option<String>, bool), RehearsalError> {
-        let (deployment, rehearsal) = (self.deployment, self.deployment.rehearsal());
+        let deployment = self.deployment;
+        let rehearsal = self.deployment.rehearsal();
         let limits = &deployment.manifest().limits;
         rehearsal.set_held(Some(hit.incarnation.clone()));
         if self.has_late_work {
@@ -609,7 +610,8 @@ impl FaultPhase<'_> {
         timeout: Duration,
         is_done: impl Fn(Others) -> bool,
     ) -> Result<Others, RehearsalError> {
-        let (deadline, pause) = (self.deployment.now() + timeout, self.pace.job_pause());
+        let deadline = self.deployment.now() + timeout;
+        let pause = self.pace.job_pause();
         loop {
             let has_lock_wait = self.deployment.rehearsal().has_lock_waits().await?;
             let held = (&hit.incarnation, hit.call);
@@ -646,7 +648,8 @@ impl FaultPhase<'_> {
     /// Lets other instances work while one is held: first on the other messages, and then on the
     /// held instance's own message.
     async fn overlap(&self, test: &TestCase, hit: &Hit) -> Result<Option<String>, RehearsalError> {
-        let (rehearsal, held) = (self.deployment.rehearsal(), &hit.incarnation);
+        let rehearsal = self.deployment.rehearsal();
+        let held = &hit.incarnation;
         let limits = &rehearsal.manifest().limits;
         let is_paused = test.fault == FaultKind::Paused;
         if is_paused {
@@ -698,14 +701,16 @@ impl FaultPhase<'_> {
     /// Gives the other instances one more delivery if they have left the message in its queue. The
     /// first comes so early that a lease in a database still protects the suspended process.
     async fn wait_for_second_takeover(&self, hit: &Hit) -> Result<(), RehearsalError> {
-        let (deployment, held) = (self.deployment, &hit.incarnation);
+        let deployment = self.deployment;
+        let held = &hit.incarnation;
         let pending = deployment.pending().await?;
         if !pending.iter().any(|it| matches!(it, Reason::Queue { .. }))
             || deployment.rehearsal().has_lock_waits().await?
         {
             return Ok(());
         }
-        let (since, limit) = (deployment.now(), deployment.manifest().limits.idle);
+        let since = deployment.now();
+        let limit = deployment.manifest().limits.idle;
         deployment.rehearsal().timekeeper().abandon(hit.call);
         let has_received = || deployment.activity(|it| it.has_other_received(held, since));
         if deployment.wait_until(limit, has_received).await {

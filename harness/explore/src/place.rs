@@ -14,9 +14,8 @@ pub(crate) struct Place {
 
 impl Place {
     pub(crate) fn of(flow: &Flow, window: &Window<'_>) -> Option<Self> {
-        let (test, source) = (&window.example().test, |call: Option<&FlowCall>| {
-            call?.source.clone()
-        });
+        let test = &window.example().test;
+        let source = |call: Option<&FlowCall>| call?.source.clone();
         let bounds = window.bounds(flow);
         if test.fault.kills() && bounds != [None, None] {
             Self::between(bounds.map(source))

@@ -62,8 +62,10 @@ impl TestPlan {
         flows: Vec<Flow>,
         mut coverage: Coverage,
     ) -> Self {
-        let (manifest, request) = (scope.manifest, scope.request);
-        let (mut idle, mut tests) = (idle_points(scope), Vec::new());
+        let manifest = scope.manifest;
+        let request = scope.request;
+        let mut idle = idle_points(scope);
+        let mut tests = Vec::new();
         for flow in &flows {
             let own = traces.iter().filter(|(load, _)| load.kind == flow.kind);
             let all = own.flat_map(|(_, it)| [it.all_messages.points(), it.first_message.points()]);
@@ -272,7 +274,8 @@ pub(crate) fn trace_coverage(
     has_keys_in: impl Fn(&DependencyName) -> bool,
     has_stable_address: impl Fn(&DependencyName) -> bool,
 ) -> Coverage {
-    let (trace, mut coverage) = (&traces.first_message, Coverage::default());
+    let trace = &traces.first_message;
+    let mut coverage = Coverage::default();
     let is_data_store =
         |it: &DependencyName| manifest.protocol_of(it).is_database() || has_keys_in(it);
     let processes = manifest.processes.iter();
@@ -351,7 +354,8 @@ pub(crate) fn second_faults(
     recovery: &Trace,
     fault_free: &Traces,
 ) -> Vec<(bool, TestCase)> {
-    let (known, load) = (recovery.points(), first.load());
+    let known = recovery.points();
+    let load = first.load();
     let usual = |point: &CrashPoint| {
         let mut steps = fault_free.all_messages.steps.iter();
         steps.any(|it| it.point.call == point.call && it.point.reply == point.reply)
@@ -386,7 +390,8 @@ pub(crate) fn second_faults_of_race(
     later: &Trace,
     [held, other]: [&Flow; 2],
 ) -> Vec<(bool, TestCase)> {
-    let (known, load) = (later.points(), first.load());
+    let known = later.points();
+    let load = first.load();
     let planner = |fault| Planner {
         scope,
         fault,
@@ -476,7 +481,8 @@ impl Planner<'_> {
             gaps.push(Gap::NotRepeatable(fault));
             return Vec::new();
         }
-        let (mut tests, mut reasons) = (Vec::new(), Vec::new());
+        let mut tests = Vec::new();
+        let mut reasons = Vec::new();
         for role in self.roles() {
             // Such a test holds the first message before it submits the others.
             let trace = if fault.overlaps() {
@@ -530,7 +536,8 @@ impl Planner<'_> {
         (flow, flows): (&Flow, &[Flow]),
         gaps: &mut Vec<Gap>,
     ) -> Vec<TestCase> {
-        let (request, roles) = (self.scope.request, self.roles());
+        let request = self.scope.request;
+        let roles = self.roles();
         let points = traces.first_message.steps.iter().map(|it| &it.point);
         // A submit command is the system's own code, such as a sweeper or a call of its library.
         let points = points.filter(|it| {
@@ -629,7 +636,8 @@ impl Planner<'_> {
 
     /// Returns the roles into whose calls the fault is injected.
     fn roles(&self) -> Vec<&RoleName> {
-        let (manifest, request) = (self.manifest(), self.scope.request);
+        let manifest = self.manifest();
+        let request = self.scope.request;
         let roles = manifest.processes.iter().filter(|(role, process)| {
             let consumes = !process.consumes.is_empty();
             // An API that fails on every attempt accepts no message, so it cannot lose one. It has
@@ -931,10 +939,8 @@ mod tests {
         let names = ["select from a", "update a", "update a"];
         let calls = (300..).step_by(2).zip(names).map(|(at, it)| call(it, at));
         let later = trace(&calls.collect::<Vec<_>>());
-        let (first, flow) = (
-            test(FaultKind::Race, "update a"),
-            flow("receive, select from a, update a, ack"),
-        );
+        let first = test(FaultKind::Race, "update a");
+        let flow = flow("receive, select from a, update a, ack");
         let second = |faults: &[FaultKind]| {
             let scope = Scope {
                 manifest: &manifest(""),

@@ -479,7 +479,8 @@ mod tests {
             ),
             ("update b, update a", Changed, "a", None),
         ] {
-            let (flow, held) = (flow(calls), point(calls.rsplit(", ").next().unwrap()));
+            let flow = flow(calls);
+            let held = point(calls.rsplit(", ").next().unwrap());
             let found = pattern(&flow, &held, &damaged(kind, state));
             assert_eq!(found.map(|(shape, _)| shape), expected, "{calls}");
         }

@@ -94,7 +94,8 @@ impl ProcessCalls {
             occurrences.count += 1;
             let previous = occurrences.latest[1];
             occurrences.longest_gap = occurrences.longest_gap.max(call.began - previous);
-            (occurrences.latest, occurrences.latest_id) = ([previous, call.began], call.id);
+            occurrences.latest = [previous, call.began];
+            occurrences.latest_id = call.id;
         }
         occurrences.longest_duration = occurrences.longest_duration.max(until - call.began);
         occurrences
@@ -416,7 +417,8 @@ mod tests {
 
     #[test]
     fn startup_call_is_not_an_idle_call() {
-        let (routine, setup) = (routine(), call("SETUP", 2000));
+        let routine = routine();
+        let setup = call("SETUP", 2000);
         assert!(routine.is_startup_reply(&setup) && !routine.is_idle_call(&setup.call));
         assert!(routine.is_idle_reply(&poll(2000)) && !routine.is_idle_reply(&receive(2000)));
     }
@@ -430,7 +432,8 @@ mod tests {
 
     #[test]
     fn long_poll_is_routine_before_its_first_reply() {
-        let (mut idle, mut routine) = (process(&[]), Routine::default());
+        let mut idle = process(&[]);
+        let mut routine = Routine::default();
         idle.set_open([&poll(50).call].into_iter(), at(1000));
         routine.learn(&"worker".into(), &idle, at(100), at(1000));
         assert!(routine.is_idle_reply(&poll(2000)) && !routine.has_timers());
@@ -463,7 +466,8 @@ mod tests {
 
     #[test]
     fn restart_need_not_repeat_a_call_that_only_the_first_start_makes() {
-        let (mut routine, restarted) = (routine(), process(&[poll(50)]));
+        let mut routine = routine();
+        let restarted = process(&[poll(50)]);
         assert!(routine.is_starting(&worker(1, 2), &restarted, LIMIT, at(60)));
         routine.confirm(&"worker".into(), &restarted, true);
         assert!(!routine.is_starting(&worker(1, 2), &restarted, LIMIT, at(60)));
@@ -476,7 +480,8 @@ mod tests {
             let polls = [200, 700, 1200, 1700].map(poll).into_iter().zip(digests);
             polls.map(|(poll, it)| with_values(it, poll)).collect()
         };
-        let (role, call) = ("worker".into(), poll(0).call.normalized);
+        let role = "worker".into();
+        let call = poll(0).call.normalized;
         assert_eq!(
             routine_of(&polls([1, 2, 3, 4])).idle_values(&role, &call, None),
             None

@@ -167,7 +167,8 @@ pub(crate) async fn submit_all(
 pub(crate) async fn run_with_stacks(context: &Context, run: &Serial) -> Option<Vec<TracedCall>> {
     let _timer = context.timings.begin(Part::SourceLines);
     let mut setup = run.setup();
-    (setup.name, setup.has_stacks) = (setup.name.replace("fault-free", "source-lines"), true);
+    setup.name = setup.name.replace("fault-free", "source-lines");
+    setup.has_stacks = true;
     let deployment = start_all(context, std::iter::once(setup))
         .await
         .ok()?
@@ -464,7 +465,8 @@ pub(crate) async fn start_all(
                 .await
         },
     );
-    let (mut deployments, mut failure) = (Vec::new(), None);
+    let mut deployments = Vec::new();
+    let mut failure = None;
     // Starting more deployments than there are cores can make a heavy process miss `ready_within`.
     let cores = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
     let starting = futures::stream::iter(starting).buffered(cores.get());

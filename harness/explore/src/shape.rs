@@ -61,7 +61,8 @@ impl<'a> Diagnosis<'a> {
             && window.trigger.fault.fails_call()
             && cause.is_some_and(|(_, call)| owner.is_some() && !is_next_call(flow, call, target))
         {
-            (cause, owner) = (Some((Shape::ErrorNotRetried, target)), None);
+            cause = Some((Shape::ErrorNotRetried, target));
+            owner = None;
         }
         let owner = owner
             .or_else(|| failed_library_call(flow, window))
@@ -182,7 +183,8 @@ impl<'a, 'w> Suspects<'a, 'w> {
     }
 
     fn cause(&self) -> Option<(Shape, &'a FlowCall)> {
-        let (example, difference) = (self.window.example(), self.window.difference());
+        let example = self.window.example();
+        let difference = self.window.difference();
         let has_reason = |id| example.reasons.iter().any(|it| it.id == id);
         if has_reason(ReasonId::NoTimeout) {
             return Some((Shape::NoTimeout, self.flow.target(&example.test)?));
@@ -222,7 +224,8 @@ impl<'a, 'w> Suspects<'a, 'w> {
         if self.window.key.kind == Mark::Lost || difference.is_none() {
             return self.cause_of_loss();
         }
-        let (opening, difference) = (*self.done.last()?, difference?);
+        let opening = *self.done.last()?;
+        let difference = difference?;
         if difference.kind != DifferenceKind::MissingExpiry
             && opening.writes(difference)
             && self.is_repeated(opening)
@@ -260,7 +263,8 @@ impl<'a, 'w> Suspects<'a, 'w> {
 
     /// Returns the call that claimed the job or took a lock, if the example never gave it back.
     fn claim(&self) -> Option<&'a FlowCall> {
-        let (example, opening) = (self.window.example(), *self.done.last()?);
+        let example = self.window.example();
+        let opening = *self.done.last()?;
         let mut own = example.differences.iter().filter(|it| opening.writes(it));
         let is_claim = match opening.kind {
             CallKind::Receive => {
@@ -514,10 +518,8 @@ mod tests {
     #[test]
     fn expiry_belongs_in_the_transaction_of_its_write() {
         let permanent = failed(after(Kill, "INCR"), &[(MissingExpiry, "redis/quota")]);
-        let (calls, permanent) = (
-            flow("receive, INCR, EXPIRE, ack"),
-            then_calls(permanent, "receive, INCR"),
-        );
+        let calls = flow("receive, INCR, EXPIRE, ack");
+        let permanent = then_calls(permanent, "receive, INCR");
         assert_eq!(diagnose(&calls, permanent), "two-writes INCR (application)");
     }
 
@@ -535,7 +537,8 @@ mod tests {
     #[test]
     fn only_one_repeat_right_after_a_request_is_a_trade_off() {
         let calls = flow("receive, POST /a, insert b, PUT /c, ack");
-        let (a, c) = ((Duplicate, "partner/a"), (Duplicate, "partner/c"));
+        let a = (Duplicate, "partner/a");
+        let c = (Duplicate, "partner/c");
         for (at, damage, owner) in [
             ("POST /a", &[a][..], "(trade-off)"),
             ("POST /a", &[a, a], "(application)"),

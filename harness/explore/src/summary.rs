@@ -103,7 +103,8 @@ impl Summary<'_> {
     /// Says why the run cannot pass, even if none of its tests has failed.
     pub fn shortfall(&self, shard: Option<Shard>) -> Option<String> {
         // Only a sample of the fault pairs is ever tested, so an untested pair does not count.
-        let (finished, planned) = (self.singles().count(), self.plan.for_shard(shard).len());
+        let finished = self.singles().count();
+        let planned = self.plan.for_shard(shard).len();
         if finished < planned {
             return Some(format!("only {finished} of {planned} tests ran"));
         }

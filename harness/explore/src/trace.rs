@@ -107,11 +107,14 @@ impl Trace {
             sides.flat_map(|it| [(it.call.began, None, it), (it.answered, Some(it.kind), it)]);
         let mut sides: Vec<_> = sides.filter(|(at, ..)| Some(*at) > since).collect();
         sides.sort_by_key(|(at, ..)| *at);
-        let (mut counts, mut counts_by_digest) = (HashMap::new(), HashMap::new());
+        let mut counts = HashMap::new();
+        let mut counts_by_digest = HashMap::new();
         let mut processes: BTreeMap<&Incarnation, Progress> = BTreeMap::new();
-        let (mut steps, mut idle_writes) = (Vec::new(), BTreeSet::new());
+        let mut steps = Vec::new();
+        let mut idle_writes = BTreeSet::new();
         for (_, reply, answered) in sides {
-            let (process, call) = (&answered.call.incarnation, &answered.call.normalized);
+            let process = &answered.call.incarnation;
+            let call = &answered.call.normalized;
             let progress = processes.entry(process).or_default();
             let idle_values = routine.idle_values(&process.role, call, reply);
             let digests = &answered.call.values;
@@ -248,7 +251,8 @@ struct Progress {
 
 impl Progress {
     fn step(&mut self, point: CrashPoint, answered: &AnsweredCall, routine: &Routine) -> Step {
-        let (is_after, is_durable) = (point.reply.is_some(), answered.is_durable);
+        let is_after = point.reply.is_some();
+        let is_durable = answered.is_durable;
         if is_after {
             let held = self.held_messages + answered.received;
             self.held_messages = held.saturating_sub(answered.settled);

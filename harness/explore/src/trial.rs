@@ -465,7 +465,8 @@ impl<'a> Trial<'a> {
         slot: &Slot,
         result: &mut TrialResult,
     ) {
-        let (load, recovered) = (&self.workload.load, &mut observed.recovered);
+        let load = &self.workload.load;
+        let recovered = &mut observed.recovered;
         if observed.has_repeated_submission
             && load.messages == 1
             && !self
@@ -496,7 +497,8 @@ impl<'a> Trial<'a> {
         slot: &Slot,
         with_follow_up: Option<&'a Workload>,
     ) -> Result<(Result<Observed<'a>, RehearsalError>, Ended), RehearsalError> {
-        let (manifest, load) = (self.context.manifest(), &self.workload.load);
+        let manifest = self.context.manifest();
+        let load = &self.workload.load;
         // The additional message is the follow-up message.
         let mut plan = self.context.plan(load, load.messages + 1, 0);
         if let Some(test) = self.test {
@@ -516,7 +518,8 @@ impl<'a> Trial<'a> {
         }
         drop(timer);
         let observed = self.observe(&deployment, slot, with_follow_up).await;
-        let (mut assessment, mut differences) = (Assessment::default(), Vec::new());
+        let mut assessment = Assessment::default();
+        let mut differences = Vec::new();
         match &observed {
             Ok(observed) => {
                 let settled = observed.decisive();
@@ -1042,7 +1045,8 @@ impl<'a> Trial<'a> {
 
     /// Returns the reason why the system was allowed to give up on a message.
     async fn excuse(&self, deployment: &Deployment) -> Result<Option<String>, RehearsalError> {
-        let (manifest, rehearsal) = (deployment.manifest(), deployment.rehearsal());
+        let manifest = deployment.manifest();
+        let rehearsal = deployment.rehearsal();
         let allowed = rehearsal.observer().ledger(|ledger| {
             ledger.subscriber_accounts().find_map(|subscriber| {
                 let (_, state) = subscriber.account.terminals.last()?;
@@ -1126,7 +1130,8 @@ impl<'a> Trial<'a> {
             && time > limit
             && result.assessment.is_empty()
         {
-            let (time, limit) = (describe(time), describe(limit));
+            let time = describe(time);
+            let limit = describe(limit);
             let text =
                 format!("the system recovered after {time}, but `limits.recovery` is {limit}");
             result
@@ -1178,7 +1183,8 @@ impl<'a> Trial<'a> {
         let before = before.into_iter().rev().take(EXCERPT_CALLS);
         let shown = before.chain(after.into_iter().take(EXCERPT_CALLS));
         let shown: Vec<CallId> = shown.map(|it| it.call.id).collect();
-        let (mut faults, mut has_exited) = (Vec::new(), false);
+        let mut faults = Vec::new();
+        let mut has_exited = false;
         let cited = ended.entries.iter().filter(|entry| match &entry.event {
             Event::Called { call, .. } => shown.contains(call),
             Event::Triggered { fault, .. } if !faults.contains(fault) => {

@@ -72,8 +72,9 @@ mod tests {
         let manifest = Manifest::parse("rehearsal.yaml".as_ref(), text).unwrap();
         let mut flow = flow(&vec!["insert"; calls.len()].join(", "));
         for (call, (process, dependency, kind)) in flow.calls.iter_mut().zip(calls) {
-            (call.process, call.call.dependency, call.kind) =
-                ((*process).into(), (*dependency).into(), *kind);
+            call.process = (*process).into();
+            call.call.dependency = (*dependency).into();
+            call.kind = *kind;
         }
         find(&manifest, &[flow], &Coverage::default())
     }

@@ -61,7 +61,8 @@ pub(crate) fn title(flow: &Flow, window: &Window<'_>) -> String {
 
 fn describe_damage(flow: &Flow, window: &Window<'_>, difference: &Difference) -> String {
     use DifferenceKind::{Changed, Duplicate, Missing, MissingExpiry, Unexpected};
-    let (state, kind) = (&window.key.state, difference.kind);
+    let state = &window.key.state;
+    let kind = difference.kind;
     if difference.store == REPLIES {
         return "a request gets the wrong reply".to_owned();
     }
@@ -168,7 +169,8 @@ fn describe_stop(fault: FaultKind) -> &'static str {
 
 /// Describes the fault of one test. `more` follows the name of its call.
 fn describe_fault(flow: &Flow, test: &TestCase, more: &str) -> String {
-    let (process, dependency) = (test.site.owner(), test.site.dependency());
+    let process = test.site.owner();
+    let dependency = test.site.dependency();
     let location = test.location.replace('"', "`");
     let name = flow.target(test).map(|it| flow.quote(it));
     let name = name.or_else(|| Some(format!("`{}`", short_name(&test.site.crash_point()?.call))));
@@ -222,7 +224,8 @@ pub(crate) fn cause(
     window: &Window<'_>,
     (shape, blamed): (Shape, &FlowCall),
 ) -> String {
-    let (call, [_, closing]) = (flow.quote(blamed), window.bounds(flow));
+    let call = flow.quote(blamed);
+    let [_, closing] = window.bounds(flow);
     let next = closing.map_or_else(|| "the rest of the work".to_owned(), |it| flow.quote(it));
     let held = flow
         .target(&window.example().test)

@@ -127,7 +127,8 @@ impl KnownFailures {
         info: &ScenarioInfo,
         outcome: &ScenarioOutcome,
     ) -> ScenarioOutcome {
-        let (actual, mut outcome) = (Entry::new(info, outcome), outcome.clone());
+        let actual = Entry::new(info, outcome);
+        let mut outcome = outcome.clone();
         let mut entries = self.scenarios.iter().filter(|it| it.is_for(&actual));
         let Some(first) = entries.clone().next() else {
             return outcome;
@@ -227,7 +228,8 @@ impl AcceptedFile for KnownFailures {
             text += " []\n";
         }
         for entry in &self.scenarios {
-            let (file, scenario) = (scalar(&entry.file), scalar(&entry.scenario));
+            let file = scalar(&entry.file);
+            let scenario = scalar(&entry.scenario);
             let _ = writeln!(
                 text,
                 "\n  - file: {file}\n    scenario: {scenario}\n    failures:"

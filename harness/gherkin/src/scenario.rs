@@ -24,7 +24,8 @@ pub struct FeatureText {
 impl FeatureText {
     /// Creates the source text. Strips any byte order mark, because the parser rejects it.
     pub fn new(path: impl Into<String>, text: &str) -> Arc<Self> {
-        let (path, text) = (path.into(), text.strip_prefix('\u{feff}').unwrap_or(text));
+        let path = path.into();
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let source = NamedSource::new(&path, text.to_owned());
         let line_starts = std::iter::once(0)
             .chain(text.match_indices('\n').map(|(at, _)| at + 1))

@@ -377,7 +377,9 @@ fn substitute_all(value: &mut Value, variables: &Variables, place: &str) -> Resu
 
 /// Inside double quotes, Compose removes most backslashes, whereas a shell keeps them.
 fn remove_quoted_escapes(line: &str) -> String {
-    let (mut text, mut quote, mut chars) = (String::new(), None, line.chars());
+    let mut text = String::new();
+    let mut quote = None;
+    let mut chars = line.chars();
     while let Some(c) = chars.next() {
         match (c, quote) {
             ('\\', None | Some('"')) => {

@@ -88,7 +88,8 @@ pub(super) fn add_processes(
                 "use NAME=COMMAND, as in `--process 'worker=python3 worker.py'`",
             )
         })?;
-        let (name, args) = (manifest_name(name), split(command)?);
+        let name = manifest_name(name);
+        let args = split(command)?;
         if let Some(known) = draft.processes.iter_mut().find(|it| it.name == name) {
             known.args = args;
             known.todos.retain(|todo| !is_command_gap(todo));

@@ -121,7 +121,8 @@ pub(super) fn assign(draft: &mut Draft, uses: Option<&str>) -> Result<(), InitEr
         assigned.push((index, broker, queues));
     }
     for (index, broker, queues) in assigned {
-        let (one, process) = (&draft.dependencies[broker], &mut draft.processes[index]);
+        let one = &draft.dependencies[broker];
+        let process = &mut draft.processes[index];
         process.consumes = if queues.is_empty() || one.queues.iter().all(|it| queues.contains(it)) {
             vec![one.name.clone()]
         } else {

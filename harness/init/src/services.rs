@@ -189,7 +189,8 @@ impl Converter<'_> {
             "http" | "smtp" | "sqs" | "s3" => service.image.as_deref().unwrap_or(name).to_owned(),
             _ => self.image(name, service),
         };
-        let (index, in_containers) = (self.draft.add(name, protocol), self.draft.in_containers);
+        let index = self.draft.add(name, protocol);
+        let in_containers = self.draft.in_containers;
         let dependency = &mut self.draft.dependencies[index];
         (dependency.image, dependency.comment) = match protocol {
             "http" | "smtp" => (None, Some(format!("Stub for {image}."))),
@@ -226,7 +227,8 @@ impl Converter<'_> {
                 )));
                 continue;
             }
-            let (file, source) = (format!("--file={path}"), format!("--execute=source {path}"));
+            let file = format!("--file={path}");
+            let source = format!("--execute=source {path}");
             let mut args = vec!["psql", "--quiet", "--set=ON_ERROR_STOP=1", &url, &file];
             if protocol == "mysql" {
                 // The address is redirected, and any login leads to the rehearsal's database.

@@ -41,7 +41,8 @@ pub(super) fn add(
                 None => guess_api(draft),
             };
             let name = index.map_or("api", |it| &draft.processes[it].name);
-            let (line, headers) = (format!("{method} {path}"), parse_headers(headers)?);
+            let line = format!("{method} {path}");
+            let headers = parse_headers(headers)?;
             draft.submit = request(name, &line, [headers.as_ref(), body.as_ref()]);
             if let Some(index) = index {
                 listen::make_entry_point(draft, index);

@@ -131,7 +131,9 @@ fn step_completion(
     library: &Library,
     span: Range<usize>,
 ) -> Option<Completion> {
-    let (mut label, mut snippet, mut count) = (Vec::new(), Vec::new(), 0);
+    let mut label = Vec::new();
+    let mut snippet = Vec::new();
+    let mut count = 0;
     for word in words_of_expression(&step.expression) {
         match word {
             Word::Literal(forms) => {

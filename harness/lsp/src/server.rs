@@ -134,7 +134,8 @@ impl Server {
                 .iter()
                 .flat_map(ManifestError::problems)
                 .map(|problem| {
-                    let (span, help) = (problem.location.span, problem.kind.help());
+                    let span = problem.location.span;
+                    let help = problem.kind.help();
                     diagnostic(
                         &(span.offset..span.offset + span.length),
                         ERROR,
@@ -287,7 +288,8 @@ mod tests {
     fn last_reply(messages: &[(&str, &str, Value)]) -> Value {
         let directory = TempDir::with_prefix("a b").unwrap();
         std::fs::write(directory.path().join(MANIFEST), YAML).unwrap();
-        let (mut input, mut output) = (Vec::new(), Vec::new());
+        let mut input = Vec::new();
+        let mut output = Vec::new();
         for (method, file, mut params) in messages.iter().cloned() {
             let uri = Url::from_file_path(directory.path().join(file)).unwrap();
             params["textDocument"]["uri"] = uri.as_str().into();

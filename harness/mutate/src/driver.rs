@@ -174,8 +174,9 @@ mod tests {
             targeted: vec![scenario],
             ..Mutant::new(kind)
         };
-        let (code, control, protocol) =
-            (MutantKind::Code, MutantKind::Control, MutantKind::Protocol);
+        let code = MutantKind::Code;
+        let control = MutantKind::Control;
+        let protocol = MutantKind::Protocol;
         let all = [
             (code, 4),
             (control, 4),

@@ -133,7 +133,8 @@ impl Rounds<'_, '_> {
         done: &mut (usize, usize),
     ) -> Result<(), MutateError> {
         let (batches, altered): (Vec<Batch>, Vec<Arc<Scenario>>) = group.into_iter().unzip();
-        let (mutants, scenarios) = (self.mutants, self.runner.scenarios.clone());
+        let mutants = self.mutants;
+        let scenarios = self.runner.scenarios.clone();
         let name = self.runner.next_name("batch");
         let on_finished: &mut OnFinished<'_> = &mut |on_progress, index, outcome| {
             let batch = &batches[index];

@@ -99,7 +99,8 @@ impl Summary<'_> {
             let catches = one.runs.iter().filter(|run| run.mark.is_caught());
             let fastest = catches.min_by_key(|run| run.duration);
             if let Some(run) = fastest.filter(|run| run.duration > SLOW_THRESHOLD) {
-                let (seconds, scenario) = (run.duration.as_secs_f64(), &run.scenario);
+                let seconds = run.duration.as_secs_f64();
+                let scenario = &run.scenario;
                 let _ = writeln!(
                     text,
                     "slow: caught after {seconds:.0} s  {}  {scenario}",
@@ -132,14 +133,16 @@ impl Summary<'_> {
         let is_mutant = |one: &&MutantResult| !one.kind.is_control();
         let all = self.results.mutants.iter().filter(is_mutant);
         let caught = all.clone().filter(|one| one.mark.is_caught());
-        let (caught, all) = (caught.count(), all.count());
+        let caught = caught.count();
+        let all = all.count();
         let controls = self
             .results
             .mutants
             .iter()
             .filter(|one| one.kind.is_control());
         let effective = controls.clone().filter(|one| one.mark == Mark::Effective);
-        let (effective, controls) = (effective.count(), controls.count());
+        let effective = effective.count();
+        let controls = controls.count();
         let mut text = format!("{passing} of {scenarios} scenarios pass without mutations");
         if controls > 0 {
             let _ = write!(text, " · {effective} of {controls} controls effective");

@@ -111,7 +111,8 @@ pub(crate) async fn log_in(
     let mut flags = session_flags & SESSION_FLAGS | LOGIN_FLAGS;
     flags.set(Flags::CLIENT_CONNECT_WITH_DB, login.database.is_some());
     flags.set(Flags::CLIENT_SSL, secure.is_some());
-    let (mut answer, mut sequence) = (Vec::new(), 1);
+    let mut answer = Vec::new();
+    let mut sequence = 1;
     answer.put_u32_le(flags.bits());
     answer.put_u32_le(1 << 30);
     answer.push(collation);

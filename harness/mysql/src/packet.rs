@@ -60,7 +60,8 @@ pub(crate) struct Message<'a> {
 
 /// Returns the message at the start of `buffer`, if all of it has arrived.
 pub(crate) fn first(buffer: &[u8]) -> Result<Option<Message<'_>>, Malformed> {
-    let (mut parts, mut rest) = (Vec::new(), buffer);
+    let mut parts = Vec::new();
+    let mut rest = buffer;
     loop {
         let Some((&[low, middle, high, sequence], body)) = rest.split_first_chunk() else {
             return Ok(None);
@@ -77,7 +78,8 @@ pub(crate) fn first(buffer: &[u8]) -> Result<Option<Message<'_>>, Malformed> {
                 parts.push(part);
                 parts.concat().into()
             };
-            let (wire_len, next_sequence) = (buffer.len() - rest.len(), sequence.wrapping_add(1));
+            let wire_len = buffer.len() - rest.len();
+            let next_sequence = sequence.wrapping_add(1);
             return Ok(Some(Message {
                 payload,
                 wire_len,
@@ -110,10 +112,8 @@ pub(crate) fn encode(mut sequence: u8, payload: &[u8]) -> Vec<u8> {
 pub(crate) async fn read(socket: &mut BufferedSocket) -> io::Result<(Vec<u8>, u8)> {
     loop {
         if let Some(message) = first(&socket.buffer)? {
-            let (wire_len, read) = (
-                message.wire_len,
-                (message.payload.into_owned(), message.next_sequence),
-            );
+            let wire_len = message.wire_len;
+            let read = (message.payload.into_owned(), message.next_sequence);
             socket.buffer.advance(wire_len);
             return Ok(read);
         }

@@ -86,7 +86,8 @@ impl Response {
     }
 
     fn read(&mut self, payload: &[u8]) -> Option<Expected> {
-        let (first, mut fields) = (*payload.first()?, ParseBuf(&payload[1..]));
+        let first = *payload.first()?;
+        let mut fields = ParseBuf(&payload[1..]);
         let is_eof = first == EOF && payload.len() <= MAX_EOF_LEN;
         Some(match self.expected {
             _ if first == ERROR => {
@@ -105,10 +106,8 @@ impl Response {
                     status: StatusFlags::empty(),
                 };
                 let expected = if first == OK {
-                    (outcome.count, outcome.insert_id) = (
-                        fields.checked_eat_lenenc_int()?,
-                        fields.checked_eat_lenenc_int()?,
-                    );
+                    outcome.count = fields.checked_eat_lenenc_int()?;
+                    outcome.insert_id = fields.checked_eat_lenenc_int()?;
                     outcome.status = StatusFlags::from_bits_truncate(fields.checked_eat_u16_le()?);
                     after(outcome.status)
                 } else {
@@ -152,7 +151,8 @@ impl Response {
                 Expected::Row
             }
             Expected::Prepared => {
-                let (id, columns) = (fields.checked_eat_u32_le()?, fields.checked_eat_u16_le()?);
+                let id = fields.checked_eat_u32_le()?;
+                let columns = fields.checked_eat_u16_le()?;
                 let parameters = fields.checked_eat_u16_le()?;
                 self.prepared = Some((id, parameters));
                 match u8::from(columns > 0) + u8::from(parameters > 0) {
@@ -233,10 +233,8 @@ pub(crate) fn binary_value(
         {
             Value::Bytes(bytes) => text(&bytes),
             Value::Time(is_negative, days, hours, minutes, seconds, _) => {
-                let (sign, hours) = (
-                    if is_negative { "-" } else { "" },
-                    u64::from(days) * 24 + u64::from(hours),
-                );
+                let sign = if is_negative { "-" } else { "" };
+                let hours = u64::from(days) * 24 + u64::from(hours);
                 format!("{sign}{hours:02}:{minutes:02}:{seconds:02}")
             }
             other => other.as_sql(true).trim_matches('\'').to_owned(),

@@ -78,10 +78,8 @@ impl Library {
 
     /// Adds the library to the variables of a process, after any that it preloads already.
     pub fn preload(&self, variables: &mut Variables) {
-        let (libraries, file) = (
-            variables.entry("LD_PRELOAD".into()).or_default(),
-            self.file(),
-        );
+        let libraries = variables.entry("LD_PRELOAD".into()).or_default();
+        let file = self.file();
         if !std::env::split_paths(libraries).any(|it| it == file) {
             append(libraries, ":", file.as_os_str());
         }

@@ -40,7 +40,9 @@ pub fn inspect(path: &Path) -> Option<Unaffected> {
         return Some(Unaffected::Go);
     }
     // `e_phoff`, `e_phentsize` and `e_phnum`.
-    let (start, size, count) = (number(0x20, 8)?, number(0x36, 2)?, number(0x38, 2)?);
+    let start = number(0x20, 8)?;
+    let size = number(0x36, 2)?;
+    let count = number(0x38, 2)?;
     let mut types = (0..count).map(|index| number(start.checked_add(index * size)?, 4));
     (!types.any(|it| it == Some(PT_INTERP))).then_some(Unaffected::Static)
 }

@@ -569,7 +569,8 @@ async fn launch_watched<T>(
 }
 
 fn reason(error: &io::Error, program: &Path, directory: &Path) -> String {
-    let (file, program) = (program, program.display());
+    let file = program;
+    let program = program.display();
     if !directory.is_dir() {
         return format!(
             "its working directory {} does not exist",

@@ -128,7 +128,8 @@ mod calls {
             rlim_cur: 0,
             rlim_max: 0,
         };
-        let (pid, unchanged) = (pid.as_raw(), std::ptr::null());
+        let pid = pid.as_raw();
+        let unchanged = std::ptr::null();
         // SAFETY: the call only writes to `limit`.
         let result = unsafe { libc::prlimit64(pid, libc::RLIMIT_RSS, unchanged, &raw mut limit) };
         Errno::result(result).map(|_| limit.rlim_max)

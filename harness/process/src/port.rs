@@ -109,7 +109,8 @@ mod tests {
 
     #[test]
     fn ports_are_distinct_and_below_ephemeral_range() {
-        let (first, second) = (free_port().unwrap(), free_port().unwrap());
+        let first = free_port().unwrap();
+        let second = free_port().unwrap();
         assert_ne!(first, second);
         assert!(first < ephemeral_start() && first >= MIN_PORT);
     }

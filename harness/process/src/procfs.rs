@@ -166,7 +166,9 @@ mod tests {
 
     #[test]
     fn pid_1_ignores_unhandled_signals() {
-        let (abort, terminate, kill) = (Signal::SIGABRT, Signal::SIGTERM, Signal::SIGKILL);
+        let abort = Signal::SIGABRT;
+        let terminate = Signal::SIGTERM;
+        let kill = Signal::SIGKILL;
         let first = "Name:\tworker\nNSpid:\t4711\t1\nSigCgt:\t0000000000004000\n";
         assert!(ignores_by_status(first, abort));
         assert!(!ignores_by_status(first, terminate));

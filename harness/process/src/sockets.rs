@@ -89,7 +89,8 @@ pub fn holder(client: Endpoints, roots: &[Pid]) -> Holder {
             .map(|root| (*root, Marker::of(*root)))
             .collect();
         procfs::pids().into_iter().find_map(|pid| {
-            let (group, marker) = (getpgid(Some(pid)), Marker::of(pid));
+            let group = getpgid(Some(pid));
+            let marker = Marker::of(pid);
             let (root, _) = markers
                 .iter()
                 .find(|(root, own)| group == Ok(*root) || own.is_some() && *own == marker)?;

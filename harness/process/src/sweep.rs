@@ -196,7 +196,8 @@ fn read(path: &Path) -> (Vec<Leftover>, Vec<String>) {
     let Ok(text) = fs::read_to_string(path) else {
         return (Vec::new(), Vec::new());
     };
-    let (mut leftovers, mut problems) = (Vec::new(), Vec::new());
+    let mut leftovers = Vec::new();
+    let mut problems = Vec::new();
     // Ignore an incomplete last line from a killed harness. Only processes exist before they are
     // recorded, and cleanup also finds them by run ID.
     let complete_lines = text.rfind('\n').map_or("", |end| &text[..end]);
@@ -300,7 +301,8 @@ fn find(leftovers: &[Leftover], same_boot: bool, run: Option<&RunId>) -> Vec<(Pi
 /// Kills all processes of a server (see [`Leftover::Server`]) and removes the server's shared
 /// memory. This function blocks.
 pub fn kill_server(program: &Path, directory: &Path) {
-    let (program, directory) = (program.to_owned(), directory.to_owned());
+    let program = program.to_owned();
+    let directory = directory.to_owned();
     let server = Leftover::Server {
         name: String::new(),
         program,

@@ -80,7 +80,8 @@ pub fn to_results(
     let outcomes = || summary.outcomes.iter();
     let by_key: HashMap<TestKey, &Outcome> = outcomes().map(|it| (it.test.key(), it)).collect();
     let pairs = outcomes().map(|it| &it.test).filter(|it| it.then.is_some());
-    let (mut rerun, mut indexes) = (Vec::new(), HashMap::new());
+    let mut rerun = Vec::new();
+    let mut indexes = HashMap::new();
     for test in summary.plan.for_shard(shard).into_iter().chain(pairs) {
         let info = ScenarioInfo {
             id: ScenarioId(rerun.len()),

@@ -128,7 +128,9 @@ impl Diagram {
             let _ = writeln!(text, "    participant p{index} as {}", escape(name));
         }
         for event in &self.events {
-            let (from, to, label) = (event.from, event.to, escape(&event.text));
+            let from = event.from;
+            let to = event.to;
+            let label = escape(&event.text);
             let row = match event.kind {
                 EventKind::Call | EventKind::MarkedCall => format!("p{from}->>p{to}: {label}"),
                 EventKind::Fault | EventKind::Note => format!("Note over p{from}: {label}"),

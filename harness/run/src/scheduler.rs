@@ -91,7 +91,8 @@ impl<T: Send + 'static, E: Send + 'static> Scheduler<T, E> {
         name: String,
         job: impl FnOnce(&Slot) -> T + Send + 'static,
     ) -> io::Result<()> {
-        let (sender, cancelled) = (self.sender(), self.cancelled.subscribe());
+        let sender = self.sender();
+        let cancelled = self.cancelled.subscribe();
         let builder = std::thread::Builder::new().name(name);
         let thread = builder.spawn(move || {
             let notify = Box::new(move |is_exit| {
@@ -252,10 +253,12 @@ mod tests {
 
     #[test]
     fn cancel_stops_running_and_pending_jobs() {
-        let (started, ended) = (Arc::new(AtomicBool::new(false)), Arc::default());
+        let started = Arc::new(AtomicBool::new(false));
+        let ended = Arc::default();
         let jobs = (0..2).map(|id| {
             assert_eq!(id, 0, "the only slot is taken");
-            let (started, ended): (_, Arc<AtomicBool>) = (Arc::clone(&started), Arc::clone(&ended));
+            let started = Arc::clone(&started);
+            let ended: Arc<AtomicBool> = Arc::clone(&ended);
             let job = move |slot: &Slot| {
                 started.store(true, Ordering::SeqCst);
                 let result = slot.block_on(std::future::pending::<()>());

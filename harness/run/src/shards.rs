@@ -278,7 +278,8 @@ impl Shards {
     /// # Panics
     /// If `runs` is empty.
     pub fn read(runs: &[PathBuf]) -> Result<Self, MergeError> {
-        let (mut files, mut absent) = (Vec::new(), None);
+        let mut files = Vec::new();
+        let mut absent = None;
         for run in runs {
             match read_json::<ShardFile>(&run.join(FILE)) {
                 Ok(file) => files.push((run, file)),
@@ -374,7 +375,8 @@ pub fn copy_files(
     else {
         return Ok(None);
     };
-    let (from, to) = (from.join(name), to.join(name));
+    let from = from.join(name);
+    let to = to.join(name);
     if from.is_dir() {
         copy_directory(&from, &to).map_err(|error| FileError::new("copy", &from, error))?;
     }
@@ -386,7 +388,8 @@ fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
     create_output_dir(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
-        let (kind, target) = (entry.file_type()?, to.join(entry.file_name()));
+        let kind = entry.file_type()?;
+        let target = to.join(entry.file_name());
         if kind.is_dir() {
             copy_directory(&entry.path(), &target)?;
         } else if kind.is_file() {
@@ -447,7 +450,8 @@ mod tests {
     fn lost_or_changed_results_are_a_gap() {
         for name in RESULT_FILES {
             let run = tempfile::tempdir().unwrap();
-            let (run, path) = (run.path(), run.path().join(name));
+            let run = run.path();
+            let path = run.join(name);
             shard(Command::Run, "shop", "1/1", "w").write(run).unwrap();
             fs::write(&path, "results").unwrap();
             ShardFile::finish(run).unwrap();

@@ -198,7 +198,8 @@ impl Service {
     }
 
     pub(crate) fn perform(&self, request: &Request) -> Result<Response, Failure> {
-        let (operation, mut store) = (&request.operation, self.store());
+        let operation = &request.operation;
+        let mut store = self.store();
         let Operation {
             action,
             bucket: name,
@@ -244,10 +245,8 @@ impl Service {
             }
             "DeleteObjects" => {
                 let body = request.xml()?;
-                let (keys, is_quiet) = (
-                    xml::texts(&body, "Key"),
-                    xml::texts(&body, "Quiet") == ["true"],
-                );
+                let keys = xml::texts(&body, "Key");
+                let is_quiet = xml::texts(&body, "Quiet") == ["true"];
                 keys.first().ok_or(MALFORMED)?;
                 bucket.retain(|key, _| !keys.contains(key));
                 let deleted = keys
@@ -285,17 +284,16 @@ impl Service {
             "x-amz-tagging" => request.header("x-amz-tagging-directive") != Some("REPLACE"),
             _ => !is_setting(name) && request.header("x-amz-metadata-directive") != Some("REPLACE"),
         };
-        let (mut headers, mut inherited) = (request.metadata(), source.headers.clone());
+        let mut headers = request.metadata();
+        let mut inherited = source.headers.clone();
         headers.retain(|name, _| !is_inherited(name));
         inherited.retain(|name, _| is_inherited(name));
         headers.append(&mut inherited);
-        let (bucket, etag) = (
-            store
-                .buckets
-                .entry(request.operation.bucket.clone())
-                .or_default(),
-            source.content.etag(),
-        );
+        let bucket = store
+            .buckets
+            .entry(request.operation.bucket.clone())
+            .or_default();
+        let etag = source.content.etag();
         self.put(
             bucket,
             request,
@@ -346,7 +344,9 @@ impl Service {
             store.uploads.len(),
             uuid::Uuid::new_v4().simple()
         );
-        let (bucket, key, started) = (bucket.clone(), key.clone(), self.time.wall_time());
+        let bucket = bucket.clone();
+        let key = key.clone();
+        let started = self.time.wall_time();
         store.uploads.insert(
             id.clone(),
             Upload {
@@ -376,10 +376,8 @@ impl Service {
             key,
             ..
         } = &request.operation;
-        let (id, target) = (
-            operation.argument("uploadId"),
-            [leaf("Bucket", bucket), leaf("Key", key)],
-        );
+        let id = operation.argument("uploadId");
+        let target = [leaf("Bucket", bucket), leaf("Key", key)];
         let source = (*action == "UploadPartCopy")
             .then(|| find_source(&store, request))
             .transpose()?;
@@ -409,7 +407,8 @@ impl Service {
                         etag.clone(),
                         upload.headers.clone(),
                     )?;
-                    (upload.result, upload.parts) = (Some(etag), BTreeMap::new());
+                    upload.result = Some(etag);
+                    upload.parts = BTreeMap::new();
                 }
                 let rest = upload
                     .result
@@ -460,7 +459,8 @@ impl Service {
         if !numbers.is_sorted_by(|one, next| one < next) {
             return Err(Failure(400, "InvalidPartOrder"));
         }
-        let (mut content, mut digests) = (NewContent::new(&self.directory)?, Md5::new());
+        let mut content = NewContent::new(&self.directory)?;
+        let mut digests = Md5::new();
         for (number, etag) in numbers.iter().zip(&etags) {
             let part = upload
                 .parts
@@ -566,7 +566,8 @@ fn get_object(object: &Arc<Object>, request: &Request) -> Result<Response, Failu
     if request.matches("if-match", Some(object)) == Some(false) {
         return Err(PRECONDITION);
     }
-    let (len, mut headers) = (object.content.len, object.headers.clone());
+    let len = object.content.len;
+    let mut headers = object.headers.clone();
     let range = read_range(request.header("range"), len)?;
     let is_unchanged = request.matches("if-none-match", Some(object)) == Some(true);
     // The checksum is that of the whole object, so an SDK would reject any other body that has it.
@@ -626,16 +627,15 @@ fn read_range(header: Option<&str>, len: u64) -> Result<Option<Range<u64>>, Fail
 }
 
 fn open_range(content: &Content, range: Option<Range<u64>>) -> io::Result<Take<File>> {
-    let (range, mut file) = (range.unwrap_or(0..content.len), content.open()?);
+    let range = range.unwrap_or(0..content.len);
+    let mut file = content.open()?;
     file.seek(SeekFrom::Start(range.start))?;
     Ok(file.take(range.end - range.start))
 }
 
 fn list_objects(bucket: &Bucket, operation: &Operation) -> Result<Response, Failure> {
-    let (prefix, delimiter) = (
-        operation.argument("prefix"),
-        operation.argument("delimiter"),
-    );
+    let prefix = operation.argument("prefix");
+    let delimiter = operation.argument("delimiter");
     let limit = match operation.argument("max-keys") {
         "" => MAX_KEYS,
         written => written.parse::<usize>().map_err(|_| INVALID)?.min(MAX_KEYS),

@@ -54,10 +54,8 @@ impl Operation {
             value.is_empty() || *name == "versionId" && *value != "null"
         };
         let feature = others.iter().find(is_feature).map_or("", |(name, _)| name);
-        let (has, is_copy) = (
-            |name| arguments.contains_key(name),
-            header("x-amz-copy-source").is_some(),
-        );
+        let has = |name| arguments.contains_key(name);
+        let is_copy = header("x-amz-copy-source").is_some();
         let noun = if key.is_empty() { "Bucket" } else { "Object" };
         let unsupported = || {
             [&method.to_lowercase(), noun, feature]

@@ -81,10 +81,9 @@ fn fill(bucket: &mut Bucket, from: &Path, prefix: &str, directory: &Path) -> io:
         }
         let mut content = NewContent::new(directory)?;
         io::copy(&mut fs::File::open(entry.path())?, &mut content)?;
-        let (content, headers) = (
-            content.finish()?,
-            BTreeMap::from([("content-type".to_owned(), "binary/octet-stream".to_owned())]),
-        );
+        let content = content.finish()?;
+        let headers =
+            BTreeMap::from([("content-type".to_owned(), "binary/octet-stream".to_owned())]);
         bucket.insert(
             key,
             Arc::new(Object {
@@ -161,11 +160,9 @@ impl Lease for Buckets {
         &'a self,
         dependency: &'a DependencyName,
     ) -> BoxFuture<'a, Result<Vec<state::Store>, String>> {
-        let (service, start, name) = (
-            Arc::clone(&self.service),
-            Arc::clone(&self.start),
-            dependency.to_string(),
-        );
+        let service = Arc::clone(&self.service);
+        let start = Arc::clone(&self.start);
+        let name = dependency.to_string();
         let reading = tokio::task::spawn_blocking(move || {
             let now = service.store().clone();
             now.changes_since(&start, name)

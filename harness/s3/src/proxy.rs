@@ -91,10 +91,8 @@ impl Dialect for S3Dialect {
         let headers = message.headers.to_strings().into_iter();
         let others = headers
             .filter(|(name, _)| name.starts_with("x-amz-meta-") || name == "x-amz-copy-source");
-        let (other_texts, invocation_id) = (
-            others.map(|it| it.1).collect(),
-            header("amz-sdk-invocation-id").map(str::to_owned),
-        );
+        let other_texts = others.map(|it| it.1).collect();
+        let invocation_id = header("amz-sdk-invocation-id").map(str::to_owned);
         Ok(Request::new(S3Request {
             operation,
             body,

@@ -40,16 +40,19 @@ impl S3Server {
     /// `buckets` are those of the manifest.
     pub(crate) async fn start(service: Service, buckets: Arc<[String]>) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let (address, service, mut accepting) =
-            (listener.local_addr()?, Arc::new(service), JoinSet::new());
+        let address = listener.local_addr()?;
+        let service = Arc::new(service);
+        let mut accepting = JoinSet::new();
         let shared = Arc::clone(&service);
         accepting.spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
                 let _ = stream.set_nodelay(true);
-                let (service, buckets) = (Arc::clone(&shared), Arc::clone(&buckets));
+                let service = Arc::clone(&shared);
+                let buckets = Arc::clone(&buckets);
                 let handler = hyper::service::service_fn(move |request| {
-                    let (service, buckets) = (Arc::clone(&service), Arc::clone(&buckets));
+                    let service = Arc::clone(&service);
+                    let buckets = Arc::clone(&buckets);
                     async move { Ok::<_, Infallible>(encode(handle(service, &buckets, request).await)) }
                 });
                 // A request still takes effect if the proxy stops sending, because its client has died.
@@ -79,10 +82,8 @@ async fn handle(
     });
     let mut headers: BTreeMap<String, String> = headers.collect();
     let header = |name: &str| headers.get(name).map(String::as_str);
-    let (mut decoder, mut content) = (
-        Decoder::new(header("x-amz-content-sha256")),
-        NewContent::new(&service.directory)?,
-    );
+    let mut decoder = Decoder::new(header("x-amz-content-sha256"));
+    let mut content = NewContent::new(&service.directory)?;
     while let Some(frame) = body.frame().await {
         let bytes = frame
             .map_err(|_| INCOMPLETE)?
@@ -94,7 +95,8 @@ async fn handle(
             .into_iter()
             .try_for_each(|it| content.write_all(it))?;
     }
-    let (trailers, body) = (decoder.finish().ok_or(INCOMPLETE)?, content.finish()?);
+    let trailers = decoder.finish().ok_or(INCOMPLETE)?;
+    let body = content.finish()?;
     if header("x-amz-decoded-content-length").is_some_and(|it| it.parse() != Ok(body.len)) {
         return Err(INCOMPLETE);
     }

@@ -166,7 +166,8 @@ impl Store {
                 .map(|(path, it)| it.record(path))
                 .collect()
         };
-        let (mut added, mut removed) = (records(self, start)?, records(start, self)?);
+        let mut added = records(self, start)?;
+        let mut removed = records(start, self)?;
         // An object that was written again as it was has not changed.
         removed.retain(|old| {
             added

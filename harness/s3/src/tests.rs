@@ -17,13 +17,11 @@ struct Fixture(Service, TempDir);
 
 impl Fixture {
     fn new() -> Self {
-        let (directory, store) = (
-            TempDir::new().unwrap(),
-            Store {
-                has_any_bucket: true,
-                ..Store::default()
-            },
-        );
+        let directory = TempDir::new().unwrap();
+        let store = Store {
+            has_any_bucket: true,
+            ..Store::default()
+        };
         Self(
             Service::new(store, directory.path().to_owned(), Time::Real),
             directory,
@@ -185,7 +183,8 @@ fn a_failed_condition_writes_nothing_and_a_key_is_not_a_path() {
 fn no_input_panics() {
     let count = std::env::var("PROPTEST_CASES").map_or(5_000, |it| it.parse().unwrap());
     let parts: Vec<&str> = "/|b|é|%|%ff|?|&|=|-|0|1|ffffffffffffffff|18446744073709551615|\r\n|;|:|*|uploads|uploadId=|partNumber=|delete|max-keys=|prefix=|delimiter=|bytes=|<Key>|</Key>|&amp|.s3.".split('|').collect();
-    let (mut random, mut s3) = (StdRng::seed_from_u64(1), Fixture::new());
+    let mut random = StdRng::seed_from_u64(1);
+    let mut s3 = Fixture::new();
     for index in 0..count {
         let mut noise = |start: &[&str]| {
             let start = (*start.choose(&mut random).unwrap()).to_owned();
@@ -193,11 +192,9 @@ fn no_input_panics() {
                 .fold(start, |text, _| text + parts.choose(&mut random).unwrap())
         };
         let line = noise(&["GET ", "PUT ", "POST ", "DELETE "]).replacen(' ', " /b", 1);
-        let (name, value, body) = (
-            noise(&["range", "host", "x-amz-copy-source", "if-match"]),
-            noise(&["", "bytes=", "b/"]),
-            noise(&[""]),
-        );
+        let name = noise(&["range", "host", "x-amz-copy-source", "if-match"]);
+        let value = noise(&["", "bytes=", "b/"]);
+        let body = noise(&[""]);
         let _ = s3.send(&line, &[(&name, &value)], &body);
         Decoder::new(Some("STREAMING-")).decode(body.as_bytes());
         if index % 200 == 0 {

@@ -29,7 +29,8 @@ pub(crate) fn error(code: &str, message: &str) -> String {
 
 /// Returns the text of each element with this name. Clients put attributes only on the root.
 pub(crate) fn texts(xml: &str, name: &str) -> Vec<String> {
-    let (start, end) = (format!("<{name}>"), format!("</{name}>"));
+    let start = format!("<{name}>");
+    let end = format!("</{name}>");
     let contents = xml
         .split(&start)
         .skip(1)

@@ -11,7 +11,8 @@ const CLAUSES: [&str; 7] = ["and", "or", "where", "from", "returning", "order", 
 /// in `table.column`. If an insert has no column list, all of its values are returned.
 pub(super) fn values(statement: &Statement, column: &str) -> Vec<String> {
     let mut parts = column.rsplit('.');
-    let (column, table) = (parts.next().unwrap_or_default(), parts.next());
+    let column = parts.next().unwrap_or_default();
+    let table = parts.next();
     let tokens: Vec<Token<'_>> = Lexer::new(statement.sql.original())
         .map(|(token, _)| token)
         .collect();

@@ -331,7 +331,8 @@ fn subjects_for_statement(
         captured
     };
     if let (Some(returned), Some(_)) = (&statement.returned, stage.columns().next()) {
-        let (requested, statement_captures) = (selector.in_rows(&rows), captured(&rows));
+        let requested = selector.in_rows(&rows);
+        let statement_captures = captured(&rows);
         let requested_set = requested.iter().collect();
         let row_subject = |row: &ReturnedRow| {
             let mut ids = selector.in_returned(row, &requested_set);

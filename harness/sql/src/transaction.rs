@@ -90,14 +90,20 @@ impl Transaction {
                 StatementKind::Begin => block = true,
                 StatementKind::Commit { chain } => {
                     commits |= !failed;
-                    (block, failed, pending) = (*chain, false, false);
+                    block = *chain;
+                    failed = false;
+                    pending = false;
                 }
                 StatementKind::Rollback { chain } => {
-                    (block, failed, pending) = (*chain, false, false);
+                    block = *chain;
+                    failed = false;
+                    pending = false;
                 }
                 StatementKind::RollbackTo(_) => failed = false,
                 StatementKind::PrepareTransaction(_) => {
-                    (block, failed, pending) = (false, false, false);
+                    block = false;
+                    failed = false;
+                    pending = false;
                 }
                 StatementKind::RollbackPrepared(_) => {}
                 _ => pending |= !block,

@@ -89,7 +89,8 @@ impl Provider for AmqpProvider {
     ) -> BoxFuture<'a, Result<Arc<dyn ManagedServer>, ProvideError>> {
         Box::pin(async {
             (context.progress)("starting RabbitMQ");
-            let (path, registry) = (context.resources.path(), &context.resources.registry);
+            let path = context.resources.path();
+            let registry = &context.resources.registry;
             let credentials =
                 AmqpCredentials::generated(&uuid::Uuid::new_v4().simple().to_string());
             redactor().add_password(&credentials.password);
@@ -157,7 +158,8 @@ impl Provider for AmqpProvider {
         });
         let endpoint = (request.server.address(), lease_credentials);
         Box::pin(async {
-            let (queues, time) = (self.queues.clone(), context.time.clone());
+            let queues = self.queues.clone();
+            let time = context.time.clone();
             let opened = Broker::open(context.name.as_str(), endpoint, vhost, queues, time).await;
             Ok(Box::new(opened.map_err(|error| context.error(error))?) as _)
         })

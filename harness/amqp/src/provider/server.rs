@@ -70,10 +70,8 @@ impl RabbitServer {
         credentials: AmqpCredentials,
         shared: bool,
     ) -> Result<Self, BrokerError> {
-        let (program, epmd) = (
-            find_program(path, "rabbitmq-server")?,
-            find_program(path, "epmd")?,
-        );
+        let program = find_program(path, "rabbitmq-server")?;
+        let epmd = find_program(path, "epmd")?;
         let port = free_port()?;
         let setup = Setup {
             program,

@@ -242,7 +242,8 @@ impl AmqpConnection {
             self.context.closing.clone(),
             self.disconnector.revoked.clone(),
         );
-        let (mut closing, mut revoked) = (pin!(tokens.0.cancelled()), pin!(tokens.1.cancelled()));
+        let mut closing = pin!(tokens.0.cancelled());
+        let mut revoked = pin!(tokens.1.cancelled());
         let mut cancellations = self.view.register_connection();
         loop {
             if self.hang.is_none() {
@@ -426,7 +427,8 @@ impl AmqpConnection {
     ) -> impl Future<Output = (Extent, Option<Interrupted>)> {
         self.wrote_to_broker = true;
         self.broker.last_write = Instant::now();
-        let (broker, client) = (&mut self.broker.socket, &mut self.client.socket);
+        let broker = &mut self.broker.socket;
+        let client = &mut self.client.socket;
         socket::forward(bytes, &self.context, broker, client, MAX_BUFFERED_BYTES)
     }
 
@@ -759,7 +761,8 @@ impl AmqpConnection {
         if reply_frame.channel != sent.channel && reply_frame.id != id::CONNECTION_CLOSE {
             return false;
         }
-        let (mut reply, mut bytes) = (AmqpReply::default(), reply_frame.bytes.clone());
+        let mut reply = AmqpReply::default();
+        let mut bytes = reply_frame.bytes.clone();
         match (&reply_frame.method, current.confirm) {
             (Method::Close { reason, .. }, _) => reply.error = Some(reason.clone()),
             (Method::Consumer(consumer), _) if consumer == BARRIER_TAG => bytes.clear(),
@@ -942,10 +945,8 @@ impl AmqpConnection {
             return None;
         };
         let channel = self.channels.get_mut(&command.channel)?;
-        let (from, message) = (
-            (source.queue.as_str(), key.as_str()),
-            command.message.as_ref()?,
-        );
+        let from = (source.queue.as_str(), key.as_str());
+        let message = command.message.as_ref()?;
         let receipt = self
             .view
             .queues()
@@ -1034,7 +1035,8 @@ impl AmqpConnection {
             }
             Decision::Before(RequestAction::Respond(reply))
             | Decision::After(ReplyAction::Replace(reply)) => {
-                let (channel, receipt) = (delivery.command.channel, delivery.receipt.clone());
+                let channel = delivery.command.channel;
+                let receipt = delivery.receipt.clone();
                 self.reject(channel, &reply).await?;
                 // Closing the channel does not release a `no_ack` delivery, because `Channel` does
                 // not track such deliveries. Release the delivery here.

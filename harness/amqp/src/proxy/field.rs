@@ -64,7 +64,8 @@ impl FieldReader {
         let mut entries = Self(self.long()?);
         let mut table = Table::new();
         while !entries.0.is_empty() {
-            let (name, kind) = (entries.short()?, entries.u8()?);
+            let name = entries.short()?;
+            let kind = entries.u8()?;
             let value = entries.value(kind)?;
             if kind != b'A' {
                 table.push((name, value));

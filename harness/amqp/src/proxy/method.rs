@@ -129,7 +129,8 @@ fn arguments(id: Id, fields: &mut FieldReader) -> Option<Method> {
             ready: fields.u32()?,
         },
         id::CONSUME => {
-            let (queue, consumer) = (first_name(fields)?, fields.name()?);
+            let queue = first_name(fields)?;
+            let consumer = fields.name()?;
             let [_, no_ack, _, no_wait, ..] = fields.bits()?;
             Method::Consume {
                 source: Source { queue, no_ack },
@@ -159,7 +160,8 @@ fn arguments(id: Id, fields: &mut FieldReader) -> Option<Method> {
             key: fields.short().and(fields.name())?,
         },
         id::ACK | id::NACK | id::REJECT => {
-            let (tag, [first, second, ..]) = (fields.u64()?, fields.bits()?);
+            let tag = fields.u64()?;
+            let [first, second, ..] = fields.bits()?;
             let (multiple, settlement) = match id {
                 id::ACK => (first, Settlement::Acknowledged),
                 id::NACK => (first, nack_settlement(second)),
@@ -194,7 +196,8 @@ fn change(id: Id, fields: &mut FieldReader) -> Option<(TopologyChange, bool)> {
     let name = first_name(fields)?;
     Some(match id {
         id::EXCHANGE_DECLARE => {
-            let (kind, [passive, _, _, _, no_wait, ..]) = (fields.name()?, fields.bits()?);
+            let kind = fields.name()?;
+            let [passive, _, _, _, no_wait, ..] = fields.bits()?;
             let kind = (!passive).then_some(kind);
             (
                 TopologyChange::Exchange {
@@ -237,7 +240,8 @@ fn change(id: Id, fields: &mut FieldReader) -> Option<(TopologyChange, bool)> {
                 id::QUEUE_BIND | id::QUEUE_UNBIND => BindingTarget::Queue(name),
                 _ => BindingTarget::Exchange(name),
             };
-            let (exchange, key) = (fields.name()?, fields.name()?);
+            let exchange = fields.name()?;
+            let key = fields.name()?;
             let no_wait = id != id::QUEUE_UNBIND && fields.bits()?[0];
             let mut arguments = fields.table()?;
             arguments.sort();

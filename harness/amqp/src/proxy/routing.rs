@@ -151,7 +151,9 @@ impl Topology {
         let cc_keys: Vec<String> = cc_keys.map(|(_, key)| text(key)).collect();
         let keys = || cc_keys.iter().map(String::as_str).chain([key]);
         let mut route = Route::default();
-        let (mut first, mut pending, mut visited) = (Some(exchange), Vec::new(), BTreeSet::new());
+        let mut first = Some(exchange);
+        let mut pending = Vec::new();
+        let mut visited = BTreeSet::new();
         while let Some(exchange) = first.take().or_else(|| pending.pop()) {
             if exchange.is_empty() {
                 let named = keys().filter(|key| self.queues.contains_key(*key));

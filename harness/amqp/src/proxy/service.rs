@@ -223,18 +223,18 @@ impl Broker {
     /// Returns the numbers of ready and unacknowledged messages in a queue.
     pub(crate) async fn counts(&self, queue: &str) -> Result<(usize, usize), BrokerError> {
         let mut client = self.client().await?;
-        let (started, initial_version) = (Instant::now(), self.view.queues().version);
+        let started = Instant::now();
+        let initial_version = self.view.queues().version;
         loop {
-            let (timed_out, version) = (
-                started.elapsed() >= TRANSIT_TIMEOUT,
-                self.view.queues().version,
-            );
+            let timed_out = started.elapsed() >= TRANSIT_TIMEOUT;
+            let version = self.view.queues().version;
             let mut ready = BTreeMap::new();
             for (name, listed) in &self.queues {
                 ready.insert(name.as_str(), client.ready_count(&listed.name).await?);
             }
             {
-                let (tracked, mut state) = (self.view.queues(), self.state());
+                let tracked = self.view.queues();
+                let mut state = self.state();
                 let missing = tracked.ready().saturating_sub(ready.values().sum());
                 let is_exact = (tracked.version == version && missing <= state.vanished)
                     || (tracked.version == initial_version && timed_out);

@@ -130,7 +130,8 @@ impl Channel {
         let mut operations = Vec::new();
         // Remember which deliveries the transaction has already acked, nacked or rejected. A later
         // command with the `multiple` flag can include them again, and they must count only once.
-        let (mut settled, mut settled_up_to) = (HashSet::new(), 0);
+        let mut settled = HashSet::new();
+        let mut settled_up_to = 0;
         for command in self.transaction.iter().flatten() {
             let Method::Settle { tag, multiple, .. } = command.method else {
                 operations.extend(self.operations(command, queues));

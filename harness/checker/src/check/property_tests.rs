@@ -116,7 +116,8 @@ impl Job {
         outcome: Outcome,
         which: &str,
     ) -> HistoryBuilder {
-        let (name, id) = (self.name.clone(), self.message_id(which));
+        let name = self.name.clone();
+        let id = self.message_id(which);
         let crash = |history: HistoryBuilder| history.exited(ExitCause::Requested, &[&name]);
         let history = history.delivered(&name, &id);
         if matches!(outcome, Outcome::CrashAfterReceive) {
@@ -303,7 +304,8 @@ fn with_calls(history: &HistoryBuilder, calls: &[(prop::sample::Index, bool, boo
     let mut events = history.events().to_vec();
     for (number, (position, has_message, wrote)) in (1_000_000..).zip(calls) {
         let call = CallId(number);
-        let (from, to) = (position.index(events.len() - 1) + 1, events.len());
+        let from = position.index(events.len() - 1) + 1;
+        let to = events.len();
         let replied = Event::Replied {
             transaction: None,
             call,

@@ -199,7 +199,8 @@ impl HistoryBuilder {
 
     pub fn delivered_from(self, queue: &str, message: &str, id: &str) -> Self {
         let history = self.called(&packer(1), "ReceiveMessage orders");
-        let (call, receipt) = (CallId(history.calls), format!("{id}-{}", history.calls));
+        let call = CallId(history.calls);
+        let receipt = format!("{id}-{}", history.calls);
         history.then(Event::Delivered {
             via: (ConnectionId(1), "queue".into()),
             call,

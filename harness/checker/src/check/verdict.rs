@@ -77,7 +77,8 @@ impl FaultSummary {
         if self.confirmed >= required && self.unconfirmed.is_empty() {
             return None;
         }
-        let (fault, confirmed) = (&self.text, self.confirmed);
+        let fault = &self.text;
+        let confirmed = self.confirmed;
         let mut text = format!("fault `{fault}` was confirmed {confirmed} of {required} times");
         for reason in &self.unconfirmed {
             text.push_str("; ");

@@ -32,7 +32,8 @@ impl BlobStore {
     pub(super) fn new(directory: &Path) -> io::Result<Self> {
         let (commands, receiver) = mpsc::sync_channel(MAX_QUEUED);
         let first_error = Arc::new(Mutex::new(None));
-        let (directory, thread_error) = (directory.to_owned(), Arc::clone(&first_error));
+        let directory = directory.to_owned();
+        let thread_error = Arc::clone(&first_error);
         thread::Builder::new()
             .name("blob-writer".to_owned())
             .spawn(move || run_writer(&directory, &receiver, &thread_error))?;

@@ -150,7 +150,8 @@ impl Compactor {
                 };
                 if *ok && *deliverable && open.at > self.last_exhausted && open.replied_at.is_none()
                 {
-                    (open.replied_at, open.wrote) = (Some(entry.seq), *wrote);
+                    open.replied_at = Some(entry.seq);
+                    open.wrote = *wrote;
                 } else {
                     self.calls.remove(call);
                 }
@@ -246,7 +247,8 @@ mod tests {
     fn kept(history: &HistoryBuilder) -> Vec<u64> {
         let mut once = history.entries();
         Compactor::default().compact(&mut once, u64::MAX);
-        let (mut compactor, mut grown) = (Compactor::default(), Vec::new());
+        let mut compactor = Compactor::default();
+        let mut grown = Vec::new();
         for entry in history.entries() {
             let until = entry.seq - 1;
             grown.push(entry);
@@ -273,8 +275,10 @@ mod tests {
             ..
         }) = events.last_mut()
         {
-            (*caller, *dependency) = (new_caller.clone(), new_dependency.into());
-            (*messages, *attribution) = (vec!["M1".into()].into(), Attribution::Id);
+            *caller = new_caller.clone();
+            *dependency = new_dependency.into();
+            *messages = vec!["M1".into()].into();
+            *attribution = Attribution::Id;
         }
         HistoryBuilder::from_events(events).with_last_call_id(history.last_call().0)
     }

@@ -244,7 +244,8 @@ mod tests {
             .reached_unattributed("shipped");
         let tally = tally_of(&history);
         let at = |message: &str, stage: &str| {
-            let (message, stage) = (message.into(), stage.into());
+            let message = message.into();
+            let stage = stage.into();
             let last = tally.last_hit(&message, &stage);
             (tally.hit_count(&message, &stage), last)
         };
@@ -272,7 +273,9 @@ mod tests {
 
     #[test]
     fn reattributed_hit_moves_to_new_message() {
-        let (one, other, stage) = ("M1".into(), "M2".into(), "tried".into());
+        let one = "M1".into();
+        let other = "M2".into();
+        let stage = "tried".into();
         let history = |first, second| {
             HistoryBuilder::new()
                 .reached("tried", first)

@@ -194,7 +194,8 @@ impl History {
     pub fn append_call(&self, mut call: Event, payload: Payload) -> u64 {
         let mut inner = self.inner();
         let kind_match = inner.kinds.intern(&mut call, payload.statements.as_deref());
-        let (mut omitted, mut statements) = (OmittedFields::default(), false);
+        let mut omitted = OmittedFields::default();
+        let mut statements = false;
         if let Some(kind_match) = kind_match {
             if let Some(kind) = kind_match.definition {
                 self.write(&mut inner, kind, OmittedFields::default());
@@ -430,7 +431,8 @@ impl TakenFields {
         } = event
             && let Some((value, taken_actions)) = self.kind
         {
-            (*normalized, *actions) = (Some(value), taken_actions);
+            *normalized = Some(value);
+            *actions = taken_actions;
             if let Some(value) = self.summary {
                 *summary = value;
             }

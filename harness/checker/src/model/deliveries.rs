@@ -192,7 +192,8 @@ impl Deliveries {
                 receipt,
                 ..
             } => {
-                let (call, by) = (*call, caller.clone());
+                let call = *call;
+                let by = caller.clone();
                 self.end_delivery(receipt, at, EndCause::Deleted { call, by });
             }
             Event::VisibilityChanged {
@@ -674,7 +675,8 @@ mod tests {
     /// Delivers a message with receipt `r1` and then applies `event`. Returns a label for each
     /// method that still treats the delivery as active.
     fn remaining(event: Event) -> String {
-        let (table, owner) = (table([delivered("r1", "m", 1), event]), packer(1));
+        let table = table([delivered("r1", "m", 1), event]);
+        let owner = packer(1);
         let in_flight = table.in_flight("m").is_some_and(|it| it.receipt == "r1");
         assert_eq!(table.in_flight_count(&owner), usize::from(in_flight));
         let answers = [

@@ -285,7 +285,8 @@ impl Model {
             .map(|message| format!("{message} was being submitted"))
             .collect();
         lines.extend(self.deliveries.held().map(|delivery| {
-            let (owner, name) = (&delivery.owner, delivery.describe());
+            let owner = &delivery.owner;
+            let name = delivery.describe();
             format!("{name} was delivered to {owner} and was not deleted or released")
         }));
         let mut calls: BTreeMap<&Caller, Vec<String>> = BTreeMap::new();

@@ -248,7 +248,8 @@ fn move_dead_letters<'e>(
         .collect();
     movable.sort_by_key(|(_, queued)| std::cmp::Reverse(queued.receives));
     for (policy, queued) in movable.into_iter().take(unseen) {
-        (queued.queue, queued.holder) = (&policy.queue, None);
+        queued.queue = &policy.queue;
+        queued.holder = None;
     }
 }
 

@@ -109,7 +109,8 @@ struct Context<'e> {
 
 impl<'e> Context<'e> {
     fn new(entries: &'e [Entry]) -> Self {
-        let (mut calls, mut faults) = (Vec::new(), HashMap::new());
+        let mut calls = Vec::new();
+        let mut faults = HashMap::new();
         let mut prefix = String::new();
         for entry in entries {
             match &entry.event {

@@ -37,7 +37,8 @@ pub(crate) async fn measure(program: &Path, load: Load, proxied: bool) -> Option
         toxiproxies.push(Toxiproxy::start(server)?);
         toxiproxies.last().map(|proxy| proxy.address)
     };
-    let (store, external) = (route(http::serve(DOCUMENT))?, route(http::serve(ACCEPTED))?);
+    let store = route(http::serve(DOCUMENT))?;
+    let external = route(http::serve(ACCEPTED))?;
     let (_database, url, address) = start_database();
     let routed = url.replace(&address.to_string(), &route(address)?.to_string());
     let server = QueueServer::start(QueueOptions::default()).await.unwrap();

@@ -11,7 +11,8 @@ pub(crate) use test_support::postgres::server;
 
 /// Returns the connection URL for the server or proxy at `address`.
 pub(crate) fn url(address: SocketAddr) -> String {
-    let (user, password) = (postgres::USER, postgres::PASSWORD);
+    let user = postgres::USER;
+    let password = postgres::PASSWORD;
     format!("postgres://{user}:{password}@{address}/postgres")
 }
 

@@ -122,7 +122,8 @@ impl<C: FnMut() + Send> Route<C> {
     fn run_round(&mut self) {
         let start = Instant::now();
         std::thread::scope(|scope| {
-            let (clients, count) = (self.clients.iter_mut(), self.round_trips);
+            let clients = self.clients.iter_mut();
+            let count = self.round_trips;
             let spawn = |client| scope.spawn(move || time_round_trips(client, count));
             let threads: Vec<_> = clients.map(spawn).collect();
             for thread in threads {
@@ -138,7 +139,8 @@ impl<C: FnMut() + Send> Route<C> {
         let count = self.times.len();
         let [p50, p99] = [50, 99].map(|p| self.times[count * p / 100].as_secs_f64() * 1e6);
         let rate = count as u128 * 1_000_000 / self.elapsed.as_micros();
-        let (connections, name) = (self.clients.len(), self.name);
+        let connections = self.clients.len();
+        let name = self.name;
         println!("{connections:>11}  {name:<9}{p50:>10.1}{p99:>10.1}{rate:>22}");
     }
 }

@@ -32,7 +32,8 @@ pub(super) fn demo(
     let directory = &arguments.directory;
     require_python()?;
     write_files(directory)?;
-    let (worker, manifest) = (directory.join(WORKER), directory.join(MANIFEST));
+    let worker = directory.join(WORKER);
+    let manifest = directory.join(MANIFEST);
     let options = [format!("--manifest={}", manifest.display())];
     let command = command_line("explore", &options);
     console.print(&format!(

@@ -97,16 +97,15 @@ pub(super) fn explore(
     let is_live = console.live && requests.iter().all(|it| it.path.is_some());
     let (mut options, stream) = route(requests, system, console);
     options.keep = request.keep;
-    let (started, manifest) = (Instant::now(), system.manifest.path());
+    let started = Instant::now();
+    let manifest = system.manifest.path();
     options
         .announce(&info)
         .map_err(CommandError::harness_error)?;
     console.print(&describe_request(&request, suite.manifest()));
     let sql = arguments.verbose.sql();
-    let (suite, rerun) = (
-        Arc::new(suite),
-        Rerun::Command([scope.to_args(), system.to_args()].concat()),
-    );
+    let suite = Arc::new(suite);
+    let rerun = Rerun::Command([scope.to_args(), system.to_args()].concat());
     let printer = ProgressPrinter::new(suite.manifest(), sql, &rerun, gate.accepted.as_ref());
     let output = (printer, is_live.then_some(stream), sql);
     let is_gated = gate.accepted.is_some();
@@ -224,7 +223,8 @@ fn to_evidence(error: &CommandError) -> Evidence {
 }
 
 fn to_command_error(error: &ExploreError, sql: SqlDetail) -> CommandError {
-    let (exit, help) = (error.exit(), error.help());
+    let exit = error.exit();
+    let help = error.help();
     if exit == Exit::Interrupted {
         return CommandError::interrupted("interrupted before any test started");
     }
@@ -402,11 +402,13 @@ pub(super) fn merge(
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     check_for_exploration(&options.requests)?;
-    let (files, runs) = (gate.open(&system.manifest)?, shards.directories());
+    let files = gate.open(&system.manifest)?;
+    let runs = shards.directories();
     let scope = ScopeArguments::read(runs[0])?;
     let info = system.new_run(shards.system(), scope.seed);
     let merged = rehearsal_explore::merge(&runs, &info.directory).map_err(CommandError::invalid)?;
-    let (faults, processes) = (scope.fault_kinds()?, scope.processes());
+    let faults = scope.fault_kinds()?;
+    let processes = scope.processes();
     let run = GatedRun {
         plan: &merged.plan,
         outcomes: &merged.outcomes,

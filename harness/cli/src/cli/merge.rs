@@ -167,7 +167,8 @@ fn merge_runs(
         };
         let _ = writeln!(text, "{status}  {}  {}", info.location(), info.name);
     }
-    let (passed, all) = (checked.count(Exit::Passed), checked.scenarios.len());
+    let passed = checked.count(Exit::Passed);
+    let all = checked.scenarios.len();
     console.print(&format!("{text}{passed} of {all} scenarios passed\n"));
     let written = write_reports(&RecordedResults::new(run, checked, rerun), options, console);
     Ok(conclude(gate, &result, console)?.max(written))

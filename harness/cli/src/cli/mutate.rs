@@ -252,7 +252,8 @@ pub(super) fn merge(
     let mut results = Results::merge(&shards.directories()).map_err(CommandError::invalid)?;
     results.incomplete = shards.gaps();
     let files = gate.open(&system.manifest)?;
-    let (reports, id) = (system.reports(), rehearsal_gherkin::new_run_id());
+    let reports = system.reports();
+    let id = rehearsal_gherkin::new_run_id();
     report(&results, &reports.join(id.as_str()), console)?;
     mark_latest(&reports, id.as_str())?;
     apply_gate(files, &results, &Coverage::of_shards(&results), console)

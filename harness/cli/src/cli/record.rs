@@ -83,7 +83,8 @@ pub(super) fn record(
         )
     });
     let sql = arguments.verbose.sql();
-    let (mut output, mut problems) = (String::new(), None);
+    let mut output = String::new();
+    let mut problems = None;
     if let Ok((manifest, runs)) = &completed {
         output += &table(manifest, runs, &Recording::submitted(manifest), sql);
         problems = runs

@@ -226,7 +226,8 @@ fn reports(
         rerun: rerun.clone(),
     };
     let (mut report_options, progress) = route(report_requests, &arguments.system, console);
-    (report_options.rerun, report_options.keep) = (rerun, arguments.keep.keep);
+    report_options.rerun = rerun;
+    report_options.keep = arguments.keep.keep;
     // Add the terminal report last. It prints the paths of the other reports, so those files must
     // already exist.
     report_options

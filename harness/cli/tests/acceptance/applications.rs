@@ -27,7 +27,8 @@ struct System {
 impl System {
     /// Copies the fixture, and replaces text in its manifest. Returns `None` without Python.
     fn new(edits: &[(&str, &str)]) -> Option<Self> {
-        let (path, root) = (SYSTEMS.path()?, TempDir::new().unwrap());
+        let path = SYSTEMS.path()?;
+        let root = TempDir::new().unwrap();
         let system = Self { root, path };
         copy_dir(&SYSTEMS.source().join("hard-coded"), &system.project());
         let kit = SYSTEMS.source().join("kit.py");

@@ -60,7 +60,8 @@ fn with_each_mysql(test: &str, adapt: fn(&Path, &str) -> String) {
 /// Runs a case with `programs` first in its `PATH`. `adapt` can change its copy and its commands.
 fn run_case(test: &str, programs: &[PathBuf], adapt: fn(&Path, &str) -> String) {
     let Some(path) = CASES.path() else { return };
-    let (copy, links) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let copy = TempDir::new().unwrap();
+    let links = TempDir::new().unwrap();
     copy_dir(&CASES.source().join(SHARED), copy.path());
     copy_dir(&CASES.source().join(test.replace('_', "-")), copy.path());
     for program in programs {

@@ -111,7 +111,8 @@ fn parse_examples(text: &str) -> Vec<Example> {
 /// Returns whether `actual` matches `expected`, allowing for `...` and values that vary by run.
 fn matches(expected: &str, actual: &str) -> bool {
     let varying = Regex::new(r"\d{8}-\d{6}-[0-9a-f]{6}| *\b\d+(\.\d+)? m?s\b|pid \d+").unwrap();
-    let (mut pattern, mut masked) = (String::new(), String::new());
+    let mut pattern = String::new();
+    let mut masked = String::new();
     for line in varying.replace_all(expected, "<varies>").lines() {
         if line.trim() == "..." {
             pattern.push_str("(?:.*\n)*");
@@ -160,7 +161,8 @@ fn apply_patch(block: &Block, file: &Path) {
             .filter_map(|line| line.strip_prefix([sign, ' ']))
             .collect()
     };
-    let (old, new) = (side('-'), side('+'));
+    let old = side('-');
+    let new = side('+');
     let text = fs::read_to_string(file).unwrap();
     assert!(
         text.matches(&old).count() == 1,

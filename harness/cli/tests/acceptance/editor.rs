@@ -22,10 +22,8 @@ fn neovim_shows_and_fixes_a_misspelled_stage() {
     if !needs::neovim() {
         return;
     }
-    let (package, directory) = (
-        Path::new(env!("CARGO_MANIFEST_DIR")),
-        TempDir::new().unwrap(),
-    );
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let directory = TempDir::new().unwrap();
     let feature = directory.path().join("crash.feature");
     fs::write(&feature, FEATURE).unwrap();
     let output = Command::new("nvim")

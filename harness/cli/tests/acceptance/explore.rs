@@ -405,7 +405,8 @@ fn merges_and_resumes_shards() {
         assert_eq!(output.status.code(), Some(0), "{}", output_text(&output));
         assert!(ran_tests(&output), "{}", output_text(&output));
     }
-    let (first, second) = ("1/2/latest", "2/2/latest");
+    let first = "1/2/latest";
+    let second = "2/2/latest";
     let half = system.rehearse(&["merge", first]);
     assert_eq!(half.status.code(), Some(4), "{}", output_text(&half));
     assert!(

@@ -121,7 +121,8 @@ fn external_server_data_is_untouched() {
 fn proxied_replies_match_direct_replies() {
     if needs::redis() {
         let server = Server::start();
-        let (url, port) = (server.url(), server.port.to_string());
+        let url = server.url();
+        let port = server.port.to_string();
         assert_all_pass(
             "conformance",
             &[("DIRECT_REDIS_URL", &url), ("DIRECT_REDIS_PORT", &port)],

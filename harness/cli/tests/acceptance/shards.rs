@@ -42,7 +42,8 @@ impl Project {
     #[track_caller]
     fn rehearse(&self, arguments: &str, codes: &[i32]) -> String {
         let output = self.command(arguments).output().unwrap();
-        let (code, printed) = (output.status.code().unwrap(), output_text(&output));
+        let code = output.status.code().unwrap();
+        let printed = output_text(&output);
         assert!(codes.contains(&code), "{arguments}: {code}\n{printed}");
         printed
     }

@@ -181,7 +181,8 @@ fn connection_failures_are_harness_errors() {
     }
     // These errors differ only in their wording, so compare them with a snapshot. Remove the TLS
     // library's own text, but keep the hint.
-    let (from_cause, from_hint) = ("TLS: ", "; ");
+    let from_cause = "TLS: ";
+    let from_hint = "; ";
     let errors = [
         ("localhost:POSTGRES", "127.0.0.1:POSTGRES", from_hint),
         ("localhost:BANK", "127.0.0.1:BANK", from_hint),

@@ -125,10 +125,8 @@ fn merged_shards_have_all_scenarios_and_the_worst_verdict() {
         sandbox.rehearse(&[&common, options].concat());
         format!("{reports}/latest")
     };
-    let (first, second) = (
-        shard("a", &["--shard", "1/2"]),
-        shard("b", &["--shard", "2/2"]),
-    );
+    let first = shard("a", &["--shard", "1/2"]);
+    let second = shard("b", &["--shard", "2/2"]);
     let mismatched = shard("c", &["--shard", "2/2", "--tags", "not @fast"]);
     let merge = |runs: &[&str]| {
         let arguments = [&["merge", "--reports", "DIR/reports"], runs].concat();

@@ -107,7 +107,8 @@ fn serve(connection: UnixStream, handler: &Handler) {
         let mut body = vec![0; length];
         reader.read_exact(&mut body).unwrap();
         let mut parts = request_line.split(' ');
-        let (method, path) = (parts.next().unwrap(), parts.next().unwrap());
+        let method = parts.next().unwrap();
+        let path = parts.next().unwrap();
         let (status, body) = handler(method, path);
         let length = body.len();
         let reply = format!(

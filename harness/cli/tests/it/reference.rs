@@ -184,7 +184,8 @@ fn exit_codes_page_is_up_to_date() {
     let mut page = "| Code | Verdict | Meaning |\n|---|---|---|\n".to_owned();
     for exit in Exit::ALL {
         let (first, rest) = exit.description().split_at(1);
-        let (code, first) = (exit.code(), first.to_uppercase());
+        let code = exit.code();
+        let first = first.to_uppercase();
         writeln!(page, "| {code} | `{exit}` | {first}{rest}. |").unwrap();
     }
     let mut by_precedence = Exit::ALL;
@@ -213,7 +214,8 @@ pub(crate) fn members(file: &str, declaration: &str) -> Vec<Member> {
     let pattern = Regex::new(&format!(r"(?s){declaration}(?:<'a>)? \{{\n(.*?)\n\}}")).unwrap();
     let body = &pattern.captures(&source).unwrap()[1];
     let mut members: Vec<Member> = Vec::new();
-    let (mut doc, mut attributes) = (String::new(), String::new());
+    let mut doc = String::new();
+    let mut attributes = String::new();
     let field = Regex::new(r"(\w+): ").unwrap();
     let variant = Regex::new(r"^    ([A-Z]\w*)").unwrap();
     for line in body.lines() {
@@ -262,7 +264,8 @@ fn json_page_is_up_to_date() {
     let mut page = "| Event | Description | Fields |\n|---|---|---|\n".to_owned();
     for event in members("checker/src/history/event.rs", "enum Event") {
         let fields: Vec<String> = event.fields.iter().map(describe_field).collect();
-        let (name, doc) = (kebab_case(&event.name), json_terms(&event.doc));
+        let name = kebab_case(&event.name);
+        let doc = json_terms(&event.doc);
         assert!(!event.attributes.contains("rename"), "{name}");
         writeln!(page, "| `{name}` | {doc} | {} |", fields.join("<br>")).unwrap();
     }

@@ -68,7 +68,8 @@ fn first_segments(tree: &str) -> Vec<&str> {
     if !tree.starts_with('{') {
         return vec![word(0)];
     }
-    let (mut depth, mut segments) = (0, Vec::new());
+    let mut depth = 0;
+    let mut segments = Vec::new();
     for (index, character) in tree.char_indices() {
         match character {
             '}' if depth == 1 => break,

@@ -23,14 +23,16 @@ fn git(directory: &Path, arguments: &str) -> String {
 #[test]
 fn prints_the_version_and_the_commit() {
     let printed = run(Command::new(env!("CARGO_BIN_EXE_rehearse")).arg("--version"));
-    let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("REHEARSAL_BUILT_FROM"));
+    let version = env!("CARGO_PKG_VERSION");
+    let commit = env!("REHEARSAL_BUILT_FROM");
     assert_eq!(printed, format!("rehearse {version} ({commit})\n"));
 }
 
 #[test]
 fn build_script_finds_the_commit_in_each_kind_of_source() {
     let root = TempDir::new().unwrap();
-    let (script, package) = (root.path().join("build"), root.path().join("harness/cli"));
+    let script = root.path().join("build");
+    let package = root.path().join("harness/cli");
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/build.rs");
     run(Command::new("rustc")
         .args(["--edition=2024", source, "-o"])

@@ -32,7 +32,8 @@ impl Drop for Program {
 fn start(script: &str) -> (Arc<Clock>, Program, tempfile::TempDir) {
     let directory = tempfile::tempdir().unwrap();
     let library = Library::install(directory.path().to_owned()).unwrap();
-    let (clock, mut variables) = (Clock::new(&library, "one").unwrap(), Variables::new());
+    let clock = Clock::new(&library, "one").unwrap();
+    let mut variables = Variables::new();
     clock.attach(&mut variables);
     let mut command = Command::new("bash");
     command.args(["-c", script]).envs(variables);

@@ -31,7 +31,8 @@ async fn run(program: &str, file: &str, source: &str) -> Option<Result<String, O
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join(file), source).unwrap();
     let library = Library::install(directory.path().to_owned()).unwrap();
-    let (clock, mut variables) = (Clock::new(&library, "one").unwrap(), Variables::new());
+    let clock = Clock::new(&library, "one").unwrap();
+    let mut variables = Variables::new();
     clock.attach(&mut variables);
     let words: Vec<&str> = program.split(' ').chain([file]).collect();
     let mut command = Command::new(words[0]);

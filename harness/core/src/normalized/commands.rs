@@ -72,7 +72,8 @@ pub(crate) fn names(commands: &[String]) -> Vec<String> {
 pub fn contains_all(expected: &[String], actual: &[String]) -> bool {
     expected.iter().all(|expected| {
         actual.iter().any(|actual| {
-            let (mut expected, mut actual) = (expected.split(' '), actual.split(' '));
+            let mut expected = expected.split(' ');
+            let mut actual = actual.split(' ');
             let name = expected.next().unwrap_or_default();
             if actual.next() != Some(name) {
                 return false;
@@ -88,8 +89,8 @@ pub fn contains_all(expected: &[String], actual: &[String]) -> bool {
 /// Compares two normalized Redis keys, part by part. Parts are separated by `:`. The placeholder
 /// `{}` matches any part, because an ID may have been recognized in only one of the keys.
 fn keys_match(one: &str, other: &str) -> bool {
-    let (one, other): (Vec<&str>, Vec<&str>) =
-        (one.split(':').collect(), other.split(':').collect());
+    let one: Vec<&str> = one.split(':').collect();
+    let other: Vec<&str> = other.split(':').collect();
     one.len() == other.len()
         && one
             .iter()

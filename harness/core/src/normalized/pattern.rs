@@ -26,7 +26,8 @@ impl SignaturePattern {
     /// Parses an action with an optional queue, such as `DeleteMessage jobs`.
     pub fn parse_action(text: &str, is_action: impl Fn(&str) -> bool) -> Option<Self> {
         let mut words = text.split_whitespace();
-        let (action, queue) = (words.next()?, words.next());
+        let action = words.next()?;
+        let queue = words.next();
         (is_action(action) && words.next().is_none())
             .then(|| Self::Action(action.to_owned(), queue.map(str::to_owned)))
     }
@@ -87,8 +88,8 @@ fn contains(statement: &[String], words: &[String]) -> bool {
 /// Compares two normalized paths. `{}` matches any segment, because an ID may have been detected in
 /// only one of the paths.
 fn paths_match(one: &str, other: &str) -> bool {
-    let (one, other): (Vec<&str>, Vec<&str>) =
-        (one.split('/').collect(), other.split('/').collect());
+    let one: Vec<&str> = one.split('/').collect();
+    let other: Vec<&str> = other.split('/').collect();
     one.len() == other.len()
         && one
             .iter()

@@ -348,7 +348,9 @@ impl Parser<'_> {
     /// Parses a statement that starts with `WITH`. Returns `Insert` if the main statement is an
     /// insert. Otherwise returns `Delete` if any part deletes rows, and `Plain` if no part does.
     fn with_clause(&mut self) -> StatementKind {
-        let (mut deleted, mut inserted, mut depth) = (Vec::new(), None, 0_usize);
+        let mut deleted = Vec::new();
+        let mut inserted = None;
+        let mut depth = 0_usize;
         while let Some(token) = self.0.next() {
             match token {
                 Token::Symbol("(") => depth += 1,

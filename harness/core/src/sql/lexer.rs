@@ -246,7 +246,8 @@ impl<'a> Lexer<'a> {
         if self.byte(end) != b'$' {
             return None;
         }
-        let (tag, body) = (&self.sql[start..=end], &self.sql[end + 1..]);
+        let tag = &self.sql[start..=end];
+        let body = &self.sql[end + 1..];
         let length = body.find(tag);
         let raw = &body[..length.unwrap_or(body.len())];
         let token = Token::Text {
@@ -311,7 +312,8 @@ fn comment(bytes: &[u8], start: usize) -> Option<usize> {
     if !rest.starts_with(b"/*") {
         return None;
     }
-    let (mut depth, mut position) = (1, start + 2);
+    let mut depth = 1;
+    let mut position = start + 2;
     while depth > 0 && position < bytes.len() {
         if bytes[position..].starts_with(b"/*") {
             depth += 1;

@@ -32,7 +32,8 @@ enum Piece {
 impl MySqlDialect {
     /// Returns `sql` with standard quotes, without comments, and with `$1` for the first `?`.
     pub fn standardize(self, sql: &[u8]) -> String {
-        let (mut standard, mut parameters) = (String::with_capacity(sql.len()), 0);
+        let mut standard = String::with_capacity(sql.len());
+        let mut parameters = 0;
         for (piece, range) in self.pieces(sql) {
             let _ = match piece {
                 // This is a subtraction of a negative number, and must not become a comment.
@@ -67,7 +68,8 @@ impl MySqlDialect {
     }
 
     fn pieces(self, sql: &[u8]) -> impl Iterator<Item = (Piece, Range<usize>)> {
-        let (mut at, mut is_executable) = (0, false);
+        let mut at = 0;
+        let mut is_executable = false;
         std::iter::from_fn(move || {
             let rest = &sql[at..];
             let until = |end: &[u8]| {
@@ -117,7 +119,9 @@ fn named((name, length): (Vec<u8>, usize)) -> (Piece, usize) {
 
 /// Returns the content of the quotes at the start of `rest`, and the length with the quotes.
 fn quoted(rest: &[u8], has_escapes: bool) -> (Vec<u8>, usize) {
-    let (quote, mut content, mut at) = (rest[0], Vec::new(), 1);
+    let quote = rest[0];
+    let mut content = Vec::new();
+    let mut at = 1;
     while let Some(&byte) = rest.get(at) {
         match (byte, rest.get(at + 1).copied()) {
             (b'\\', Some(escaped)) if has_escapes => match escaped {

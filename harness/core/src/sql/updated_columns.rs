@@ -20,7 +20,9 @@ fn set_list<'t, 'a>(tokens: &'t [Token<'a>], table: &str) -> Option<&'t [Token<'
 }
 
 fn columns(set_list: &[Token<'_>]) -> Vec<String> {
-    let (mut columns, mut depth, mut is_first) = (Vec::new(), 0_usize, true);
+    let mut columns = Vec::new();
+    let mut depth = 0_usize;
+    let mut is_first = true;
     for token in set_list {
         if is_first {
             columns.extend(token.name().map(String::from));

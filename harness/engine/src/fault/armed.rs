@@ -255,7 +255,8 @@ impl Faults {
                     _ => false,
                 };
                 if is_due {
-                    let (fault, phase) = (armed.id, armed.phase);
+                    let fault = armed.id;
+                    let phase = armed.phase;
                     due.push(DueTrigger {
                         fault,
                         phase,
@@ -298,7 +299,8 @@ impl ArmedFault {
     pub(crate) fn activate(&mut self) -> bool {
         let was_waiting = self.phase == Phase::Waiting;
         if was_waiting {
-            (self.phase, self.trigger_hits) = (Phase::Active, 0);
+            self.phase = Phase::Active;
+            self.trigger_hits = 0;
         }
         was_waiting
     }

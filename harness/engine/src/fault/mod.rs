@@ -148,7 +148,8 @@ mod tests {
 
     #[test]
     fn displays_fault() {
-        let (kill, third) = (Effect::Signal(Signal::SIGKILL), vec!["M3".into()]);
+        let kill = Effect::Signal(Signal::SIGKILL);
+        let third = vec!["M3".into()];
         let point = Point::stage("processing");
         let fault = Fault::new(kill, point, MessageFilter::Only(third), Times::Every);
         assert_eq!(fault.to_string(), "SIGKILL at processing of M3, every time");

@@ -80,7 +80,8 @@ impl Trigger {
                 None => (rest, None),
             };
             if names.totals.iter().any(|known| known == total) {
-                let (total, value) = (total.to_owned(), i64::from(value));
+                let total = total.to_owned();
+                let value = i64::from(value);
                 return Ok(Self::Total {
                     total,
                     label,
@@ -238,7 +239,8 @@ mod tests {
     fn counts_matching_stage_and_message() {
         let any = Trigger::parse("processing", &names()).unwrap();
         let third = Trigger::parse("processing of M3", &names()).unwrap();
-        let (stage, message) = (StageName::new("processing"), MessageName::new("M3"));
+        let stage = StageName::new("processing");
+        let message = MessageName::new("M3");
         assert!(any.counts(&stage, None) && any.counts(&stage, Some(&message)));
         assert!(third.counts(&stage, Some(&message)));
         assert!(!third.counts(&stage, None) && !third.counts(&"paused".into(), Some(&message)));

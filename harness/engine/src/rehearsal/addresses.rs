@@ -49,7 +49,8 @@ impl StableAddresses {
             if !may_be_stored {
                 continue;
             }
-            let (dependency, path) = (name.clone(), manifest.path.display().to_string());
+            let dependency = name.clone();
+            let path = manifest.path.display().to_string();
             if driver == DriverKind::CONTAINERS {
                 return Err(AddressError::Containers {
                     dependency,

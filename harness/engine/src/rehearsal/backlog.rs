@@ -52,7 +52,8 @@ impl BacklogProbe {
     pub(super) async fn measure(&self, backlog: &Backlog) -> Result<Option<i64>, RehearsalError> {
         match backlog {
             Backlog::Query(query_source) => {
-                let (dependency, query) = (&query_source.dependency, &query_source.query);
+                let dependency = &query_source.dependency;
+                let query = &query_source.query;
                 let counts = self
                     .dependencies
                     .query_counts(dependency, query, None)

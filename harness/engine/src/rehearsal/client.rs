@@ -474,7 +474,8 @@ impl Client {
 /// Returns the job ID of a message for which the system returns none. This is the message's key, or
 /// its UUID if the submitted text contains only the UUID.
 fn default_job(message: &MessageName, submitted: &str) -> String {
-    let (key, uuid) = (key_of(message), uuid_of(message));
+    let key = key_of(message);
+    let uuid = uuid_of(message);
     let is_uuid = submitted.contains(&uuid) && !submitted.contains(&key);
     if is_uuid { uuid } else { key }
 }
@@ -603,7 +604,8 @@ mod tests {
     #[test]
     fn default_job_is_the_submitted_id() {
         let message = MessageName::from("M1");
-        let (key, uuid) = (key_of(&message), uuid_of(&message));
+        let key = key_of(&message);
+        let uuid = uuid_of(&message);
         assert_eq!(default_job(&message, "/orders {}"), key);
         assert_eq!(default_job(&message, &format!("/orders/{uuid}")), uuid);
         assert_eq!(default_job(&message, &format!("{uuid} {key}")), key);
@@ -632,7 +634,8 @@ mod tests {
 
     #[test]
     fn only_a_long_page_is_shortened() {
-        let (page, trace) = ("<p>é</p>\n".repeat(100), "line 1\n".repeat(100));
+        let page = "<p>é</p>\n".repeat(100);
+        let trace = "line 1\n".repeat(100);
         assert_eq!(excerpt(&page).chars().count(), 401);
         assert_eq!(excerpt(&trace), trace);
     }

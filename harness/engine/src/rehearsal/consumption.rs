@@ -102,10 +102,8 @@ impl ConsumptionMode {
             let limit = self.processes.render_for(&consumption.in_flight, process);
             limit.parse::<u32>().ok()
         };
-        let (usual, running) = (
-            limit_of(None),
-            self.processes.running(&consumption.role, None),
-        );
+        let usual = limit_of(None);
+        let running = self.processes.running(&consumption.role, None);
         let own = running
             .iter()
             .filter_map(|it| Some((it.instance, limit_of(Some(it))?)));

@@ -400,7 +400,8 @@ impl IdleWaiter {
         &self,
         reasons: &[Reason],
     ) -> Result<(Vec<Reason>, Vec<Reason>), RehearsalError> {
-        let (mut idle, mut backlogs) = (Vec::new(), Vec::new());
+        let mut idle = Vec::new();
+        let mut backlogs = Vec::new();
         for reason in reasons {
             let Reason::NotTicked {
                 timer, incarnation, ..
@@ -476,7 +477,8 @@ impl IdleWaiter {
     /// Returns a reason for each undeclared place that holds jobs. Skips dependencies that have no
     /// live consumer.
     async fn stored_work(&self) -> Result<Vec<Reason>, RehearsalError> {
-        let (pending, mut reasons) = (self.coordinator.pending_work(), Vec::new());
+        let pending = self.coordinator.pending_work();
+        let mut reasons = Vec::new();
         for (name, dependency) in &self.manifest.dependencies {
             let mut queues = dependency.config.queues().into_iter();
             let Some(queue) = queues.find(|queue| pending.has_consumer(name, queue)) else {

@@ -66,7 +66,8 @@ impl<'e> HistoryIndex<'e> {
                     );
                 }
                 Event::Delivered { call, receipt, .. } => {
-                    let (since, visibility_timeout) = (entry.at_us, timeouts.get(call).copied());
+                    let since = entry.at_us;
+                    let visibility_timeout = timeouts.get(call).copied();
                     index.delivery.insert(
                         receipt,
                         IndexedDelivery {
@@ -82,8 +83,8 @@ impl<'e> HistoryIndex<'e> {
                     if let Some(delivery) = index.delivery.get_mut(receipt.as_str())
                         && let Ok(seconds) = u64::try_from(*seconds)
                     {
-                        (delivery.since, delivery.visibility_timeout) =
-                            (entry.at_us, Some(seconds));
+                        delivery.since = entry.at_us;
+                        delivery.visibility_timeout = Some(seconds);
                     }
                 }
                 Event::Stage {

@@ -101,7 +101,8 @@ impl Contents {
             content: stored.blob.clone(),
         });
         self.state().by_name.insert(name.clone(), stored);
-        let (key, uuid) = (key_of(name), uuid_of(name));
+        let key = key_of(name);
+        let uuid = uuid_of(name);
         coordinator
             .messages()
             .declare(name, &[name.as_str(), &key, &uuid]);

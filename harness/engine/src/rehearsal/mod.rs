@@ -227,7 +227,8 @@ impl Rehearsal {
             .provision(plan, settings, stubs, requests)
             .await?;
         let dependencies = Arc::new(dependencies);
-        let (queue_names, time) = (dependencies.queue_names(), dependencies.time.clone());
+        let queue_names = dependencies.queue_names();
+        let time = dependencies.time.clone();
         let coordinator = Coordinator::new(Arc::clone(&manifest), history, queue_names, time);
         // Stubs get no calls until a process runs, so it is safe to set the coordinator this late.
         coordinator_slot.set(&coordinator);
@@ -551,7 +552,8 @@ impl Rehearsal {
         let with_preset = dependencies.filter(|(_, it)| it.preset.is_some());
         let mismatch = |name: &DependencyName| {
             self.coordinator.history().read(|entries| {
-                let (mut calls, mut has_consumer) = (IndexSet::new(), false);
+                let mut calls = IndexSet::new();
+                let mut has_consumer = false;
                 for entry in entries {
                     match &entry.event {
                         Event::Triggered { .. } => return None,

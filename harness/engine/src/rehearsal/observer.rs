@@ -267,7 +267,8 @@ impl Observer {
         if lines.is_empty() {
             return String::new();
         }
-        let (lines, log) = (lines.join("\n  "), log.display());
+        let lines = lines.join("\n  ");
+        let log = log.display();
         format!("\nlast output of {incarnation} ({log}):\n  {lines}")
     }
 

@@ -184,7 +184,8 @@ impl Processes {
         let mut ended = current.ended.clone();
         // An error means that the supervisor has stopped, which only happens at shutdown.
         let _ = ended.wait_for(|ended| *ended).await;
-        let (name, pid) = (current.child.name(), current.child.pid());
+        let name = current.child.name();
+        let pid = current.child.pid();
         let evidence = format!("{name} (pid {pid}) {outcome}");
         if signal == Signal::SIGKILL && !outcome.is_signal(Signal::SIGKILL) {
             return Err(format!("{evidence} before the signal arrived"));

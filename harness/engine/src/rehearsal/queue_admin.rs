@@ -113,7 +113,8 @@ impl QueueAdmin {
         self.coordinator
             .messages()
             .begin_put_duplicate(message, &delivered.body);
-        let (body, attributes) = (&delivered.body, Some(&delivered.attributes));
+        let body = &delivered.body;
+        let attributes = Some(&delivered.attributes);
         let sent = self.dependencies.put(&dependency, queue, body, attributes);
         self.record_put(message, &dependency, queue, &sent.await?);
         Ok(())
@@ -232,7 +233,8 @@ impl QueueAdmin {
 
     /// Returns two counts: the messages in ordinary queues, and the messages in dead-letter queues.
     pub(super) async fn count_messages(&self) -> Result<(i64, i64), RehearsalError> {
-        let (mut left, mut dead) = (0, 0);
+        let mut left = 0;
+        let mut dead = 0;
         for (name, dependency) in &self.manifest.dependencies {
             for queue in dependency.config.queues() {
                 let counts = self.dependencies.counts(name, queue).await?;

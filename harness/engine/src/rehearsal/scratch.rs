@@ -69,7 +69,8 @@ fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
 fn read_entry(path: &Path, name: &str, records: &mut Vec<Record>) -> io::Result<()> {
     let record = |line: &str| Record::new([("path", name.into()), ("line", line.into())]);
     let metadata = fs::symlink_metadata(path)?;
-    let (kind, mode) = (metadata.file_type(), metadata.permissions().mode() & 0o7777);
+    let kind = metadata.file_type();
+    let mode = metadata.permissions().mode() & 0o7777;
     let is_unusual = kind.is_file() && mode != 0o644 || kind.is_dir() && mode != 0o755;
     if is_unusual && !name.is_empty() {
         records.push(record(&format!("(mode {mode:o})")));

@@ -28,7 +28,9 @@ pub(super) async fn start_stubs(
         if dependency.provide != Provide::Stub {
             continue;
         }
-        let (slot, service, requests) = (coordinator.clone(), name.clone(), requests.clone());
+        let slot = coordinator.clone();
+        let service = name.clone();
+        let requests = requests.clone();
         let on_performed = move |performed: &HandledRequest| {
             requests.record(&service, performed);
             let Some(coordinator) = slot.get() else {
@@ -69,7 +71,8 @@ pub(super) fn observed_services(
                 .map_err(|error| (name.clone(), error))?;
             let provider = Arc::new(ContentProvider::new(contents, coordinator));
             let is_own = matches!(dependency.provide, Provide::Process { .. });
-            let (service, requests) = (name.clone(), requests.clone());
+            let service = name.clone();
+            let requests = requests.clone();
             let observed = ObservedService::new(routes, provider, is_own)
                 .on_request(move |handled| requests.record(&service, handled));
             services.insert(name.clone(), observed);

@@ -170,7 +170,8 @@ impl Timekeeper {
 
     /// Returns the parts of the long waits in which the system only followed its routine.
     pub fn silences(&self) -> Vec<Range<SystemTime>> {
-        let (now, wall_time) = (self.time().now(), self.time().wall_time());
+        let now = self.time().now();
+        let wall_time = self.time().wall_time();
         let convert =
             |it: &Range<Instant>| wall_time - (now - it.start)..wall_time - (now - it.end);
         self.state().silences.iter().map(convert).collect()
@@ -188,7 +189,8 @@ impl Timekeeper {
 
     /// See [`System::processes`].
     fn followers(&self) -> Option<Vec<i32>> {
-        let (coordinator, survey) = (&self.coordinator, self.coordinator.call_survey());
+        let coordinator = &self.coordinator;
+        let survey = self.coordinator.call_survey();
         // The harness times restarts, faults and outages in real time.
         let is_acting = !self.processes.starting().is_empty()
             || coordinator.log().has_faults_in_progress()
@@ -200,7 +202,8 @@ impl Timekeeper {
         {
             return None;
         }
-        let (mut open, abandoned) = (survey.open(), self.abandoned());
+        let mut open = survey.open();
+        let abandoned = self.abandoned();
         open.retain(|it| Some(it.id) != abandoned);
         let statements = &mut self.state().statements;
         statements.retain(|id, _| open.iter().any(|it| it.id == *id));
@@ -327,8 +330,10 @@ impl LongWait<'_> {
     pub async fn next(&mut self) -> Passed {
         // The caller may have read the calls up to now, so they must stay.
         self.read_calls(false);
-        let (keeper, clock, options, deadline) =
-            (self.keeper, self.clock, self.options, self.deadline);
+        let keeper = self.keeper;
+        let clock = self.clock;
+        let options = self.options;
+        let deadline = self.deadline;
         keeper.state().stepped = Instant::now();
         let stalled = async {
             loop {
@@ -347,7 +352,8 @@ impl LongWait<'_> {
             () = crash_loop.notified() => Some(Passed::CutShort),
             () = stalled => Some(Passed::CutShort),
         };
-        let (mut state, now) = (keeper.state(), clock.now());
+        let mut state = keeper.state();
+        let now = clock.now();
         let since = state.pace.latest_new().max(self.reported);
         state.silences.push(since..now);
         self.reported = now;
@@ -409,7 +415,8 @@ impl System for LongWait<'_> {
         self.keeper.coordinator.deliveries().forget_work();
         self.course
             .set_awaits_timeout(self.keeper.abandoned().is_some());
-        let (mut state, now) = (self.keeper.state(), self.clock.now());
+        let mut state = self.keeper.state();
+        let now = self.clock.now();
         let latest = state.pace.latest_new();
         if latest > self.reported && self.options.pause.is_some_and(|it| now - latest >= it) {
             self.result = Some(Passed::Activity);

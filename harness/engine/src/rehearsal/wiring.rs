@@ -110,8 +110,10 @@ impl Wiring {
         let caller = Caller::Process(incarnation.clone());
         let interceptor: Arc<dyn Interceptor> = Arc::new(coordinator.clone());
         let manifest = coordinator.manifest();
-        let (mut proxies, mut routes) = (Vec::new(), Vec::new());
-        let (mut addresses, mut ports) = (BTreeMap::new(), Vec::new());
+        let mut proxies = Vec::new();
+        let mut routes = Vec::new();
+        let mut addresses = BTreeMap::new();
+        let mut ports = Vec::new();
         let mut values = dependencies.settings().clone();
         values.insert("root".to_owned(), manifest.root_for_commands());
         let encryption = &dependencies.encryption;

@@ -189,7 +189,8 @@ impl Expected {
         let [mut items, lost] = self.filter.changes(actual);
         self.unordered.sort(&mut items);
         let examples = |item: &Item| {
-            let (all, store) = (self.templates.iter(), Arc::clone(&item.store));
+            let all = self.templates.iter();
+            let store = Arc::clone(&item.store);
             all.map(|it| &it.example)
                 .filter(move |it| it.store == store)
         };
@@ -293,7 +294,8 @@ impl Expected {
     }
 
     fn change(&self, template: &Template, item: &Item, path: String, period: &Period) -> Change {
-        let (pattern, actual) = (template.patterns.get(&path), item.leaves.get(&path));
+        let pattern = template.patterns.get(&path);
+        let actual = item.leaves.get(&path);
         let mut idle = self.filter.idle().iter();
         let initial = idle.find(|it| it.store == item.store && it.key() == item.key());
         let initial = initial.and_then(|it| it.leaves.get(&path));
@@ -695,8 +697,10 @@ fn counterparts<'o>(items: &[Item], others: &'o [Item]) -> Result<Vec<&'o Item>,
 fn distance(one: &Item, other: &Item) -> usize {
     let leaves = one.leaves.values().zip(other.leaves.values());
     let distances = leaves.filter(|(one, other)| one != other).map(|leaves| {
-        let (one, other) = (text(leaves.0), text(leaves.1));
-        let (one, other) = (words(&one), words(&other));
+        let one = text(leaves.0);
+        let other = text(leaves.1);
+        let one = words(&one);
+        let other = words(&other);
         let equal = one.iter().zip(&other).filter(|(one, other)| one == other);
         (one.len().max(other.len()) - equal.count()).max(1)
     });
@@ -743,7 +747,8 @@ fn direction(
         _ if actual.is_none() || actual == initial => Direction::TooLittle,
         _ if expected.is_none() => Direction::TooMuch,
         (Some(expected), Some(actual)) => {
-            let (moved, excess) = (expected - number(initial).unwrap_or(0.0), actual - expected);
+            let moved = expected - number(initial).unwrap_or(0.0);
+            let excess = actual - expected;
             match moved * excess {
                 product if product > 0.0 => Direction::TooMuch,
                 product if product < 0.0 && excess.abs() <= moved.abs() => Direction::TooLittle,

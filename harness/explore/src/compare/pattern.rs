@@ -416,7 +416,8 @@ fn has_digit(text: &str) -> bool {
 }
 
 fn intersect(one: Offset, other: Offset) -> Offset {
-    let ((start, end), (other_start, other_end)) = (one.into_inner(), other.into_inner());
+    let (start, end) = one.into_inner();
+    let (other_start, other_end) = other.into_inner();
     start.max(other_start)..=end.min(other_end)
 }
 

@@ -120,7 +120,8 @@ fn compares_array_elements_beside_a_masked_one() {
 #[test]
 fn compares_times_with_the_clock() {
     let month = 30 * 86_400;
-    let (one, other) = (now() + month - 2, now() + month);
+    let one = now() + month - 2;
+    let other = now() + month;
     assert!(accepts(one, other, now() + month - 1));
     assert!(!accepts(one, other, now() + 2 * month));
     let fixed = "2030-02-01T00:00:00+00:00";
@@ -154,7 +155,8 @@ fn references_may_have_a_prefix_and_padding() {
 
 #[test]
 fn the_order_of_an_array_matters_unless_it_varies_without_faults() {
-    let (one, other) = (json!(["a", "b c", "d"]), json!(["d", "b c", "a"]));
+    let one = json!(["a", "b c", "d"]);
+    let other = json!(["d", "b c", "a"]);
     assert!(!accepts(one.clone(), one.clone(), other.clone()));
     assert!(accepts(
         one.clone(),
@@ -411,7 +413,8 @@ fn names_a_key_that_has_lost_its_expiry() {
         };
         State::new(vec![store], SystemTime::now(), SystemTime::now())
     };
-    let (idle, run) = (state(&json!({})), keys("1", Some(3600)));
+    let idle = state(&json!({}));
+    let run = keys("1", Some(3600));
     let filter = Arc::new(Filter::new(&[], &[idle], &[], &run));
     let expected = Expected::new(&filter, &[&run, &run], None).unwrap();
     let differences = expected.compare(&keys("2", None)).differences;

@@ -163,10 +163,8 @@ fn is_run_loop(call: &Attributed<'_>, all: &[&Attributed<'_>], files: &Files) ->
                     .any(|it| matches!(files.owner(&it.file), Owner::Package(_)))
         })
     };
-    let (inner, different) = (
-        all.iter().filter(calls_back).count(),
-        direct().map(|it| &it.call).collect::<HashSet<_>>().len(),
-    );
+    let inner = all.iter().filter(calls_back).count();
+    let different = direct().map(|it| &it.call).collect::<HashSet<_>>().len();
     let is_under_most = (inner + direct().count()) * 2 > all.len();
     receives_and_settles
         || is_under_most

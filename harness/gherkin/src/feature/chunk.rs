@@ -81,7 +81,8 @@ pub(crate) fn find_invalid_chunk(text: &str) -> Option<(String, usize)> {
 fn scenario_starts(text: &str) -> Option<Vec<usize>> {
     let mut starts = Vec::new();
     let mut open_fence: Option<&str> = None;
-    let (mut offset, mut tags_start) = (0, None);
+    let mut offset = 0;
+    let mut tags_start = None;
     for line in text.split_inclusive('\n') {
         let trimmed = line.trim_start();
         let fence = ["\"\"\"", "```"]
@@ -211,7 +212,8 @@ mod tests {
             });
             reads.min().unwrap_or(Duration::MAX)
         };
-        let (small, large) = (measure(500), measure(4000));
+        let small = measure(500);
+        let large = measure(4000);
         // The large file has 8 times as many scenarios, so quadratic parsing would take 64 times as
         // long.
         assert!(large < small * 24, "{small:?} and {large:?}");

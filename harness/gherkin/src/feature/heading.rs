@@ -107,7 +107,8 @@ pub(crate) fn help(line: &str) -> Option<String> {
         return Some("a step must be inside a `Scenario:` or `Background:`".to_owned());
     }
     let distance = |step: &&str| {
-        let (step, word) = (step.to_lowercase(), word.to_lowercase());
+        let step = step.to_lowercase();
+        let word = word.to_lowercase();
         strsim::damerau_levenshtein(&step, word.trim_end_matches(':'))
     };
     let step = STEP_KEYWORDS.into_iter().min_by_key(distance)?;

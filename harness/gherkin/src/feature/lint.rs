@@ -295,7 +295,8 @@ fn locate(text: &Arc<FeatureText>) -> Vec<Problem> {
             }
             first = number;
         }
-        let (expected, cells) = (cells(lines[first - 1]), cells(lines[error_line - 1]));
+        let expected = cells(lines[first - 1]);
+        let cells = cells(lines[error_line - 1]);
         if expected != cells {
             return vec![Problem::at_line(
                 text,

@@ -186,7 +186,8 @@ impl Selection {
             }
             .into());
         }
-        let (features, scenarios) = (cache.features.len(), selected.len());
+        let features = cache.features.len();
+        let scenarios = selected.len();
         selected.retain(|scenario| self.matches(scenario));
         if selected.is_empty() {
             return Err(SelectionError::NoMatch {

@@ -273,7 +273,8 @@ impl StepDefinition {
             check: None,
             regex: None,
             run: Arc::new(move |world: &mut W, inputs| {
-                let (value, handler) = (read.read((*world).as_ref(), inputs), handler.clone());
+                let value = read.read((*world).as_ref(), inputs);
+                let handler = handler.clone();
                 Box::pin(async move {
                     let value = value.map_err(|error| error.into().swap_remove(0))?;
                     handler(world, value).await
@@ -354,7 +355,8 @@ impl<W> Step<W> {
     where
         W: 'static,
     {
-        let (run, expression) = (self.run, self.definition.expression.clone());
+        let run = self.run;
+        let expression = self.definition.expression.clone();
         self.run = Arc::new(move |world, inputs| {
             let arguments = Arguments::new(inputs.values.as_slice().to_vec());
             match check(world, &expression, &arguments, inputs.table) {

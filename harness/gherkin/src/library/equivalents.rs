@@ -37,7 +37,8 @@ impl Equivalents {
         for group in &self.0 {
             for phrase in group {
                 for (start, _) in text.match_indices(phrase.as_str()) {
-                    let (before, after) = (&text[..start], &text[start + phrase.len()..]);
+                    let before = &text[..start];
+                    let after = &text[start + phrase.len()..];
                     let is_whole = (before.is_empty() || before.ends_with(' '))
                         && (after.is_empty() || after.starts_with([' ', ',']));
                     if is_whole && !ends_in_quotes(before) {

@@ -430,7 +430,8 @@ const MAX_RANGE_LEN: u32 = 10_000;
 
 /// Parses a list such as `M1`, `M1 to M5` or `M1, M2 and M4`. Duplicates are invalid.
 pub fn parse_messages(text: &str) -> Option<Vec<MessageName>> {
-    let (mut messages, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut messages = Vec::new();
+    let mut seen = BTreeSet::new();
     for item in text.split(", ").flat_map(|part| part.split(" and ")) {
         let (first, last) = match item.split_once(" to ") {
             Some((first, last)) => (number(first)?, number(last)?),

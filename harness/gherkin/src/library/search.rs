@@ -134,7 +134,8 @@ impl Query {
     /// description.
     fn choice(&self, text: String, background: &[f64]) -> Choice {
         let direct = self.covered_by(&text, 1.0);
-        let (mut weight, mut wanted) = (0.0, 0.0);
+        let mut weight = 0.0;
+        let mut wanted = 0.0;
         let terms = self.terms.iter().zip(background).zip(&direct);
         let indirect = terms.filter(|(((it, _), _), direct)| !is_stop_word(it) && **direct == 0.0);
         let indirect = indirect.map(|((_, share), _)| *share).fold(0.0, f64::max);
@@ -241,7 +242,8 @@ impl<W> Search<'_, W> {
         (kind, nth): (&str, usize),
         by_step: &[f64],
     ) -> Vec<Choice> {
-        let (query, names) = (&self.query, &self.library.names);
+        let query = &self.query;
+        let names = &self.library.names;
         let message = self.context.unwrap_or("M1");
         let Some(parameter) = Parameter::resolve(kind, names) else {
             return Vec::new();
@@ -345,12 +347,14 @@ impl<W> Search<'_, W> {
             covers: strongest(&synonyms, &described),
             ..Choice::default()
         }];
-        let (nothing, mut unasked) = (vec![0.0; synonyms.len()], 0.0);
+        let nothing = vec![0.0; synonyms.len()];
+        let mut unasked = 0.0;
         let fixed = expression.split(' ').filter(|it| !it.contains('{'));
         let fixed = self
             .query
             .covered_by(&fixed.collect::<Vec<_>>().join(" "), 1.0);
-        let (by_step, mut kinds) = (strongest(&fixed, &synonyms), Vec::new());
+        let by_step = strongest(&fixed, &synonyms);
+        let mut kinds = Vec::new();
         for word in words_of_expression(expression) {
             let (choices, suffix) = match word {
                 Word::Parameter { kind, suffix } => {
@@ -493,7 +497,8 @@ fn inflect(expression: &str, words: &str) -> String {
 
 /// Returns the longest runs of `words` that `is_value` accepts, from left to right.
 fn find_values(words: &[String], is_value: &impl Fn(&str) -> bool) -> Vec<String> {
-    let (mut values, mut rest) = (Vec::new(), words);
+    let mut values = Vec::new();
+    let mut rest = words;
     while !rest.is_empty() {
         let lengths = (1..=rest.len().min(MAX_VALUE_WORDS)).rev();
         let found = lengths

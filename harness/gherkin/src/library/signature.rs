@@ -119,7 +119,8 @@ impl Signature {
         }
         let mut pairs = slots.iter().zip(parameters);
         let (slot, parameter) = pairs.find(|(slot, parameter)| !slot.accepts(parameter))?;
-        let (kind, argument_type) = (parameter.kind(), slot.type_name);
+        let kind = parameter.kind();
+        let argument_type = slot.type_name;
         Some(format!(
             "its handler takes a `{argument_type}` for `{{{kind}}}`"
         ))

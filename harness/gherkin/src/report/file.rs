@@ -96,7 +96,8 @@ mod tests {
             return;
         }
         let directory = tempfile::tempdir().unwrap();
-        let (file, link) = (directory.path().join("file"), directory.path().join("link"));
+        let file = directory.path().join("file");
+        let link = directory.path().join("link");
         symlink(&file, &link).unwrap();
         std::os::unix::fs::lchown(&link, Some(65534), None).unwrap();
         write(&link, "text").unwrap_err();
@@ -109,7 +110,8 @@ mod tests {
     #[test]
     fn does_not_replace_symlinks_or_pipes() {
         let directory = tempfile::tempdir().unwrap();
-        let (file, link) = (directory.path().join("file"), directory.path().join("link"));
+        let file = directory.path().join("file");
+        let link = directory.path().join("link");
         symlink(&file, &link).unwrap();
         write(&link, "one, long").unwrap();
         write(&link, "two").unwrap();

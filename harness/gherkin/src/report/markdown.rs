@@ -90,7 +90,8 @@ impl Markdown {
             page.push_str("### Coverage\n\n");
         }
         for fact in result.coverage.iter().flatten() {
-            let (label, text) = (markdown_line(&fact.label), with_code(&fact.text));
+            let label = markdown_line(&fact.label);
+            let text = with_code(&fact.text);
             let _ = writeln!(page, "- **{label}**: {text}");
         }
         page

@@ -134,7 +134,8 @@ impl RecordedResults {
     }
 
     fn from_summary(directory: &Path, summary: RecordedRun) -> Self {
-        let (mut scenarios, mut rerun) = (Vec::new(), Vec::new());
+        let mut scenarios = Vec::new();
+        let mut rerun = Vec::new();
         for entry in summary.scenarios {
             let outcome = entry.outcome.unwrap_or_else(ScenarioOutcome::skipped);
             scenarios.push((Arc::new(entry.info), Arc::new(outcome)));

@@ -174,10 +174,8 @@ fn is_stale(summary: &Path) -> bool {
 /// # Errors
 /// If the link cannot be created.
 pub fn update_latest(reports: &Path, run: &str) -> io::Result<()> {
-    let (latest, temporary) = (
-        reports.join("latest"),
-        reports.join(format!(".latest-{run}")),
-    );
+    let latest = reports.join("latest");
+    let temporary = reports.join(format!(".latest-{run}"));
     if latest
         .symlink_metadata()
         .is_ok_and(|found| !found.is_symlink())
@@ -256,8 +254,9 @@ mod tests {
     fn keeps_unmerged_shards_and_the_newest_failure() {
         let reports = tempfile::tempdir().unwrap();
         let ended = |number, exit| run(reports.path(), number, "ended", &format!("\"{exit}\""));
-        let (shard, old_failure, failure) =
-            (ended(1, "passed"), ended(2, "failed"), ended(3, "failed"));
+        let shard = ended(1, "passed");
+        let old_failure = ended(2, "failed");
+        let failure = ended(3, "failed");
         let file = ShardFile::new(
             rehearsal_run::shards::Command::Run,
             "shop",

@@ -70,7 +70,8 @@ impl ActiveScenarios {
                     return false;
                 };
                 let record = &mut running.partial_outcome.steps[*step];
-                (record.exit, record.duration) = (Some(*exit), *duration);
+                record.exit = Some(*exit);
+                record.duration = *duration;
                 running.step = None;
                 true
             }

@@ -221,7 +221,8 @@ impl<'a> Dispatcher<'a> {
         project: &Arc<P>,
         run: &Arc<RunInfo>,
     ) -> Option<Shared<P>> {
-        let (project, run) = (Arc::clone(project), Arc::clone(run));
+        let project = Arc::clone(project);
+        let run = Arc::clone(run);
         let notes = Notes {
             scenario: None,
             sender: self.scheduler.sender(),
@@ -364,7 +365,8 @@ impl<'a> Dispatcher<'a> {
                 self.emit(&RunEvent::ScenarioStarted {
                     scenario: scenario.info.id,
                 });
-                let (planned, limits) = (Arc::clone(scenario), self.limits);
+                let planned = Arc::clone(scenario);
+                let limits = self.limits;
                 let info = &scenario.info;
                 let spawned = self
                     .scheduler

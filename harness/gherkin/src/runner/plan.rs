@@ -70,7 +70,8 @@ impl<W> Plan<W> {
         seed: u64,
     ) -> Result<Self, Problems> {
         let mut problems: Vec<Problem> = Vec::new();
-        let (mut planned, mut reported) = (Vec::new(), HashSet::new());
+        let mut planned = Vec::new();
+        let mut reported = HashSet::new();
         for (number, scenario) in scenarios.iter().enumerate() {
             let (steps, found) = match_scenario(scenario, library);
             for problem in ignored_steps(scenario, library).into_iter().chain(found) {
@@ -141,7 +142,8 @@ fn match_scenario<W>(
     scenario: &Scenario,
     library: &CompiledLibrary<W>,
 ) -> (Vec<PlannedStep<W>>, Vec<Problem>) {
-    let (mut steps, mut problems) = (Vec::<PlannedStep<W>>::new(), Vec::new());
+    let mut steps = Vec::<PlannedStep<W>>::new();
+    let mut problems = Vec::new();
     for step in &scenario.steps {
         let (definition, mut arguments) = match library.find(step.kind, &step.text) {
             Lookup::Match { step, arguments } => (&library.steps()[step], arguments),

@@ -177,7 +177,8 @@ impl<W: World> ScenarioRun<'_, W> {
                 .max();
             let exit = exit.unwrap_or(Exit::Passed);
             let record = &mut self.outcome.steps[position];
-            (record.exit, record.duration) = (Some(exit), started.elapsed());
+            record.exit = Some(exit);
+            record.duration = started.elapsed();
             let duration = record.duration;
             self.emit(RunEvent::StepEnded {
                 scenario: self.id(),

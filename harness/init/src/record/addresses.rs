@@ -22,7 +22,8 @@ pub(super) fn add(editor: &mut Editor, path: &Path, sightings: &BTreeSet<Sightin
             Sighting::Connect {
                 address, protocol, ..
             } => {
-                let (address, protocol) = (Endpoint::parse(address), protocol.as_ref());
+                let address = Endpoint::parse(address);
+                let protocol = protocol.as_ref();
                 address.zip(protocol).and_then(|(address, protocol)| {
                     add_address(editor, &manifest, address, protocol)
                 })
@@ -305,7 +306,8 @@ mod tests {
             "version: 1\nname: s\ndependencies:\n  queue: { protocol: sqs, provide: embedded, queues: {} }\n\
              processes: { worker: { command: sh } }\nmessages: { submit: { command: sh } }\n",
         );
-        let (dependency, name) = ("queue".to_owned(), "jobs.fifo".to_owned());
+        let dependency = "queue".to_owned();
+        let name = "jobs.fifo".to_owned();
         let sightings = [Sighting::MissingQueue { dependency, name }].into();
         let path = Path::new("rehearsal.yaml");
         assert_eq!(

@@ -23,7 +23,8 @@ pub(super) fn add(editor: &mut Editor, manifest: &Manifest, runs: &[ObservedRun]
         let Some(library) = library else {
             continue;
         };
-        let (path, uses) = (["dependencies", name.as_str()], &library.preset.name);
+        let path = ["dependencies", name.as_str()];
+        let uses = &library.preset.name;
         if editor
             .insert(&path, "uses", &NewValue::Line(uses.clone()), &[])
             .is_err()

@@ -108,7 +108,8 @@ fn redis_queues(runs: &[Vec<&Command>]) -> BTreeMap<String, String> {
     let mut sources: BTreeMap<Source, (BTreeSet<usize>, BTreeSet<String>)> = BTreeMap::new();
     for (run, commands) in runs.iter().enumerate() {
         for command in commands {
-            let (mut from, name) = (keys(command), command.name.trim_start_matches('B'));
+            let mut from = keys(command);
+            let name = command.name.trim_start_matches('B');
             let (kind, to) = match name {
                 "LPOP" | "RPOP" | "LMPOP" => ("list", None),
                 "LMOVE" | "RPOPLPUSH" => ("list", from.pop()),
@@ -157,7 +158,8 @@ fn redis_queues(runs: &[Vec<&Command>]) -> BTreeMap<String, String> {
 
 /// Returns a pattern for keys that may end with a worker's ID, such as `doing:*`.
 fn common_pattern(keys: &BTreeSet<String>) -> Option<String> {
-    let (first, last) = (keys.first()?, keys.last()?);
+    let first = keys.first()?;
+    let last = keys.last()?;
     if first == last {
         return Some(first.clone());
     }

@@ -159,7 +159,8 @@ impl Recording {
                 tries_stages: self.tries_stages,
             };
             let result = run_round(description, &manifest, round.clone());
-            let (sightings, path) = (read_sightings(&round.directory), self.path.clone());
+            let sightings = read_sightings(&round.directory);
+            let path = self.path.clone();
             // A round that ends early may not have made its connections yet.
             if result.is_ok() || !sightings.is_empty() {
                 self.unsupported = addresses::describe_unsupported(&sightings);
@@ -380,7 +381,8 @@ impl Recording {
     fn try_table(&mut self, manifest: &Manifest, runs: &[ObservedRun]) -> bool {
         match std::mem::replace(&mut self.table, TableQueue::Settled) {
             TableQueue::Untried => {
-                let (before, count) = (self.editor.clone(), self.added.len());
+                let before = self.editor.clone();
+                let count = self.added.len();
                 let messages = Self::submitted(manifest).len();
                 self.added
                     .extend(tables::add(&mut self.editor, manifest, runs, messages));
@@ -450,7 +452,8 @@ pub fn record_round(
 ) -> Result<Option<Vec<ObservedRun>>, RehearsalError> {
     let tries_stages = round.tries_stages;
     let jobs = [0, 1].map(|number| {
-        let (environment, run) = (Arc::clone(environment), run.clone());
+        let environment = Arc::clone(environment);
+        let run = run.clone();
         move |slot: &Slot| {
             slot.block_on(record_run(
                 &environment,
@@ -477,14 +480,12 @@ async fn record_run(
     tries_stages: bool,
 ) -> Result<ObservedRun, RehearsalError> {
     let manifest = environment.manifest();
-    let (messages, kinds) = (
-        if submits {
-            Recording::submitted(manifest)
-        } else {
-            Vec::new()
-        },
-        Recording::extra_messages(manifest),
-    );
+    let messages = if submits {
+        Recording::submitted(manifest)
+    } else {
+        Vec::new()
+    };
+    let kinds = Recording::extra_messages(manifest);
     let first_kind = manifest.messages.kinds.keys().next();
     let mut plan = Plan::default();
     for message in &messages {

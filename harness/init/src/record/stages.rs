@@ -247,7 +247,8 @@ fn candidate_for_call(
                 return None;
             };
             let mut words = command.split_whitespace();
-            let (name, key) = (words.next()?, words.next());
+            let name = words.next()?;
+            let key = words.next();
             let key_field = key.map_or_else(String::new, |key| {
                 let key = serde_json::Value::from(key.replace("{}", "*"));
                 format!(", key: {key}")

@@ -74,7 +74,8 @@ pub(super) fn add(
             let Some(queue) = queues::insert(editor, dependency, &name, &keys) else {
                 continue;
             };
-            let (mut added, value) = (vec![queue], format!("{dependency}/{name}"));
+            let mut added = vec![queue];
+            let value = format!("{dependency}/{name}");
             if editor
                 .insert(
                     &["processes", role.as_str()],
@@ -108,7 +109,8 @@ fn find_queue(own: &[&Statement], all: &[&Statement], messages: usize) -> Option
             .collect()
     };
     let queues = own.iter().filter_map(|poll| {
-        let (sql, normalized) = (with_values(poll), poll.normalized());
+        let sql = with_values(poll);
+        let normalized = poll.normalized();
         let locks = sql.to_lowercase().contains("skip locked");
         let repeats = || {
             own.iter()
@@ -120,7 +122,8 @@ fn find_queue(own: &[&Statement], all: &[&Statement], messages: usize) -> Option
             .captures_iter(&sql)
             .last()
             .filter(|_| locks || repeats())?;
-        let (table, rest) = (&source[1], &sql[source.get(0)?.end()..]);
+        let table = &source[1];
+        let rest = &sql[source.get(0)?.end()..];
         let changes = writes(own, table, false);
         if writes(all, table, true).len() < messages.max(1) || changes.is_empty() {
             return None;
@@ -223,7 +226,9 @@ fn with_values(statement: &Statement) -> String {
 /// Returns the offsets of the words that are outside all parentheses and quotes, and the offset at
 /// which the enclosing parenthesis closes.
 fn outer_words(sql: &str) -> (Vec<usize>, usize) {
-    let (mut offsets, mut depth, mut is_quoted) = (Vec::new(), 0, false);
+    let mut offsets = Vec::new();
+    let mut depth = 0;
+    let mut is_quoted = false;
     for (at, character) in sql.char_indices() {
         match character {
             '\'' => is_quoted = !is_quoted,
@@ -266,7 +271,8 @@ fn split(condition: &str, operator: &str) -> Vec<String> {
     {
         text = inner[..inner.len() - 1].trim();
     }
-    let (mut parts, mut start) = (Vec::new(), 0);
+    let mut parts = Vec::new();
+    let mut start = 0;
     for at in outer_words(text)
         .0
         .into_iter()
@@ -281,7 +287,8 @@ fn split(condition: &str, operator: &str) -> Vec<String> {
 
 /// Returns the terms that describe a waiting row, and the one that says when it is due.
 fn split_condition(condition: &str) -> (Vec<String>, Option<String>) {
-    let (mut waiting, mut due) = (Vec::new(), None);
+    let mut waiting = Vec::new();
+    let mut due = None;
     // An alternative that depends on the time usually takes over a row whose lease has expired.
     let alternatives = split(condition, "or");
     let usual = alternatives

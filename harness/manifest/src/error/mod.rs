@@ -38,7 +38,8 @@ impl ManifestError {
         if let Self::Invalid(invalid) = self {
             for problem in &invalid.problems {
                 let SourceLocation { line, column, .. } = problem.location;
-                let (name, help) = (&invalid.name, problem.kind.help());
+                let name = &invalid.name;
+                let help = problem.kind.help();
                 let _ = write!(text, "\n{name}:{line}:{column}: {problem}; {help}");
             }
         }

@@ -220,7 +220,9 @@ pub(super) fn read_manifest<'n>(
     let secrets = table.optional(cx, RootKeys::SECRETS, read_secrets);
     let limits = table.optional(cx, RootKeys::LIMITS, read_limits);
     let driver = read_driver(cx, &table);
-    let (dependencies, processes, background) = (dependencies?, processes?, background?);
+    let dependencies = dependencies?;
+    let processes = processes?;
+    let background = background?;
     let (terminal, subscribers) = terminal.unzip();
     let file_name = path.display().to_string();
     let (warnings, unused_settings) = warnings(cx, &table, &dependencies, &processes, &file_name);

@@ -26,8 +26,10 @@ pub(crate) type Libraries = BTreeMap<String, (Library, Span)>;
 
 /// Expands every `uses` key, and every `consumes` key that names only a dependency.
 pub(crate) fn expand(file: &mut Node, root: &Path) -> Result<Libraries, Vec<Problem>> {
-    let (mut libraries, mut problems) = (Libraries::new(), Vec::new());
-    let (mut consumed, mut recoveries) = (BTreeMap::new(), Vec::new());
+    let mut libraries = Libraries::new();
+    let mut problems = Vec::new();
+    let mut consumed = BTreeMap::new();
+    let mut recoveries = Vec::new();
     for (name, dependency) in entries(file.child_mut("dependencies")) {
         let library = expand_dependency(dependency, root).unwrap_or_else(|problem| {
             problems.push(problem);
@@ -84,7 +86,8 @@ fn expand_dependency(
             (span, Box::new(kind))
         })
     };
-    let (mut found, mut plain) = (None, Vec::new());
+    let mut found = None;
+    let mut plain = Vec::new();
     for (name, queue) in entries(dependency.child_mut("queues")) {
         let Some((uses, span)) = uses(queue) else {
             plain.push(name);

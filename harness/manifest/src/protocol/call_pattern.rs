@@ -88,7 +88,8 @@ impl CallPattern {
 
     /// Returns how different a call is from this pattern. Lower values are more similar.
     pub fn distance(&self, call: &NormalizedCall) -> usize {
-        let (pattern, other) = (self.written.to_lowercase(), call.to_string().to_lowercase());
+        let pattern = self.written.to_lowercase();
+        let other = call.to_string().to_lowercase();
         let pattern_words = pattern.split_whitespace();
         let missing = pattern_words.filter(|word| !other.contains(word)).count();
         let start: String = other.chars().take(pattern.chars().count()).collect();

@@ -35,7 +35,8 @@ pub(super) fn is_typo(written: &str, observed: &str) -> bool {
     if first(written) != first(observed) {
         return false;
     }
-    let (one, other) = (written.to_lowercase(), observed.to_lowercase());
+    let one = written.to_lowercase();
+    let other = observed.to_lowercase();
     let distinguishing_parts = |word: &str| {
         let digits: String = word.chars().filter(char::is_ascii_digit).collect();
         let suffix = word.rsplit_once('_').map(|(_, last)| last.to_owned());

@@ -177,7 +177,8 @@ impl<'n> Context<'n> {
             Some(protocol)
                 if protocol != needed && !(protocol.is_database() && needed.is_database()) =>
             {
-                let (key_path, dependency) = (key_path.to_owned(), name.to_owned());
+                let key_path = key_path.to_owned();
+                let dependency = name.to_owned();
                 let kind = ManifestErrorKind::WrongProtocol {
                     key_path,
                     needed,
@@ -205,7 +206,8 @@ impl<'n> Context<'n> {
         if self.process(span, name)?.listens {
             return Some(());
         }
-        let (key_path, process) = (key_path.to_owned(), name.to_owned());
+        let key_path = key_path.to_owned();
+        let process = name.to_owned();
         self.fail(span, ManifestErrorKind::NotListening { key_path, process })
     }
 

@@ -155,7 +155,8 @@ impl<'n> Table<'n> {
     ) -> Option<(&'static str, &'n Node)> {
         let mut present = keys.iter().filter_map(|&key| Some((key, self.get(key)?)));
         let Some(first) = present.next() else {
-            let (keys, table) = (keys.to_vec(), self.title.clone());
+            let keys = keys.to_vec();
+            let table = self.title.clone();
             return cx.fail(self.anchor, ManifestErrorKind::MissingOneOf { keys, table });
         };
         if let Some(second) = present.next() {

@@ -45,7 +45,8 @@ pub(crate) fn mapping<'n>(
             continue;
         };
         if let Some(&earlier) = seen.get(name.as_str()) {
-            let (name, table) = (name.clone(), title.to_owned());
+            let name = name.clone();
+            let table = title.to_owned();
             cx.report_conflict(
                 key.span,
                 earlier,
@@ -118,7 +119,8 @@ fn is_valid_name(name: &str, noun: Noun) -> bool {
             || (path && c == '/')
     };
     let allowed = name.chars().all(is_allowed) && !name.contains("  ");
-    let (first, last) = (name.chars().next(), name.chars().next_back());
+    let first = name.chars().next();
+    let last = name.chars().next_back();
     allowed
         && if allows_spaces {
             first.is_some_and(char::is_alphanumeric) && last.is_some_and(char::is_alphanumeric)

@@ -273,7 +273,8 @@ fn read_backlog<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option
                     if path.starts_with('/') {
                         return Some(path.to_owned());
                     }
-                    let (written, error) = (written.to_owned(), RouteError::NoSlash);
+                    let written = written.to_owned();
+                    let error = RouteError::NoSlash;
                     cx.fail(span, ManifestErrorKind::Route { written, error })
                 });
             let json = table.require_json_path(cx, BacklogKeys::JSON);

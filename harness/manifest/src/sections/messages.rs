@@ -606,7 +606,8 @@ fn check_segments(
                 .any(|route| route.contains(&format!("{{{segment}}}")))
         {
             let span = cx.source.narrow(node.span, segment);
-            let (dependency, segment) = (dependency.to_owned(), segment.clone());
+            let dependency = dependency.to_owned();
+            let segment = segment.clone();
             let kind = ManifestErrorKind::UnknownSegment {
                 dependency,
                 segment,

@@ -388,7 +388,8 @@ pub(crate) fn read_queue<'n>(
     };
     let names = cx.dependency(node.span, dependency)?;
     if let Some(protocol) = names.protocol.filter(|&protocol| !protocol.has_queues()) {
-        let (key_path, dependency) = (key_path.to_owned(), dependency.to_owned());
+        let key_path = key_path.to_owned();
+        let dependency = dependency.to_owned();
         let needed = crate::protocol::sqs::SQS;
         let kind = ManifestErrorKind::WrongProtocol {
             key_path,

@@ -86,7 +86,8 @@ pub(crate) fn read_single_selector<'n>(
         return Some(selector);
     };
     if pipeline.has_wildcard() {
-        let (key_path, written) = (title.to_owned(), pipeline.to_string());
+        let key_path = title.to_owned();
+        let written = pipeline.to_string();
         let kind = ManifestErrorKind::MultipleValues { key_path, written };
         return cx.fail(node.anchor(), kind);
     }
@@ -100,7 +101,8 @@ fn read_selector_keys<'n>(
 ) -> Option<Selector> {
     let (key, node) = table.exactly_one(cx, SELECTOR_KEYS)?;
     if !supports_selector(target, key) {
-        let (key_path, target) = (table.title.clone(), target.name());
+        let key_path = table.title.clone();
+        let target = target.name();
         let kind = ManifestErrorKind::UnsupportedSelector {
             key_path,
             key,
@@ -310,7 +312,8 @@ pub(crate) fn read_capture<'n>(
             None
         }
         (None, None, Some(_)) => {
-            let (keys, table_title) = (SELECTOR_KEYS.to_vec(), table.title.clone());
+            let keys = SELECTOR_KEYS.to_vec();
+            let table_title = table.title.clone();
             let kind = ManifestErrorKind::MissingOneOf {
                 keys,
                 table: table_title,

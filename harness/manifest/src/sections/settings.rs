@@ -42,7 +42,8 @@ pub(crate) fn read_settings<'n>(
             .require(cx, SettingKeys::DEFAULT)
             .and_then(|node| scalar(cx, node, &key_path));
         let doc = table.text(cx, SettingKeys::DOC);
-        let (default, doc) = (default?.to_owned(), doc?.map(|(doc, _)| doc.to_owned()));
+        let default = default?.to_owned();
+        let doc = doc?.map(|(doc, _)| doc.to_owned());
         Some((name.to_owned(), Setting { default, doc }))
     })
 }

@@ -300,7 +300,8 @@ fn read_trigger<'n>(
     let calls = Table::read(cx, node, CallKeys::ALL, table.key_path(key))?;
     let calls = read_calls(cx, &calls)?;
     let target = calls.protocol.syntax().selector_target;
-    let (dependency, pattern) = (calls.dependency, calls.pattern);
+    let dependency = calls.dependency;
+    let pattern = calls.pattern;
     if side == Side::Before && matches!(pattern, Pattern::Row { .. }) {
         return cx.fail(node.anchor(), ManifestErrorKind::RowBefore);
     }

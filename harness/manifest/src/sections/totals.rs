@@ -180,7 +180,8 @@ fn read_total<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<To
         };
         return cx.fail(table.anchor, kind);
     }
-    let (observed, reported) = (observed?, reported?);
+    let observed = observed?;
+    let reported = reported?;
     let labels = read_labels(cx, &table, observed.as_ref())?;
     let always = match table.get(TotalKeys::ALWAYS) {
         None => None,
@@ -257,7 +258,8 @@ fn read_stage_count<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Op
     let subtract = table.or_default(cx, ObservedKeys::SUBTRACT, read_stage_names);
     let distinct = table.flag(cx, ObservedKeys::DISTINCT);
     let by = table.text(cx, ObservedKeys::BY);
-    let (add, subtract) = (add?, subtract?);
+    let add = add?;
+    let subtract = subtract?;
     let by = by?.map(|(by, span)| {
         for stage in add.iter().chain(&subtract) {
             check_captured(cx, span, stage, by);
@@ -378,7 +380,8 @@ pub(crate) fn read_query<'n>(
             Some(name.into())
         });
     let written = table.require_text(cx, QueryKeys::QUERY);
-    let (dependency, written): (DependencyName, _) = (dependency?, written?);
+    let dependency: DependencyName = dependency?;
+    let written = written?;
     let query = Query::new((&table.title, dependency.clone()), written, limits);
     query.check(cx);
     cx.queries.push(query);
@@ -437,7 +440,8 @@ pub(crate) fn read_terminal<'n>(
     if entries.is_empty() {
         return cx.fail_empty(node.anchor(), "`terminal`");
     }
-    let (mut terminals, mut subscribers) = (IndexMap::new(), Vec::new());
+    let mut terminals = IndexMap::new();
+    let mut subscribers = Vec::new();
     let count = entries.len();
     for (name, node) in entries {
         let terminal = read_terminal_state(cx, name, node, &mut subscribers);

@@ -23,7 +23,8 @@ impl KeyPattern {
     /// # Errors
     /// Returns the offending text if a brace is unclosed or encloses a `*`.
     pub fn parse(written: &str) -> Result<Self, String> {
-        let (mut pieces, mut rest) = (Vec::new(), written);
+        let mut pieces = Vec::new();
+        let mut rest = written;
         while !rest.is_empty() {
             let end = rest.find(['*', '{']).unwrap_or(rest.len());
             if end > 0 {

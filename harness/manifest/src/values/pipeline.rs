@@ -105,7 +105,9 @@ impl Pipeline {
 
 /// Splits a pipeline at each `|` that is not inside quotes.
 pub(crate) fn split_pipeline(text: &str) -> Result<Vec<&str>, PipelineError> {
-    let (mut parts, mut start, mut quote) = (Vec::new(), 0, None);
+    let mut parts = Vec::new();
+    let mut start = 0;
+    let mut quote = None;
     for (at, character) in text.char_indices() {
         match (quote, character) {
             (None, '\'' | '"') => quote = Some(character),

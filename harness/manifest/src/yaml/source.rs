@@ -106,7 +106,8 @@ impl<'t> Source<'t> {
         for (line, start) in self.text.split('\n').zip(&self.line_starts) {
             let indent = line.len() - line.trim_start().len();
             let mut mask = |value: &str, at: usize| {
-                let (offset, length) = (start + at, value.len());
+                let offset = start + at;
+                let length = value.len();
                 spans.push(Span { offset, length });
             };
             if block.is_some_and(|key| indent > key || indent == line.len()) {

@@ -84,7 +84,8 @@ pub(super) async fn list(client: &mut Client, database: &str) -> Result<Vec<Obje
 
 /// Copies all objects and rows. `client` must be connected to `from`, and is then connected to `to`.
 pub(super) async fn copy(client: &mut Client, from: &str, to: &str) -> Result<(), QueryError> {
-    let (mut waiting, source) = (list(client, from).await?, quote_name(from));
+    let mut waiting = list(client, from).await?;
+    let source = quote_name(from);
     // Otherwise an ID of 0 would be replaced.
     let settings =
         "foreign_key_checks = 0, sql_mode = concat(@@sql_mode, ',NO_AUTO_VALUE_ON_ZERO')";
@@ -93,7 +94,8 @@ pub(super) async fn copy(client: &mut Client, from: &str, to: &str) -> Result<()
         .await?;
     // A view can depend on a later one, so the objects that fail get another turn.
     while !waiting.is_empty() {
-        let (count, mut error) = (waiting.len(), None);
+        let count = waiting.len();
+        let mut error = None;
         for object in std::mem::take(&mut waiting) {
             // A definition that names the template must not keep writing to it.
             if let Err(cause) = client

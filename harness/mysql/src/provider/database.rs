@@ -182,10 +182,8 @@ fn distance(amount: i64, index: i64, data_type: &str, last: i64) -> i64 {
         "mediumint" => 23,
         _ => 31,
     };
-    let (room, wanted) = (
-        (1_i64 << bits).saturating_sub(last).max(0),
-        amount + 1000 * index,
-    );
+    let room = (1_i64 << bits).saturating_sub(last).max(0);
+    let wanted = amount + 1000 * index;
     (wanted * room.min(2_000_000) / 2_000_000).min(room / 2)
 }
 

@@ -45,11 +45,10 @@ impl MySqlTables {
             .filter(|it| it.table == queue.table)
             .map(only)
             .collect();
-        let (declared, only) = (declared.join(" or "), only(queue));
-        let (in_flight, claim) = (
-            queue.in_flight.as_deref().unwrap_or("false"),
-            queue.claim.as_deref().unwrap_or("null"),
-        );
+        let declared = declared.join(" or ");
+        let only = only(queue);
+        let in_flight = queue.in_flight.as_deref().unwrap_or("false");
+        let claim = queue.claim.as_deref().unwrap_or("null");
         let TableQueue {
             id, table, waiting, ..
         } = queue;
@@ -80,7 +79,8 @@ fn split_rows<const N: usize>(
 
 /// Puts all rows in one bucket without a digest, so each scan replaces them.
 fn parse_scan(outcome: &Outcome) -> Scan {
-    let (mut rows, mut unrelated) = (HashMap::new(), Vec::new());
+    let mut rows = HashMap::new();
+    let mut unrelated = Vec::new();
     let is_true = |value: Option<String>| value.is_some_and(|it| it == "1");
     for ([id, in_flight, claim, is_own], text) in split_rows(outcome) {
         let id = id.unwrap_or_default();

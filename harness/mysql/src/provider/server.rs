@@ -73,7 +73,8 @@ impl MySqlServer {
         context: &ServerContext<'_>,
         saved: Option<&Path>,
     ) -> Result<Self, Error> {
-        let (registry, program) = (&context.resources.registry, find_program(context)?);
+        let registry = &context.resources.registry;
+        let program = find_program(context)?;
         let (version, is_mariadb) = read_version(&program).await?;
         (context.progress)(if is_mariadb {
             "starting MariaDB"
@@ -81,10 +82,8 @@ impl MySqlServer {
             "starting MySQL"
         });
         let directory = create_directory(registry)?;
-        let (data, password) = (
-            directory.join("data"),
-            uuid::Uuid::new_v4().simple().to_string(),
-        );
+        let data = directory.join("data");
+        let password = uuid::Uuid::new_v4().simple().to_string();
         redactor().add_password(&password);
         // A server deletes the temporary files of any other that has the same directory.
         fs::create_dir(directory.join("tmp"))?;

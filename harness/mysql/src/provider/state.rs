@@ -43,7 +43,8 @@ impl Snapshot {
                 .collect();
             databases.retain(|it| !SYSTEM_DATABASES.contains(&&**it));
         }
-        let (mut snapshot, mut names) = (Self::default(), Vec::new());
+        let mut snapshot = Self::default();
+        let mut names = Vec::new();
         let mut sql = "start transaction with consistent snapshot;".to_owned();
         for database in databases {
             // MariaDB's sequences generate IDs, so their positions do not matter.
@@ -75,7 +76,8 @@ impl Snapshot {
     pub(super) fn changes_since(&self, start: &Self) -> Vec<Store> {
         let names: BTreeSet<&String> = self.tables.keys().chain(start.tables.keys()).collect();
         let tables = names.into_iter().map(|name| {
-            let (now, before) = (self.tables.get(name), start.tables.get(name));
+            let now = self.tables.get(name);
+            let before = start.tables.get(name);
             let columns = now.or(before).map_or(&[][..], |it| &it.columns);
             let key = columns
                 .iter()

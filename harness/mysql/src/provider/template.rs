@@ -36,7 +36,8 @@ pub(super) struct Template {
 
 impl Template {
     pub(super) fn new(context: &ServerContext<'_>, server: &dyn Server) -> Self {
-        let (name, run) = (context.name, context.resources.registry.run());
+        let name = context.name;
+        let run = context.resources.registry.run();
         Self {
             dependency: name.clone(),
             address: server.address(),

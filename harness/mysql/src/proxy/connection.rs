@@ -119,7 +119,8 @@ pub(super) async fn serve(
         .proxy
         .interceptor
         .needs_reply_bodies(&context.proxy.dependency);
-    let (watcher, output) = (shared.watcher, BytesMut::new());
+    let watcher = shared.watcher;
+    let output = BytesMut::new();
     let mut connection = Box::new(Connection {
         context,
         client,
@@ -140,7 +141,8 @@ impl Connection {
     async fn run(&mut self) -> Result<std::convert::Infallible, End> {
         loop {
             while let Some(message) = packet::first(&self.client.buffer)? {
-                let (length, payload) = (message.wire_len, message.payload.into_owned());
+                let length = message.wire_len;
+                let payload = message.payload.into_owned();
                 self.sequence = message.next_sequence;
                 self.client.buffer.advance(length);
                 if payload == [command::QUIT] {
@@ -369,7 +371,8 @@ impl Connection {
         if extent == Extent::Nothing {
             call.inspect(|it| self.watcher.forget(it.id));
         } else {
-            (self.outstanding, self.last_call) = (Some(exchange), call.cloned());
+            self.outstanding = Some(exchange);
+            self.last_call = call.cloned();
         }
         if let Some(interrupted) =
             interrupted.or(self.client.close_reason.take().map(Interrupted::Client))
@@ -488,10 +491,8 @@ impl Connection {
         } else {
             self.client.shutdown().await;
         }
-        let (interceptor, last_call) = (
-            Arc::clone(&self.context.proxy.interceptor),
-            self.last_call.clone(),
-        );
+        let interceptor = Arc::clone(&self.context.proxy.interceptor);
+        let last_call = self.last_call.clone();
         if self.outstanding.is_none() {
             // The server closes its socket before it rolls back, so that alone would end the wait too early.
             self.ask(command::RESET_CONNECTION).await;

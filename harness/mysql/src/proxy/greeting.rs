@@ -142,10 +142,8 @@ pub(super) async fn log_both_in(
             .await?;
         (hello.scramble, sequence) = packet::read(client).await?;
     }
-    let (own, is_open) = (
-        &shared.login,
-        context.accepts_any_login(&client.stream).await,
-    );
+    let own = &shared.login;
+    let is_open = context.accepts_any_login(&client.stream).await;
     if !is_open
         && (hello.user != own.user.as_bytes()
             || hello.scramble != challenge.answer(&own.password)?)

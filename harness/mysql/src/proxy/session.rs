@@ -133,7 +133,8 @@ impl Session {
             .split_first()
             .ok_or(Malformed("the command is empty"))?;
         let mut fields = ParseBuf(rest);
-        let (mut steps, mut executed) = (Vec::new(), None);
+        let mut steps = Vec::new();
+        let mut executed = None;
         match (kind, &self.forced_database) {
             (command::QUERY | command::PREPARE, forced) => {
                 steps = self.read_statements(rest);
@@ -200,8 +201,8 @@ impl Session {
         };
         let sql = dialect.standardize(sql);
         let statements = split(&sql, true).into_iter().map(|text| {
-            let (statement, mut kind) =
-                (Statement::new(text, Vec::new()), StatementKind::parse(text));
+            let statement = Statement::new(text, Vec::new());
+            let mut kind = StatementKind::parse(text);
             let is_in = |list: &str, verb: &str| list.split(' ').any(|it| it == verb);
             let class = match (&*word(&statement, 0), &*word(&statement, 1)) {
                 ("create" | "drop", "temporary") | ("drop", "prepare") => Class::Plain,
@@ -277,7 +278,8 @@ impl Session {
             ..
         } = exchange;
         if let Some((id, parameters)) = response.prepared {
-            let (steps, parameters) = (std::mem::take(&mut steps), parameters.into());
+            let steps = std::mem::take(&mut steps);
+            let parameters = parameters.into();
             self.prepared.insert(
                 id,
                 Prepared {
@@ -302,7 +304,8 @@ impl Session {
             is_in_doubt: steps.iter().any(is_uncertain),
             error: response.error,
         };
-        let (mut returned, mut steps) = (ReturnedValues::default(), steps.into_iter().peekable());
+        let mut returned = ReturnedValues::default();
+        let mut steps = steps.into_iter().peekable();
         for outcome in response.outcomes {
             let rows = read_rows(&outcome, payload[0] == command::EXECUTE);
             rows.iter()
@@ -369,7 +372,8 @@ impl Session {
         if class != Class::Plain && engines.iter().any(|it| has_word(statement, it)) {
             self.has_other_engines.store(true, Ordering::Relaxed);
         }
-        let (verb, count) = (word(statement, 0), outcome.count);
+        let verb = word(statement, 0);
+        let count = outcome.count;
         let is_upsert = verb == "replace" || verb == "insert" && has_word(statement, "duplicate");
         let tag = match &*verb {
             // A replaced row counts twice, and with `FOUND_ROWS` an unchanged one counts once.

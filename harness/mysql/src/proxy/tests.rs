@@ -22,7 +22,8 @@ fn shared() -> Shared {
 
 /// Runs a statement that affects one row, or fails. `status` has the flags after it.
 fn run(session: &mut Session, sql: &str, status: StatusFlags, fails: bool) -> SqlReply {
-    let (mut exchange, mut ok) = (session.own(sql), packet::ok(status));
+    let mut exchange = session.own(sql);
+    let mut ok = packet::ok(status);
     ok[1] = 1;
     exchange
         .response
@@ -140,7 +141,8 @@ fn parameter_types_are_remembered_and_reach_the_server_after_a_rejection() {
         ]
         .concat()
     };
-    let (with_types, mut session) = (execute(&[1, 1, 0, 0xfd, 0]), with_statement());
+    let with_types = execute(&[1, 1, 0, 0xfd, 0]);
+    let mut session = with_statement();
     let rejected = session.begin(with_types.clone()).unwrap();
     session.withhold(&rejected);
     for expected in [with_types, execute(&[0])] {

@@ -27,7 +27,8 @@ pub(super) fn copy_tree(
     let read_error = || DatabaseError::file("read", from);
     for entry in fs::read_dir(from).map_err(read_error())? {
         let entry = entry.map_err(read_error())?;
-        let (source, target) = (entry.path(), to.join(entry.file_name()));
+        let source = entry.path();
+        let target = to.join(entry.file_name());
         let kind = entry.file_type().map_err(read_error())?;
         if kind.is_dir() {
             copy_tree(&source, &target, owner)?;

@@ -230,7 +230,8 @@ impl PostgresServer {
         let reserved_port = TcpListener::bind(self.address());
         let directory = create_server_directory(&default_base(), None, &self.launcher.registry)?;
         let saved = directory.join("data");
-        let (source, target) = (self.launcher.data_dir.path.clone(), saved.clone());
+        let source = self.launcher.data_dir.path.clone();
+        let target = saved.clone();
         blocking(move || copy::copy_tree(&source, &target, None)).await?;
         drop(reserved_port);
         self.restart().await?;
@@ -406,7 +407,8 @@ impl Launcher {
     /// group, so killing the server's process group does not stop them. They die with the server
     /// only if the server runs in a PID namespace.
     async fn kill_sessions(&self) {
-        let (program, data) = (self.installation.postgres(), self.data_dir.path.clone());
+        let program = self.installation.postgres();
+        let data = self.data_dir.path.clone();
         blocking(move || kill_server(&program, &data)).await;
     }
 }

@@ -71,7 +71,8 @@ pub(super) async fn open_or_create(
         // `initdb` runs as the same user as the server, and that user may be unable to enter the
         // templates directory. Run `initdb` in a staging directory and copy the result.
         let staging = create_server_directory(base, account, registry)?;
-        let (data, target) = (staging.join("data"), unfinished.clone());
+        let data = staging.join("data");
+        let target = unfinished.clone();
         let mut created = initialize(installation, &data, account, registry).await;
         if created.is_ok() {
             created = blocking(move || copy::copy_tree(&data, &target, None)).await;

@@ -374,7 +374,8 @@ impl PgConnection {
     /// Writes `bytes` to the server, unless the gate is closed. Returns how much was written, and
     /// the reason if the write was interrupted.
     pub(super) async fn forward(&mut self, bytes: &[u8]) -> (Extent, Option<CloseReason>) {
-        let (context, upstream) = (&self.context, &mut self.upstream);
+        let context = &self.context;
+        let upstream = &mut self.upstream;
         let forwarding =
             socket::forward(bytes, context, upstream, &mut self.client, MAX_READ_AHEAD);
         let (extent, interrupted) = forwarding.await;
@@ -776,7 +777,8 @@ impl PgConnection {
             Ok(strategy) => strategy,
             Err(reason) => {
                 self.report_mutation(call, Err(reason));
-                let (bytes, call) = (segment.bytes.clone(), Arc::clone(call));
+                let bytes = segment.bytes.clone();
+                let call = Arc::clone(call);
                 return self
                     .forward_and_deliver(segment, bytes, round_trip, Some(call))
                     .await;
@@ -860,7 +862,8 @@ impl PgConnection {
                 .err()
                 .unwrap_or("only a COMMIT can be acknowledged early");
             self.report_mutation(call, Err(reason));
-            let (bytes, call) = (segment.bytes.clone(), Arc::clone(call));
+            let bytes = segment.bytes.clone();
+            let call = Arc::clone(call);
             return self
                 .forward_and_deliver(segment, bytes, round_trip, Some(call))
                 .await;
@@ -929,7 +932,8 @@ impl PgConnection {
             return Err("this fault is not supported for a database with queue tables");
         }
         let mut kinds = round_trip.executions().map(|executed| &executed.kind);
-        let (first, more) = (kinds.next(), kinds.next().is_some());
+        let first = kinds.next();
+        let more = kinds.next().is_some();
         let Some(first) = first else {
             return Err("the call executes no statement");
         };

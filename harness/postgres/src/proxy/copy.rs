@@ -81,7 +81,8 @@ impl CopyIn {
         mut on_data: impl FnMut(&[u8]),
     ) -> Result<Option<Piece>, MalformedPg> {
         let mut taken = 0;
-        let (mut terminated, mut synced) = (false, false);
+        let mut terminated = false;
+        let mut synced = false;
         while taken < MAX_PIECE_LEN && !terminated {
             let rest = &buffer[taken..];
             if self.frame_remaining > 0 {
@@ -169,7 +170,8 @@ mod tests {
     fn taken(chunks: &[&[u8]], end: SegmentEnd) -> (Vec<u8>, Vec<u8>) {
         let mut copy = CopyIn::default();
         copy.begin();
-        let (mut buffer, mut all) = (BytesMut::new(), Vec::new());
+        let mut buffer = BytesMut::new();
+        let mut all = Vec::new();
         for chunk in chunks {
             buffer.extend_from_slice(chunk);
             while let Some(piece) = take(&mut copy, &mut buffer, end).unwrap() {

@@ -253,7 +253,8 @@ fn decode_untyped(field: &[u8]) -> Bind {
 
 fn text_fields(line: &str, delimiter: char) -> Vec<Bind> {
     let mut fields = Vec::new();
-    let (mut field, mut null) = (String::new(), false);
+    let mut field = String::new();
+    let mut null = false;
     let mut chars = line.chars();
     let take = |field: &mut String, null: &mut bool| {
         let text = std::mem::take(field);
@@ -288,7 +289,9 @@ fn text_fields(line: &str, delimiter: char) -> Vec<Bind> {
 
 fn csv_fields(line: &str, delimiter: char, quote: char, escape: char) -> Vec<Bind> {
     let mut fields = Vec::new();
-    let (mut field, mut was_quoted, mut quoted) = (String::new(), false, false);
+    let mut field = String::new();
+    let mut was_quoted = false;
+    let mut quoted = false;
     let mut chars = line.chars().peekable();
     let take = |field: &mut String, was_quoted: &mut bool| {
         let text = std::mem::take(field);

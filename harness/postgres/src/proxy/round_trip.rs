@@ -135,7 +135,8 @@ impl RoundTrip {
         let earlier = session.transaction.statements();
         let names = &mut session.names;
         names.begin_segment();
-        let (mut steps, mut described) = (VecDeque::new(), HashMap::new());
+        let mut steps = VecDeque::new();
+        let mut described = HashMap::new();
         let mut response_tags = Vec::with_capacity(8);
         for message in segment.messages() {
             let message = message?;

@@ -156,8 +156,9 @@ mod tests {
         F\0\0\0\x0e\0\0\0\x01\0\0\0\0\0\0d\0\0\0\x05xX\0\0\0\x04";
 
     fn split(chunks: &[&[u8]]) -> Result<Vec<Segment>, MalformedPg> {
-        let (mut segmenter, mut buffer, mut segments) =
-            (Segmenter::default(), BytesMut::new(), Vec::new());
+        let mut segmenter = Segmenter::default();
+        let mut buffer = BytesMut::new();
+        let mut segments = Vec::new();
         for chunk in chunks {
             buffer.extend_from_slice(chunk);
             while let Some(segment) = segmenter.next_segment(&mut buffer)? {

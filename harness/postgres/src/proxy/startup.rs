@@ -262,7 +262,8 @@ fn startup_packet(bytes: &[u8]) -> Result<Option<usize>, MalformedPg> {
 /// Rejects unsupported protocol versions and replication connections.
 fn check(version: u32, parameters: &[u8]) -> Result<(), MalformedPg> {
     let [a, b, c, d] = version.to_be_bytes();
-    let (major, minor) = (u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d]));
+    let major = u16::from_be_bytes([a, b]);
+    let minor = u16::from_be_bytes([c, d]);
     if major != 3 {
         return Err(MalformedPg::Version { major, minor });
     }

@@ -126,7 +126,8 @@ mod tests {
     #[test]
     fn markers_are_unique_and_share_run_hash() {
         let run = RunId::new("20261130-073429-abfd27");
-        let (one, other) = (Marker::next(&run), Marker::next(&run));
+        let one = Marker::next(&run);
+        let other = Marker::next(&run);
         assert_ne!(one, other);
         assert_eq!(one.0 & !COUNTER_MASK, other.0 & !COUNTER_MASK);
         assert_eq!(one.0 & !COUNTER_MASK, Marker::for_run(&run).0);

@@ -238,7 +238,8 @@ impl DependencyContainer {
             if let Some(copying) = output.copying.take() {
                 output.copied = copying.await.unwrap_or_default();
             }
-            let (engine, logs) = (&self.engine, &self.options.logs);
+            let engine = &self.engine;
+            let logs = &self.options.logs;
             output.copying = spawn_copy_to_logs(engine, &self.container, logs, output.copied);
         }
         self.wait_until_listening(timeout).await

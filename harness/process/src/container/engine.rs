@@ -100,7 +100,8 @@ impl Engine {
     /// Returns a function that converts an API error into an [`EngineError`]. `action` describes
     /// the failed request.
     pub(super) fn request_error(&self, action: &str) -> impl Fn(ApiError) -> EngineError {
-        let (host, action) = (self.host.clone(), action.to_owned());
+        let host = self.host.clone();
+        let action = action.to_owned();
         move |error| EngineError::from_api(&host, &action, &error)
     }
 

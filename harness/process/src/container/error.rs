@@ -167,7 +167,8 @@ mod tests {
 
     #[test]
     fn fatal_errors_suggest_processes_driver() {
-        let (host, reason) = ("unix:///x".to_owned(), String::new());
+        let host = "unix:///x".to_owned();
+        let reason = String::new();
         for error in [
             EngineError::Unreachable {
                 host: host.clone(),

@@ -198,7 +198,8 @@ fn configure(
 ) -> ContainerRequest<GenericImage> {
     let pause_namespace = format!("container:{}", pause.id());
     let is_built_in_image = settings.image.is_none();
-    let (memory, cpus) = (spec.memory, settings.cpus);
+    let memory = spec.memory;
+    let cpus = settings.cpus;
     let mut request = request
         .with_labels(engine.labels.for_purpose("process"))
         .with_host_config_modifier(move |host| {
@@ -406,7 +407,8 @@ impl Watcher {
 
     /// Kills the container's remaining processes without waiting for the engine to do so.
     async fn kill_descendants(&self) {
-        let (container, started) = (self.container.clone(), self.shared.started);
+        let container = self.container.clone();
+        let started = self.shared.started;
         let kill_all = move || {
             let is_descendant =
                 |pid| procfs::started_since(pid, started) && is_in_container(pid, &container);

@@ -42,7 +42,8 @@ pub(super) fn spawn_copy(
         .stdout(true)
         .stderr(true)
         .build();
-    let (docker, id) = (engine.docker().clone(), id.to_owned());
+    let docker = engine.docker().clone();
+    let id = id.to_owned();
     engine.runtime.spawn(async move {
         let mut output = Box::pin(docker.logs(&id, Some(options)));
         let mut seen = Copied::default();

@@ -71,7 +71,8 @@ impl PausePool {
     ) -> Result<Self, EngineError> {
         let addresses = AddressPool::new(&network.subnet, network.gateway);
         let addresses = addresses.ok_or_else(|| {
-            let (subnet, gateway) = (&network.subnet, network.gateway);
+            let subnet = &network.subnet;
+            let gateway = network.gateway;
             start_error(&format!(
                 "the subnet {subnet} with gateway {gateway} is not IPv4"
             ))

@@ -5,7 +5,8 @@ use crate::child::Child;
 
 /// Returns a condition that is met when a complete line of output contains `text`.
 pub fn output(child: &Child, text: &str) -> Condition {
-    let (logs, text) = (child.logs().clone(), text.to_owned());
+    let logs = child.logs().clone();
+    let text = text.to_owned();
     Condition::new(
         format!("a line of output containing `{text}`"),
         |observed| async move {

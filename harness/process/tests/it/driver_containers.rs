@@ -419,7 +419,8 @@ async fn each_placement_has_its_own_address() {
     };
     let one = with_timeout(fixture.driver.placement()).await.unwrap();
     let other = with_timeout(fixture.driver.placement()).await.unwrap();
-    let (first, second) = (one.port().unwrap(), one.port().unwrap());
+    let first = one.port().unwrap();
+    let second = one.port().unwrap();
     assert_eq!(first.connect.ip(), second.connect.ip());
     assert_ne!(
         first, second,

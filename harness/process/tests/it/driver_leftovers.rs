@@ -196,7 +196,8 @@ async fn clean_finish_removes_directories_and_kills_nothing() {
 async fn finish_kills_and_reports_daemon() {
     let root = tempfile::tempdir().unwrap();
     let state = root.path().join("state");
-    let (run, other) = (begin_run(&state, "daemon"), begin_run(&state, "other"));
+    let run = begin_run(&state, "daemon");
+    let other = begin_run(&state, "other");
     let script = format!("{DAEMON_SCRIPT} & wait");
     let (child, daemon) = start_and_read_pid(&script, root.path(), run.registry()).await;
     let environment = std::fs::read(format!("/proc/{daemon}/environ")).unwrap();

@@ -249,7 +249,8 @@ async fn kill_ends_all_processes_in_namespace() {
 async fn dropping_last_handle_kills_process() {
     let fixture = fixture("drop");
     let child = fixture.start("exec sleep 100").await;
-    let (pid, exited) = (child.pid(), child.exited());
+    let pid = child.pid();
+    let exited = child.exited();
     drop(child);
     assert!(with_timeout(exited).await.is_signal(Signal::SIGKILL));
     wait_for_exit(pid).await;

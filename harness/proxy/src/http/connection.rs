@@ -36,7 +36,8 @@ use crate::tls::Stream;
 pub async fn serve<D: Dialect>(stream: Stream, context: ConnectionContext, dialect: D) -> String {
     let mut client = Client::new(stream, context.closing.clone());
     let mut upstream = Upstream::new(context.proxy.clone());
-    let (closing, reset) = (context.closing.clone(), context.reset.clone());
+    let closing = context.closing.clone();
+    let reset = context.reset.clone();
     let gate = Arc::clone(&context.proxy.gate);
     let mut end = Connection { context, dialect }
         .run(&mut client, &mut upstream)
@@ -367,7 +368,8 @@ impl<D: Dialect> Connection<D> {
     /// reply is discarded.
     fn spawn_replay(&self, call: &Arc<Call>, request: &RequestMessage, delay: Option<Duration>) {
         let context = self.context.clone();
-        let (call, mut request) = (Arc::clone(call), request.clone());
+        let call = Arc::clone(call);
+        let mut request = request.clone();
         // Use a new invocation ID. Otherwise the replay would look like a retry and get the same
         // fault.
         request.headers.remove(INVOCATION_HEADER);

@@ -75,7 +75,8 @@ impl Correlate for HttpRequest {
             return None;
         }
         submissions(manifest, dependency, &self.method).find_map(|submit| {
-            let (path, headers) = (self.path.clone(), reply.headers.clone());
+            let path = self.path.clone();
+            let headers = reply.headers.clone();
             job_in_reply(submit.job.as_ref()?, path, headers, reply.body.clone())
         })
     }

@@ -155,7 +155,8 @@ mod tests {
     #[test]
     fn child_closes_alone_or_with_parent() {
         let gate = Gate::new();
-        let (one, other) = (gate.child(), gate.child());
+        let one = gate.child();
+        let other = gate.child();
         one.close_now();
         assert!(one.is_closed() && !other.is_closed() && !gate.is_closed());
         gate.close_now();
@@ -203,12 +204,14 @@ mod tests {
             let address = server.local_addr().unwrap();
             let gate = Arc::new(Gate::new());
             let sent = Arc::new(AtomicUsize::new(0));
-            let (mut reading, mut writing) = (JoinSet::new(), JoinSet::new());
+            let mut reading = JoinSet::new();
+            let mut writing = JoinSet::new();
             for _ in 0..CONNECTIONS {
                 let client = TcpStream::connect(address).await.unwrap();
                 let (mut seen, _) = server.accept().await.unwrap();
                 reading.spawn(async move {
-                    let (mut all, mut bytes) = (0, [0; 4096]);
+                    let mut all = 0;
+                    let mut bytes = [0; 4096];
                     loop {
                         match seen.read(&mut bytes).await.unwrap() {
                             0 => return all,
@@ -216,7 +219,8 @@ mod tests {
                         }
                     }
                 });
-                let (gate, sent) = (Arc::clone(&gate), Arc::clone(&sent));
+                let gate = Arc::clone(&gate);
+                let sent = Arc::clone(&sent);
                 writing.spawn(async move {
                     let write = || async {
                         client.writable().await?;

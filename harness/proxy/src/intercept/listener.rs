@@ -44,7 +44,8 @@ impl ProxyContext {
     /// # Errors
     /// Fails if the dependency is unreachable or the TLS handshake fails.
     pub async fn connect(&self) -> io::Result<Stream> {
-        let (upstream, dependency) = (self.upstream, self.dependency.clone());
+        let upstream = self.upstream;
+        let dependency = self.dependency.clone();
         let interceptor = Arc::clone(&self.interceptor);
         let connecting = tokio::spawn(async move {
             let stream = TcpStream::connect(upstream).await?;
@@ -68,7 +69,8 @@ impl ProxyContext {
         if let Some(remote) = &self.tls.remote {
             let secured = Box::pin(remote.start_tls(stream)).await;
             if let Some(error) = secured.as_ref().err().filter(|error| is_tls_error(error)) {
-                let (name, hint) = (&self.dependency, Remote::hint(error));
+                let name = &self.dependency;
+                let hint = Remote::hint(error);
                 let reason = format!("cannot connect to `{name}` over TLS: {error}; {hint}");
                 self.interceptor.on_connection_error(&reason);
             }
@@ -360,7 +362,8 @@ where
             .interceptor
             .on_connect(&context.caller, &context.dependency);
         let gate = context.gate.child();
-        let (mut client, mut ports) = (Stream::from(client), (0, 0));
+        let mut client = Stream::from(client);
+        let mut ports = (0, 0);
         if let (Ok(from), Ok(to)) = (client.peer_addr(), client.local_addr()) {
             ports = (from.port(), to.port());
             context.interceptor.on_accept(id, (from, to), &gate);

@@ -63,7 +63,8 @@ impl Mail {
         mail.from
             .extend(message.from().and_then(|it| it.first()?.address()));
         mail.subject.push_str(message.subject().unwrap_or_default());
-        let (texts, pages) = (message.text_bodies(), message.html_bodies());
+        let texts = message.text_bodies();
+        let pages = message.html_bodies();
         mail.text.extend(texts.filter_map(|it| content(false, it)));
         mail.html.extend(pages.filter_map(|it| content(true, it)));
         let attachments = message.attachments().map(|part| Attachment {

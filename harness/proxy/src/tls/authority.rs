@@ -175,7 +175,8 @@ fn certificate_params(
 fn java_key_store<'a>(certificates: impl Iterator<Item = &'a CertificateDer<'a>>) -> Vec<u8> {
     const MAGIC_AND_VERSION: [u8; 8] = [0xfe, 0xed, 0xfe, 0xed, 0, 0, 0, 2];
     const TRUSTED_ENTRY: u64 = 2;
-    let (mut entries, mut count) = (Vec::new(), 0);
+    let mut entries = Vec::new();
+    let mut count = 0;
     for certificate in certificates {
         count += 1;
         entries.put_uint(TRUSTED_ENTRY, 4);

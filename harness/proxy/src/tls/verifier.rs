@@ -51,7 +51,8 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<ServerCertVerified, Error> {
         let parsed = ParsedCertificate::try_from(certificate)?;
         if !self.pinned.contains(certificate) {
-            let (roots, algorithms) = (&self.roots, self.algorithms.all);
+            let roots = &self.roots;
+            let algorithms = self.algorithms.all;
             verify_server_cert_signed_by_trust_anchor(&parsed, roots, chain, now, algorithms)?;
         }
         if self.checks_name {

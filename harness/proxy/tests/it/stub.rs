@@ -26,7 +26,8 @@ impl ContentSource for TestContents {
 }
 
 fn route(method: &str, path: &str, status: u16, reply: ReplyBody) -> Route {
-    let (method, path) = (method.to_owned(), path.to_owned());
+    let method = method.to_owned();
+    let path = path.to_owned();
     Route {
         method,
         path,

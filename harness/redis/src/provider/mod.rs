@@ -56,7 +56,8 @@ impl Provider for RedisProvider {
     ) -> BoxFuture<'a, Result<Arc<dyn ManagedServer>, ProvideError>> {
         Box::pin(async {
             let resources = context.resources;
-            let (path, directory) = (resources.path(), resources.logs.join(context.label()));
+            let path = resources.path();
+            let directory = resources.logs.join(context.label());
             let started = RedisServer::start(
                 path,
                 directory,

@@ -82,7 +82,8 @@ fn words(line: &[u8]) -> Result<Vec<Bytes>, MalformedResp> {
             bytes.next();
             continue;
         }
-        let (mut word, mut quote) = (Vec::new(), None);
+        let mut word = Vec::new();
+        let mut quote = None;
         loop {
             match (quote, bytes.next()) {
                 (None, None) => break,

@@ -443,7 +443,8 @@ impl RedisConnection {
         &mut self,
         bytes: &[u8],
     ) -> impl Future<Output = (Extent, Option<Interrupted>)> {
-        let (context, upstream) = (&self.context, &mut self.upstream);
+        let context = &self.context;
+        let upstream = &mut self.upstream;
         socket::forward(
             bytes,
             context,

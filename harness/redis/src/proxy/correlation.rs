@@ -244,7 +244,8 @@ fn stage_hits(
     if matching.is_empty() {
         return None;
     }
-    let (manifest, dependency) = (context.manifest, context.dependency);
+    let manifest = context.manifest;
+    let dependency = context.dependency;
     // If a matching command's own IDs identify no message, the IDs from the whole transaction are
     // used instead.
     let inherited: Arc<[IdCandidate]> = if request.transaction {
@@ -325,7 +326,8 @@ fn entry_message_id(
     dependency: &DependencyName,
     part: &Part,
 ) -> Option<String> {
-    let (entry, stream) = (part.entry.as_ref()?, part.keys.first()?);
+    let entry = part.entry.as_ref()?;
+    let stream = part.keys.first()?;
     let known = manifest.dependencies.get(dependency);
     let config = known.and_then(|known| known.config.get::<RedisConfig>());
     let queues = config.into_iter().flat_map(|config| config.queues.values());

@@ -90,7 +90,8 @@ mod tests {
 
     #[test]
     fn extracts_received_elements() {
-        let (a, b) = (text("a"), text("b"));
+        let a = text("a");
+        let b = text("b");
         assert_eq!(received("LPOP jobs", &a), [pair("jobs", "a")]);
         let two = [pair("jobs", "a"), pair("jobs", "b")];
         assert_eq!(received("RPOP jobs 2", &list(&[a.clone(), b.clone()])), two);

@@ -61,7 +61,8 @@ impl Script {
         let mut args = vec![&b"EVAL"[..], SNAPSHOT_SCRIPT.as_bytes(), b"0"];
         args.extend(globs.iter().map(String::as_bytes));
         let snapshot = encode_command(&args);
-        let (open, close) = (encode_command(&[b"MULTI"]), encode_command(&[b"EXEC"]));
+        let open = encode_command(&[b"MULTI"]);
+        let close = encode_command(&[b"EXEC"]);
         let script = Self {
             replies: Vec::new(),
             snapshots: None,

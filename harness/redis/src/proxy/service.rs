@@ -405,7 +405,8 @@ impl RedisService {
 
     /// Returns the keys of all sorted sets.
     async fn sorted_sets(&self) -> Result<BTreeSet<Bytes>, ClientError> {
-        let (mut keys, mut cursor) = (BTreeSet::new(), Bytes::from_static(b"0"));
+        let mut keys = BTreeSet::new();
+        let mut cursor = Bytes::from_static(b"0");
         loop {
             let scan: [&[u8]; 6] = [b"SCAN", &cursor, b"COUNT", b"10000", b"TYPE", b"zset"];
             let mut page = self.read_texts(&scan).await?.into_iter();

@@ -91,7 +91,8 @@ impl Fixture {
         while TcpStream::connect(server).await.is_err() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        let (recorder, gate) = (Recorder::new(), Arc::new(Gate::new()));
+        let recorder = Recorder::new();
+        let gate = Arc::new(Gate::new());
         let context = ProxyContext {
             caller: Caller::Client,
             dependency: "redis".into(),

@@ -192,7 +192,8 @@ impl Exploration {
         test_command: &str,
         interrupt: &Interrupt,
     ) -> Self {
-        let (suite, started) = (Arc::new(suite), Instant::now());
+        let suite = Arc::new(suite);
+        let started = Instant::now();
         let run = test_target::new_run(target, suite.system(), false);
         let point = std::env::var(POINT_VARIABLE)
             .ok()
@@ -207,7 +208,8 @@ impl Exploration {
             },
             gate: None,
         });
-        let (sql, mut text) = (SqlDetail::Short, String::new());
+        let sql = SqlDetail::Short;
+        let mut text = String::new();
         if let Some((summary, explored)) = summary.as_ref().zip(explored.as_ref()) {
             text = summary.text(explored, sql);
             let saved = summary.save(explored, &run.directory).err();
@@ -219,10 +221,8 @@ impl Exploration {
             lines.push(sql.format_text(&problem.message));
             lines.extend(problem.help.iter().map(|help| format!("help: {help}")));
         }
-        let (manifest, tests) = (
-            &suite.manifest().path,
-            summary.as_ref().map(|it| (it, None)),
-        );
+        let manifest = &suite.manifest().path;
+        let tests = summary.as_ref().map(|it| (it, None));
         let results = to_results(&run, manifest, tests, evidence, started.elapsed());
         let rerun = RerunCommand::Recorded(Arc::new(results.rerun.clone()));
         let mut reports = test_target::report_options(target, rerun).into_reports(&run);

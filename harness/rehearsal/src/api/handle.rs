@@ -89,7 +89,8 @@ impl Rehearsal {
     /// Waits until each of the messages has reached `stage`. The scenario fails if that takes
     /// longer than the manifest's `limits` allow.
     pub fn wait_for_stage(&mut self, messages: &str, stage: &str) -> impl Future<Output = ()> {
-        let (messages, stage) = (fault::messages(messages), stage.to_owned());
+        let messages = fault::messages(messages);
+        let stage = stage.to_owned();
         self.call(async move |world| {
             let stage = fault::stage(world.manifest(), &stage)?;
             steps::wait_for_stage(world, messages?, stage, 1).await
@@ -125,7 +126,8 @@ impl Rehearsal {
 
     /// Like [`Rehearsal::query`], but does not wait until the system is idle.
     pub fn query_now(&mut self, dependency: &str, sql: &str) -> impl Future<Output = Vec<Value>> {
-        let (name, sql) = (dependency.to_owned(), sql.to_owned());
+        let name = dependency.to_owned();
+        let sql = sql.to_owned();
         self.call(async move |world| {
             let name = fault::dependency(world.manifest(), &name)?;
             if !world.manifest().protocol_of(&name).is_database() {

@@ -333,7 +333,8 @@ impl Harness {
 
     fn run_target(&self, features: PathBuf, custom_steps: fn() -> Vec<Step>) -> ExitCode {
         let exploration = self.exploration.clone().map(|options| {
-            let (harness, target) = (self.clone(), &self.target.name);
+            let harness = self.clone();
+            let target = &self.target.name;
             let command = format!(
                 "cargo test --test {target} -- --exact {}",
                 ExploreTest::NAME

@@ -20,7 +20,8 @@ impl Count {
     };
 
     pub(super) const fn exactly(value: i64) -> Self {
-        let (min, max) = (value, value);
+        let min = value;
+        let max = value;
         Self { min, max }
     }
 
@@ -86,7 +87,8 @@ impl Count {
             return Ok(Self { min, max });
         }
         if let Some((min, max)) = text.split_once(" to ") {
-            let (min, max) = (min.parse()?, max.parse()?);
+            let min = min.parse()?;
+            let max = max.parse()?;
             return Ok(Self { min, max });
         }
         let number = text.strip_prefix("exactly ").unwrap_or(text);

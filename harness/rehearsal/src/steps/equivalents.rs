@@ -66,7 +66,8 @@ fn forms_of_total(name: &str) -> Option<Vec<String>> {
             .concat()
             .join(" ")
     };
-    let (plural, singular) = (words[noun], words[noun].strip_suffix('s')?);
+    let plural = words[noun];
+    let singular = words[noun].strip_suffix('s')?;
     let mut forms = vec![name.to_owned(), with(singular)];
     if words.get(noun + 1).is_some_and(|it| it.ends_with("ed")) {
         forms.extend([

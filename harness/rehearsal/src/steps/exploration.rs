@@ -104,7 +104,8 @@ pub(super) fn check(steps: &[(&str, &Arguments)]) -> Vec<ScenarioIssue> {
             .is_some_and(|(it, _)| expressions.contains(it))
     };
     let issues = (0..steps.len()).filter_map(|index| {
-        let (own, previous) = (Some(index), index.checked_sub(1));
+        let own = Some(index);
+        let previous = index.checked_sub(1);
         if is(own, INJECTS) && !is(Some(index + 1), CHECKS) {
             let message = "no step checks the results of these tests";
             return Some(ScenarioIssue::at_step(
@@ -192,10 +193,8 @@ async fn explore(world: &mut ScenarioWorld, request: Request) -> StepResult {
         ..request
     };
     std::fs::create_dir_all(&request.directory).map_err(StepError::harness_error)?;
-    let (environment, interrupt) = (
-        Arc::clone(&explorer.environment),
-        explorer.interrupt.clone(),
-    );
+    let environment = Arc::clone(&explorer.environment);
+    let interrupt = explorer.interrupt.clone();
     let running = explorer
         .running
         .insert(tokio::task::spawn_blocking(move || {
@@ -321,7 +320,8 @@ fn check_findings(explored: &Exploration, is_meant: impl Fn(&DamageKey) -> bool)
 
 /// Returns a scenario that fails for as long as `finding` exists, indented for a feature file.
 pub fn finding_as_scenario(finding: &Finding, manifest: &Manifest) -> String {
-    let (test, key) = (&finding.tests[0], &finding.damage[0]);
+    let test = &finding.tests[0];
+    let key = &finding.damage[0];
     let title = finding.title.replace('\n', " ");
     let mut scenario =
         format!("  # Found by the test `{test}`.\n  Scenario: it must not happen that {title}\n");

@@ -343,7 +343,8 @@ pub(crate) fn point(
     let ProcessRef { role, instance } = process;
     if let Some(pattern) = call_fault::quoted_pattern(&stage) {
         // `validate` moves a fault that changes the request to the other side of the call.
-        let (side, pattern) = (Side::After, call_fault::parse_pattern(manifest, pattern)?);
+        let side = Side::After;
+        let pattern = call_fault::parse_pattern(manifest, pattern)?;
         return Ok(Point::Call {
             role,
             instance,

@@ -175,7 +175,8 @@ impl Intervals {
         let Some(gap) = self.gaps.iter().find(|gap| !bound.allows(gap.length)) else {
             return Ok(());
         };
-        let (expected, actual) = (bound.describe(), seconds(gap.length));
+        let expected = bound.describe();
+        let actual = seconds(gap.length);
         let name = format!("time from {earlier} to {later} of {message}");
         let text = format!(
             "{name}: expected {expected}, got {actual} (history: {} to {})",
@@ -210,7 +211,9 @@ mod tests {
         for (entry, (second, ..)) in entries.iter_mut().skip(1).zip(hits) {
             entry.at_us = second * 1_000_000;
         }
-        let (message, later, earlier) = (MessageName::from("M1"), "shipped".into(), "tried".into());
+        let message = MessageName::from("M1");
+        let later = "shipped".into();
+        let earlier = "tried".into();
         let mut all = Intervals::by_message(&entries, &later, &earlier);
         let intervals = all.remove(&message).unwrap_or_default();
         match intervals.check(&message, &later, &earlier, bound) {

@@ -85,7 +85,8 @@ pub(super) fn single_totals(manifest: &Arc<Manifest>) -> Vec<Step> {
 
 async fn compare(world: &mut ScenarioWorld, expected: Vec<Expected>) -> StepResult {
     let snapshot = world.snapshot().await?;
-    let (mut rows, mut differing) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut differing = Vec::new();
     for one in expected {
         let mut actual = 0;
         for (total, label) in &one.terms {
@@ -237,7 +238,8 @@ fn expected_totals(
             .with_help("add a row for each total, such as `| completed | 4 |`");
         return Err(vec![missing.into()]);
     };
-    let (mut expected, mut errors) = (Vec::new(), Vec::new());
+    let mut expected = Vec::new();
+    let mut errors = Vec::new();
     let mut names = BTreeSet::new();
     for (row, (name, value)) in pairs.into_iter().enumerate() {
         if !names.insert(name) {

@@ -132,7 +132,8 @@ async fn within(
             tokio::time::sleep(duration).await;
             return Ok(());
         }
-        let (keeper, length) = (rehearsal.timekeeper(), duration);
+        let keeper = rehearsal.timekeeper();
+        let length = duration;
         let options = WaitOptions {
             length,
             exact: limits.observe,

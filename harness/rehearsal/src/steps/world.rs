@@ -211,7 +211,8 @@ impl ScenarioWorld {
     /// Reports each call pattern that stands in for a stage, and that matched nothing because of a
     /// typo. An assertion that it was never reached could not fail.
     fn misspelled_patterns(&self, rehearsal: &Rehearsal) -> Vec<Evidence> {
-        let (observer, roles) = (rehearsal.observer(), || self.manifest().processes.keys());
+        let observer = rehearsal.observer();
+        let roles = || self.manifest().processes.keys();
         let misspelled = self.plan.watched().iter().filter_map(|(stage, pattern)| {
             let is_unused = roles().all(|it| observer.call_times(it, None, pattern).is_empty());
             let meant = roles().find_map(|it| observer.suggest_pattern(it, None, pattern));

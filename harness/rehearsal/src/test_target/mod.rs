@@ -196,7 +196,8 @@ fn try_run<P: Project>(
     progress
         .begin(ignored.iter().map(|scenario| name(scenario)))
         .map_err(write_error)?;
-    let (mut result, mut report_error) = (None, None);
+    let mut result = None;
+    let mut report_error = None;
     if !running.is_empty() {
         let project = Arc::new(project().map_err(invalid)?);
         let plan = plan(&*project, &running, target.seed)?;

@@ -77,7 +77,8 @@ impl<'a> Progress<'a> {
         match event {
             RunEvent::RunStarted { scenarios, .. } => self.infos.clone_from(scenarios),
             RunEvent::ScenarioEnded { scenario, outcome } => {
-                let (info, painter) = (&self.infos[scenario.0], Painter { color: false });
+                let info = &self.infos[scenario.0];
+                let painter = Painter { color: false };
                 let result = outcome.ran.then(|| {
                     let text = format_scenario(info, outcome, painter, &self.rerun_command);
                     (outcome.verdict, SqlDetail::Short.format_text(&text))

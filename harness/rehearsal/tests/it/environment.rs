@@ -154,7 +154,8 @@ async fn custom_driver_runs_process() {
     let shop = r#"[bash, shop.sh, "${carrier.host}", "${carrier.port}"]"#;
     let ready = "ready: { output: 127.0.0.77 returned HTTP/1.1 202 }";
     let system = idle_system_with(&[(r#"[sleep, "600"]"#, shop), ("ready: started", ready)]);
-    let (run, directory) = ("toy-driver", system.path());
+    let run = "toy-driver";
+    let directory = system.path();
     std::fs::write(directory.join("shop.sh"), SHOP_SCRIPT).unwrap();
     let environment = open(
         run,
@@ -217,7 +218,8 @@ async fn failed_start_cleans_up_external_database_server() {
     assert_eq!(databases(&server).await, [""; 0]);
 
     let system = idle_system_with(&[("dependencies:\n", &dependencies)]);
-    let (run, directory) = ("no-cache", system.path());
+    let run = "no-cache";
+    let directory = system.path();
     let environment = open(run, &directory.join("idle.yaml"), directory, None).await;
     let environment = environment.unwrap();
     let error = start(run, &environment, directory).await.err().unwrap();

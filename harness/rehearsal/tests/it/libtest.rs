@@ -47,7 +47,8 @@ fn run_with_exploration(arguments: &str, exploration: Option<Exit>) -> (Exit, St
         .split('|')
         .filter(|word| !word.is_empty())
         .map(str::to_owned);
-    let (mut out, mut err) = (Vec::new(), Vec::new());
+    let mut out = Vec::new();
+    let mut err = Vec::new();
     let project = || Ok(ToyProject::default());
     let exit = run(
         &target,

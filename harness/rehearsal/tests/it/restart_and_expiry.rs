@@ -59,7 +59,8 @@ async fn restarts_keep_durable_data_and_leases_expire() {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    let (directory, run) = (directory.path(), "restart-and-expiry");
+    let directory = directory.path();
+    let run = "restart-and-expiry";
     let manifest = directory.join("rehearsal.yaml");
     std::fs::write(&manifest, MANIFEST).unwrap();
     let environment = open(run, &manifest, directory, None).await.unwrap();

@@ -27,7 +27,8 @@ struct System {
 impl System {
     async fn open(replacements: &[(&str, &str)], driver: Option<DriverKind>) -> Self {
         let directory = idle_system_with(replacements);
-        let (path, run) = (directory.path(), uuid::Uuid::new_v4().simple().to_string());
+        let path = directory.path();
+        let run = uuid::Uuid::new_v4().simple().to_string();
         let environment = open(&run[..8], &path.join("idle.yaml"), path, driver).await;
         Self {
             environment: environment.unwrap(),
@@ -38,7 +39,8 @@ impl System {
     /// Adds the database `db`, and runs `statements` in its template while `prepare` waits.
     async fn with_database(provide: &str, statements: &str) -> Self {
         let exchange = tempfile::tempdir().unwrap();
-        let (url, done) = (exchange.path().join("url"), exchange.path().join("done"));
+        let url = exchange.path().join("url");
+        let done = exchange.path().join("done");
         let script = "cd $$1; echo $$0 > new; mv new url; until [ -e done ]; do sleep 0.01; done";
         let database = format!(
             "prepare:\n  - command: [sh, -c, '{script}', '${{db.url}}', '{}']\n\
@@ -278,7 +280,8 @@ async fn dedicated_server_starts_with_prepared_data() {
     let db = DependencyName::new("db");
     let mut plan = Plan::default();
     plan.dedicated(db.clone());
-    let (mut shared, dedicated) = (system.start().await, system.start_with(plan).await);
+    let mut shared = system.start().await;
+    let dedicated = system.start_with(plan).await;
     let workload = "update big set n = 2 where id = 5; delete from cache";
     for rehearsal in [&shared, &dedicated] {
         let url = address(rehearsal, "db.url");
@@ -429,7 +432,8 @@ async fn check_scratch(driver: Option<DriverKind>) {
         ("ready: started", "ready: { output: up }"),
     ];
     let system = System::open(&replacements, driver).await;
-    let (mut rehearsal, other) = (system.start().await, system.start().await);
+    let mut rehearsal = system.start().await;
+    let other = system.start().await;
     let role = RoleName::new("shop");
     rehearsal.stop(&role).await.unwrap();
     rehearsal.start_role(&role).await.unwrap();

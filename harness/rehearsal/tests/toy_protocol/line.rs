@@ -157,7 +157,8 @@ async fn serve(client: &Stream, connection: &ConnectionContext) -> io::Result<()
         interceptor, gate, ..
     } = &connection.proxy;
     let server = connection.proxy.connect().await?;
-    let (mut request_buffer, mut reply_buffer) = (BytesMut::new(), BytesMut::new());
+    let mut request_buffer = BytesMut::new();
+    let mut reply_buffer = BytesMut::new();
     while let Some(line) = read_line(client, &mut request_buffer).await? {
         let mut words = line.split(' ').map(str::to_owned);
         let call = Arc::new(Call {

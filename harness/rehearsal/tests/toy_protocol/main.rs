@@ -88,8 +88,10 @@ fn rehearse(fault: &str) -> (Exit, String, Vec<String>) {
     let target = Target::new("toy", directory.path()).reports(directory.path().join("reports"));
     let machine = Machine::with_program(std::env::current_exe().unwrap());
     let suite = || Ok(Suite::new(Manifest::load(&manifest)?, machine));
-    let (mut out, mut err) = (Vec::new(), Vec::new());
-    let (arguments, interrupt) = (std::iter::empty(), Interrupt::new());
+    let mut out = Vec::new();
+    let mut err = Vec::new();
+    let arguments = std::iter::empty();
+    let interrupt = Interrupt::new();
     let exit = test_target::run(&target, arguments, suite, &interrupt, &mut out, &mut err);
     let received = received.lock().unwrap().clone();
     (

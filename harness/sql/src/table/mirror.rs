@@ -85,7 +85,8 @@ impl Mirror {
     pub(super) fn prepare_scan(&mut self, queue: &TableQueue, rows: &TrackedRows) {
         let mut dirty = std::mem::take(&mut self.dirty);
         dirty.retain(|id| {
-            let (tracked, current) = (rows.tracked.get(id), self.get(id));
+            let tracked = rows.tracked.get(id);
+            let current = self.get(id);
             if change::is_unchanged(queue, tracked, current) {
                 return false;
             }
@@ -155,7 +156,8 @@ mod tests {
 
     #[test]
     fn row_stays_dirty_until_tracked_state_matches() {
-        let (queue, mut rows) = (TableQueue::default(), TrackedRows::default());
+        let queue = TableQueue::default();
+        let mut rows = TrackedRows::default();
         let mut mirror = Mirror::default();
         mirror.replace(0, scanned(&["1", "2"]));
         rows.enqueue("jobs", "1", &Row::default());

@@ -127,7 +127,8 @@ mod tests {
     }
 
     fn effects(first: Mention, second: Mention) -> Vec<QueueEffect> {
-        let (mut short_lived, mut rows) = (ShortLivedRows::default(), TrackedRows::default());
+        let mut short_lived = ShortLivedRows::default();
+        let mut rows = TrackedRows::default();
         assert!(short_lived.record(first, &mut rows).is_empty());
         let changes = short_lived.record(second, &mut rows);
         changes

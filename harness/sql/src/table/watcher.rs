@@ -210,7 +210,8 @@ impl TableWatcher {
         summary: ReplySummary,
         context: &ConnectionContext,
     ) -> Vec<QueueEffect> {
-        let (mut own, interceptor) = (Vec::new(), &context.proxy.interceptor);
+        let mut own = Vec::new();
+        let interceptor = &context.proxy.interceptor;
         for (other, effects) in self.on_reply(call, summary, interceptor).await {
             if other.id == call.id {
                 own.extend(effects);

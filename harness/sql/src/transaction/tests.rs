@@ -79,7 +79,8 @@ fn is_durable(statements: &[&str], pattern: &str) -> bool {
 
 #[test]
 fn ignores_writes_to_temporary_tables() {
-    let (create, insert) = ("create temp table a (b int)", "insert into a values (1)");
+    let create = "create temp table a (b int)";
+    let insert = "insert into a values (1)";
     assert!(!is_durable(&[create, insert], "insert into a"));
     assert!(is_durable(
         &[create, "drop table a", insert],
@@ -117,10 +118,8 @@ fn ignores_writes_to_temporary_tables() {
 
 #[test]
 fn resolves_unqualified_tables_by_search_path() {
-    let (set, insert) = (
-        "set search_path to shop, public",
-        "insert into a values (1)",
-    );
+    let set = "set search_path to shop, public";
+    let insert = "insert into a values (1)";
     let qualified = "insert into shop.a";
     assert!(is_durable(&[set, insert], qualified));
     assert!(is_durable(&["set schema 'shop'", insert], qualified));

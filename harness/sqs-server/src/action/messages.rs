@@ -20,7 +20,8 @@ pub(super) struct SendRequest {
 pub(super) fn send(shared: &Shared, request: SendRequest) -> Result<SendResult, ApiError> {
     let queue = queue_name_from_url(shared, request.queue_url.as_ref())?.to_owned();
     let checked = request.message.check()?;
-    let (mut message, receipt) = (checked.outgoing, checked.receipt);
+    let mut message = checked.outgoing;
+    let receipt = checked.receipt;
     let mut sent = shared.broker.update(|state, now| {
         prepare_for_queue(&mut message, &state.queue(&queue)?.settings)?;
         let messages = vec![message];

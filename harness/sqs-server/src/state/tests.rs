@@ -354,7 +354,8 @@ fn move_task_respects_rate_and_cancellation() {
     let mut state = with_dead_letters(1);
     let messages: Vec<_> = (1..=5).map(|n| outgoing(n, "x", None)).collect();
     state.send("dead", &messages, at(0)).unwrap();
-    let (dead, q) = (state.config.arn("dead"), state.config.arn("q"));
+    let dead = state.config.arn("dead");
+    let q = state.config.arn("q");
     let id = Uuid::from_u128(7);
     state
         .start_move_task(id, &dead, Some(&q), Some(1), at(0))

@@ -62,7 +62,8 @@ pub async fn open_with_signer(
     signer: Option<Arc<Signer>>,
 ) -> io::Result<Proxy> {
     Proxy::open(context, move |stream, connection| {
-        let (names, signer) = (Arc::clone(&names), signer.clone());
+        let names = Arc::clone(&names);
+        let signer = signer.clone();
         async move {
             let proxy = match stream.local_addr() {
                 Ok(address) => address,

@@ -28,7 +28,8 @@ fn permit_recorder(permits: &Arc<Semaphore>) -> Arc<Recorder> {
         decision
     }
     let recorder = Recorder::new();
-    let (before, after) = (Arc::clone(permits), Arc::clone(permits));
+    let before = Arc::clone(permits);
+    let after = Arc::clone(permits);
     recorder.rule_before(move |_| Some(pass(Arc::clone(&before), RequestAction::Forward).boxed()));
     recorder.rule_after(move |_| Some(pass(Arc::clone(&after), ReplyAction::Deliver).boxed()));
     recorder
@@ -77,7 +78,8 @@ async fn fixture(permits: usize) -> Fixture {
 
 async fn fixture_with_header(permits: usize, header: &[u8]) -> Fixture {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let (permits, gate) = (Arc::new(Semaphore::new(permits)), Arc::new(Gate::new()));
+    let permits = Arc::new(Semaphore::new(permits));
+    let gate = Arc::new(Gate::new());
     let context = ProxyContext {
         caller: Caller::Client,
         dependency: "broker".into(),

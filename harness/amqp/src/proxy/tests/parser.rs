@@ -55,8 +55,9 @@ fn read(
     mut input: &[u8],
     mut split: impl FnMut(usize) -> usize,
 ) -> Result<Vec<AmqpCommand>, MalformedAmqp> {
-    let (mut commands, mut buffer, mut found) =
-        (CommandParser::default(), BytesMut::new(), Vec::new());
+    let mut commands = CommandParser::default();
+    let mut buffer = BytesMut::new();
+    let mut found = Vec::new();
     while !input.is_empty() {
         let (part, rest) = input.split_at(split(input.len()));
         input = rest;

@@ -156,7 +156,8 @@ mod tests {
 
     #[test]
     fn a_waiting_message_is_expected_only_for_a_while() {
-        let (mut expected, now) = (Expectations::default(), Instant::now());
+        let mut expected = Expectations::default();
+        let now = Instant::now();
         expected.change_listed(now);
         assert!(expected.is_delivering(true, now));
         assert!(!expected.is_delivering(false, now));
@@ -168,7 +169,8 @@ mod tests {
 
     #[test]
     fn a_broadcast_is_expected_only_by_live_consumers() {
-        let (mut expected, now) = (Expectations::default(), Instant::now());
+        let mut expected = Expectations::default();
+        let now = Instant::now();
         let consumer = expected.subscribe("events", now);
         expected.publish_unlisted("events", now);
         assert!(expected.is_delivering(false, now));

@@ -152,10 +152,8 @@ fn undeclared_terminal_calls(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Fin
             .iter()
             .find(|stage| evidence.manifest.is_terminal(stage))?;
         let sources = snapshot.get(name.as_str())?;
-        let (observed, reports) = (
-            sources.get(&CountSource::Observed)?,
-            sources.get(&CountSource::Reported)?,
-        );
+        let observed = sources.get(&CountSource::Observed)?;
+        let reports = sources.get(&CountSource::Reported)?;
         let observed: i64 = observed.values().map(|(value, _)| value).sum();
         let reported: i64 = reports.values().map(|(value, _)| value).sum();
         let is_explained = usize::try_from(reported - observed) == Ok(unsettled.len());

@@ -415,7 +415,8 @@ impl<'a> Splitter<'a> {
     /// - The sender has not deleted its own queue message, so it can still send the job to the
     ///   remaining subscribers.
     fn may_skip_subscribers(&self) -> bool {
-        let (shared, job) = (&self.split.shared, self.job);
+        let shared = &self.split.shared;
+        let job = self.job;
         let parts = self.split.parts.iter();
         let sends = parts.flat_map(|(_, account)| account.sent.values());
         let first = sends

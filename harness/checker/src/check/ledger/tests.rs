@@ -80,7 +80,8 @@ fn late_attribution_keeps_event_order() {
     let known = build_incrementally(&history.entries());
     let late = build_incrementally(&with_late_attribution(&history).entries());
     for message in ["M1", "M2"] {
-        let (known, late) = (account(&known, message), account(&late, message));
+        let known = account(&known, message);
+        let late = account(&late, message);
         assert_eq!(known.delivered.len(), late.delivered.len());
         assert_eq!(known.writes.len(), late.writes.len());
         assert_eq!(
@@ -138,7 +139,8 @@ fn conflicting_id_resolves_to_last_message() {
 fn exhausted_history(messages: usize) -> Vec<Entry> {
     let mut history = HistoryBuilder::new();
     for number in 0..messages {
-        let (message, message_id) = (format!("M{number}"), format!("copy-{number}"));
+        let message = format!("M{number}");
+        let message_id = format!("copy-{number}");
         history = history.accepted(&message).sent(&message, &message_id);
         for _ in 0..2 {
             history = history

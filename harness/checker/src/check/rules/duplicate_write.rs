@@ -166,7 +166,8 @@ mod tests {
             let mut mails = ["MAIL receipt", second].into_iter();
             for entry in &mut entries {
                 if let Event::Performed { route, request, .. } = &mut entry.event {
-                    (*route, *request) = (Some(MAIL.into()), mails.next().unwrap().into());
+                    *route = Some(MAIL.into());
+                    *request = mails.next().unwrap().into();
                 }
             }
             let evidence = Evidence {

@@ -63,7 +63,9 @@ mod tests {
                 message, job, bare, ..
             } = &mut entry.event
         {
-            (*message, *job, *bare) = (None, None, is_bare);
+            *message = None;
+            *job = None;
+            *bare = is_bare;
         }
         let evidence = Evidence {
             manifest: &MANIFEST,

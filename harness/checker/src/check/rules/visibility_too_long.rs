@@ -147,7 +147,8 @@ mod tests {
     #[test]
     fn uses_timeout_set_by_fault() {
         let mut events = with_timeout(30, true).events().to_vec();
-        let (call, seconds) = (CallId(90), 43_200);
+        let call = CallId(90);
+        let seconds = 43_200;
         events.insert(1, Event::VisibilityExtended { call, seconds });
         assert_eq!(
             HistoryBuilder::from_events(events).violated_rules(),

@@ -77,7 +77,8 @@ struct Durable<'e> {
 impl<'e> Durable<'e> {
     fn new(evidence: Evidence<'e>) -> Self {
         let durable_stage = evidence.manifest.messages.submit.durable();
-        let (mut by_message, mut unattributed) = (FxHashMap::default(), None);
+        let mut by_message = FxHashMap::default();
+        let mut unattributed = None;
         for entry in evidence.entries {
             match &entry.event {
                 Event::Stage {

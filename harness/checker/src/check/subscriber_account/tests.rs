@@ -151,7 +151,8 @@ fn fanned_out_in_two_calls() -> HistoryBuilder {
 /// Checks the history. Also asserts that reading it one entry at a time gives the same ledger as
 /// reading it all at once.
 fn check_story(edits: Edits<'_>, history: &HistoryBuilder) -> CheckResult {
-    let (manifest, entries) = (manifest(edits).unwrap(), history.entries());
+    let manifest = manifest(edits).unwrap();
+    let entries = history.entries();
     let up_to = |end: usize| Evidence {
         manifest: &manifest,
         entries: &entries[..end],
@@ -380,10 +381,8 @@ fn activity_after_idle_is_per_subscriber() {
 
 #[test]
 fn ledger_tracks_terminal_states_per_subscriber() {
-    let (manifest, entries) = (
-        manifest(&[]).unwrap(),
-        fanned_out_in_one_call().packs().entries(),
-    );
+    let manifest = manifest(&[]).unwrap();
+    let entries = fanned_out_in_one_call().packs().entries();
     let ledger = Ledger::new(Evidence {
         manifest: &manifest,
         entries: &entries,

@@ -138,7 +138,8 @@ impl<'a> ProgressPrinter<'a> {
         remaining: Duration,
         console: &Console,
     ) -> String {
-        let (painter, verdict) = (console.painter(), outcome.mark.exit());
+        let painter = console.painter();
+        let verdict = outcome.mark.exit();
         let safe = |text: &str| printable(&self.sql.format_text(text));
         let left = format!("about {} s left", remaining.as_secs());
         let mut time = format!("{:.2} s", outcome.duration.as_secs_f64());

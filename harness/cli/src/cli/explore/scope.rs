@@ -179,7 +179,8 @@ pub(super) fn build_request(
     manifest: &Manifest,
     run: &RunInfo,
 ) -> Result<Request, CommandError> {
-    let (fault_kinds, processes) = (scope.fault_kinds()?, scope.processes());
+    let fault_kinds = scope.fault_kinds()?;
+    let processes = scope.processes();
     ExploreError::check_processes(&processes, manifest).map_err(|error| {
         let help = error.help().unwrap_or_default();
         CommandError::invalid(miette::miette!(help = help, "{error} for `--process`"))

@@ -65,7 +65,8 @@ fn parses_execute_arguments() {
         StatementKind::parse(sql),
         StatementKind::Execute { name, arguments }
     );
-    let (name, arguments) = ("q".to_owned(), Vec::new());
+    let name = "q".to_owned();
+    let arguments = Vec::new();
     assert_eq!(
         StatementKind::parse("EXECUTE q"),
         StatementKind::Execute { name, arguments }

@@ -153,7 +153,8 @@ impl CallRecorder {
         deliverable: bool,
     ) -> Vec<Delivery> {
         let response = reply.response();
-        let (ok, wrote) = (reply.is_success(), call.wrote(reply));
+        let ok = reply.is_success();
+        let wrote = call.wrote(reply);
         let transaction = {
             let mut state = self.shared.state();
             // Mark the calling process as working before recording the reply. Otherwise the process

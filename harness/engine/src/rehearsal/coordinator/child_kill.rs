@@ -42,7 +42,8 @@ impl ChildKiller {
     /// first of `faults` if the child was killed.
     pub(super) async fn kill_child(&self, call: &Call, faults: Vec<FaultId>) -> Option<FaultId> {
         let first = *faults.first()?;
-        let (killer, call) = (self.clone(), call.clone());
+        let killer = self.clone();
+        let call = call.clone();
         // Use a separate task, because the proxy drops this future when the child disconnects.
         let task = tokio::spawn(async move {
             let result = killer.send_kill(call).await;

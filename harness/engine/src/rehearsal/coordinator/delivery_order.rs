@@ -203,7 +203,8 @@ impl DeliveryGate {
 
     /// Records that `process` has got several messages from `queue` in one call.
     pub(super) fn record_batch(&self, process: &Incarnation, queue: &DependencyName) {
-        let (mut state, now) = (self.state(), Instant::now());
+        let mut state = self.state();
+        let now = Instant::now();
         if matches!(state.order, DeliveryOrder::Serial | DeliveryOrder::Spaced) {
             state.batch = Some(Batch {
                 process: process.clone(),
@@ -236,7 +237,8 @@ impl DeliveryGate {
         loop {
             let in_flight = in_flight();
             {
-                let (mut state, now) = (self.state(), Instant::now());
+                let mut state = self.state();
+                let now = Instant::now();
                 if state.may_deliver(call.connection, &in_flight, now) || now >= deadline {
                     state.end_call(call.connection, now);
                     state.passed.insert(call.id);
@@ -274,7 +276,8 @@ mod tests {
 
     #[test]
     fn serial_delivery_waits_for_recent_work_and_other_transactions() {
-        let (now, [own, other]) = (Instant::now(), [1, 2].map(ConnectionId));
+        let now = Instant::now();
+        let [own, other] = [1, 2].map(ConnectionId);
         let mut state = GateState {
             last_work: Some(now),
             uncommitted: [own].into(),
@@ -292,12 +295,15 @@ mod tests {
 
     #[test]
     fn connections_of_a_batch_take_turns() {
-        let (now, [first, second, request]) = (Instant::now(), [1, 2, 3].map(ConnectionId));
+        let now = Instant::now();
+        let [first, second, request] = [1, 2, 3].map(ConnectionId);
         let gate = DeliveryGate::default();
         gate.set_order(DeliveryOrder::Serial);
         gate.record_batch(&worker(1), &"queue".into());
         let mut state = gate.state();
-        let (database, partner, queue) = ("database".into(), "partner".into(), "queue".into());
+        let database = "database".into();
+        let partner = "partner".into();
+        let queue = "queue".into();
         let store = (&database, Target::Database);
         assert!(state.take_turn(&worker(1), store, first, now));
         assert!(!state.take_turn(&worker(1), store, second, now + TURN_PAUSE));

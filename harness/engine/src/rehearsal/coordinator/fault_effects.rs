@@ -218,7 +218,8 @@ impl FaultEffects {
     async fn wait_for_jobs(&self, jobs: &[AwaitedJob]) {
         let manifest = self.shared.manifest();
         for AwaitedJob { message, is_own } in jobs {
-            let (mut effect, mut since) = (0, Instant::now());
+            let mut effect = 0;
+            let mut since = Instant::now();
             loop {
                 let is_finished = self.shared.history().tally(|tally| {
                     let mut terminal = manifest.terminal.values();
@@ -231,7 +232,8 @@ impl FaultEffects {
                 };
                 let has_started = deliveries > usize::from(*is_own);
                 if latest != effect || !has_started {
-                    (effect, since) = (latest, Instant::now());
+                    effect = latest;
+                    since = Instant::now();
                 }
                 let waits_for_lock = async || match self.shared.injector() {
                     Some(injector) => injector.has_lock_waits().await,
@@ -331,7 +333,8 @@ impl FaultEffects {
         match injected {
             Ok(injection) => {
                 if *effect == Effect::ExtendVisibility {
-                    let (call, seconds) = (call.id, inject::MAX_VISIBILITY_SECONDS);
+                    let call = call.id;
+                    let seconds = inject::MAX_VISIBILITY_SECONDS;
                     self.shared
                         .history()
                         .append(Event::VisibilityExtended { call, seconds });
@@ -372,7 +375,8 @@ impl FaultEffects {
                 continue;
             }
             if state.correlator.messages_of(&entry.candidates).first() == message {
-                let (id, code) = (entry.id, code.to_owned());
+                let id = entry.id;
+                let code = code.to_owned();
                 rejected.push(RefusedEntry { id, code });
             } else {
                 keeps_any = true;

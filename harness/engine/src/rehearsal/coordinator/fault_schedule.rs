@@ -69,10 +69,8 @@ impl FaultSchedule {
         }
         let side = self.side_of(&fault);
         let mut state = self.shared.state();
-        let (text, expected) = (
-            fault.to_string(),
-            fault.required_confirmations(state.correlator.declared().len()),
-        );
+        let text = fault.to_string();
+        let expected = fault.required_confirmations(state.correlator.declared().len());
         let outage = fault.outage().map(|calls| calls.dependency.clone());
         let fault = state.faults.arm(fault, side);
         tracing::debug!(%fault, "fault armed");
@@ -96,7 +94,8 @@ impl FaultSchedule {
         let state = self.shared.state();
         let mut ends = LooseEnds::default();
         for armed in state.faults.all() {
-            let (fault, named) = (&armed.fault, armed.fault.scope.messages.named());
+            let fault = &armed.fault;
+            let named = armed.fault.scope.messages.named();
             let is_for_all =
                 named.is_empty() && fault.outage().is_some_and(|it| it.one_in.is_none());
             let is_unconfirmed = state.journal.fault_counts(armed.id).confirmed == 0;
@@ -189,7 +188,8 @@ impl FaultSchedule {
         if armed.has_ended() {
             return None;
         }
-        let (fault, was_active) = (armed.fault.clone(), armed.is_active());
+        let fault = armed.fault.clone();
+        let was_active = armed.is_active();
         let server = fault.outage().filter(|_| was_active);
         let server = server.and_then(|calls| state.connections.server(&calls.dependency));
         let restarts = server.is_some() && fault.effect == Effect::Crash;

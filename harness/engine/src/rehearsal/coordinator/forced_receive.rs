@@ -57,7 +57,8 @@ impl ForcedReceives {
     /// stop or consumption has paused. Returns false if the consumer exits or polls again on its
     /// own. The fault is confirmed later, when the proxy has repeated `call`.
     pub(super) fn wait_to_repeat(&self, call: &Call) -> BoxFuture<'static, bool> {
-        let (this, call) = (self.clone(), call.clone());
+        let this = self.clone();
+        let call = call.clone();
         Box::pin(async move {
             let Some((fault, caller)) = this.matching_fault(&call).zip(call.caller.incarnation())
             else {

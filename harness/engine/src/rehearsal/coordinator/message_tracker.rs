@@ -340,7 +340,8 @@ impl MessageTracker {
         if call.caller != Caller::Client {
             return;
         }
-        let (request, manifest) = (call.request.inner(), self.shared.manifest());
+        let request = call.request.inner();
+        let manifest = self.shared.manifest();
         let Some(job) = request.submitted_job(manifest, &call.dependency, reply) else {
             return;
         };

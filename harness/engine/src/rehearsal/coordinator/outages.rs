@@ -115,7 +115,8 @@ impl Outages {
         {
             let mut state = self.shared.state();
             let armed = state.faults.get(id);
-            (armed.phase, armed.restart_error) = (Phase::Ended, restarted.err());
+            armed.phase = Phase::Ended;
+            armed.restart_error = restarted.err();
         }
         self.shared.history().wake_watchers();
     }

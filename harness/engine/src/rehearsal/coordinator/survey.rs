@@ -159,7 +159,8 @@ impl Survey {
         let count = |is_counted: fn(&ConfirmedEffect) -> bool| {
             effects.iter().filter(|effect| is_counted(effect)).count()
         };
-        let (is_awaited, wrote) = (call.request.inner().is_awaited(), call.wrote(reply));
+        let is_awaited = call.request.inner().is_awaited();
+        let wrote = call.wrote(reply);
         let is_durable = kind == ReplyKind::Messages
             || is_durable_change(call, reply)
             || call.request.inner().is_service_request()

@@ -53,7 +53,8 @@ impl Triggers {
     /// Finds the stages and fault targets that `call` matches. `reply` is `None` if the call has
     /// not been forwarded yet.
     pub(super) fn match_call(&self, call: &Call, reply: Option<&Reply>) -> Matched {
-        let (manifest, queues) = (&**self.shared.manifest(), self.shared.queues());
+        let manifest = &**self.shared.manifest();
+        let queues = self.shared.queues();
         let side = reply.map_or(Side::Before, |_| Side::After);
         let awaited = Awaited::new(&mut self.shared.state(), &call.caller, side);
         let is_awaited = |stage: &StageName| awaited.any_stage || awaited.stages.contains(stage);
@@ -86,10 +87,8 @@ impl Triggers {
 
     /// Returns a hit for each call pattern that stands in for a stage and matches `call`.
     fn watched_hits(&self, call: &Call, reply: &Reply) -> Vec<StageHit> {
-        let (manifest, watched) = (
-            self.shared.manifest(),
-            self.shared.state().faults.watched.clone(),
-        );
+        let manifest = self.shared.manifest();
+        let watched = self.shared.state().faults.watched.clone();
         if watched.is_empty()
             || call.caller.incarnation().is_none()
             || is_checkpoint(&call.dependency)
@@ -299,7 +298,8 @@ impl Triggers {
         side: Option<Side>,
         message: Option<&MessageName>,
     ) -> (Vec<TriggeredFault>, Vec<UndecidedFault>) {
-        let (mut triggered, mut undecided) = (Vec::new(), Vec::new());
+        let mut triggered = Vec::new();
+        let mut undecided = Vec::new();
         let state = &mut *self.shared.state();
         let candidates = state.faults.waiting_for_hits();
         let candidates = candidates.filter(|armed| {

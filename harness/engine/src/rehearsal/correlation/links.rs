@@ -116,7 +116,8 @@ mod tests {
 
     #[test]
     fn shared_values_identify_no_message() {
-        let (first, second) = ("M1".into(), "M2".into());
+        let first = "M1".into();
+        let second = "M2".into();
         let mut links = Links::default();
         let message =
             |links: &Links, text: &str| links.message(&[IdCandidate::text(text.as_bytes())]);

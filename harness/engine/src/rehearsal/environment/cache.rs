@@ -176,7 +176,8 @@ fn remove_entries(directory: &Path, keep: usize) -> io::Result<Vec<PathBuf>> {
     let mut entries = children(directory)?;
     entries.retain(|path| path.is_dir());
     entries.sort_by_cached_key(|path| age(path));
-    let (mut kept, mut removed) = (0, Vec::new());
+    let mut kept = 0;
+    let mut removed = Vec::new();
     for path in entries {
         if kept < keep && path.extension().is_none() && age(&path) <= MAX_AGE {
             kept += 1;
@@ -212,7 +213,8 @@ impl Inputs {
     fn new(manifest: &Manifest) -> Result<Self, String> {
         let root = Path::new(".").join(&manifest.root).canonicalize();
         let root = root.map_err(|error| error.to_string())?;
-        let (mut patterns, mut words) = (Vec::new(), Vec::new());
+        let mut patterns = Vec::new();
+        let mut words = Vec::new();
         for command in &manifest.prepare {
             let missing = || format!("`{}` has no `inputs`", display_command(command));
             patterns.extend(command.inputs.clone().ok_or_else(missing)?);
@@ -252,7 +254,8 @@ impl Inputs {
             }
             paths.extend(matches);
         }
-        let (mut listing, mut visited) = (Vec::new(), BTreeSet::new());
+        let mut listing = Vec::new();
+        let mut visited = BTreeSet::new();
         for path in paths {
             let below_root = path.strip_prefix(&self.root).unwrap_or(&path);
             if !below_root.iter().any(is_ignored) {

@@ -521,7 +521,8 @@ async fn build(
     let values = BTreeMap::from([("root".to_owned(), manifest.root_for_commands())]);
     for command in &manifest.build {
         report(&format!("building: {}", display_command(command)));
-        let (variables, log) = (toolchain.clone(), logs.join("build.log"));
+        let variables = toolchain.clone();
+        let log = logs.join("build.log");
         let (invocation, spec) =
             Invocation::new(manifest, ("build", command), &values, variables, log)?;
         invocation.wait(Child::start(spec, registry).await).await?;
@@ -568,7 +569,8 @@ async fn start(
             .encryption
             .create_authority(driver.host_address(), registry);
         created.map_err(ProvideError::TlsSetup)?;
-        let (driver, authorities) = ((&*driver, kind.needs_engine), servers.encryption.bundle());
+        let driver = (&*driver, kind.needs_engine);
+        let authorities = servers.encryption.bundle();
         Ok(Network::open(
             manifest,
             containment,

@@ -69,10 +69,8 @@ impl Preparation<'_> {
     pub(super) fn stable_values(&self) -> BTreeMap<String, String> {
         let mut values = BTreeMap::new();
         for (name, listener) in self.addresses.iter() {
-            let (scheme, at) = (
-                self.manifest.protocol_of(name).syntax().schemes[0],
-                listener.address(),
-            );
+            let scheme = self.manifest.protocol_of(name).syntax().schemes[0];
+            let at = listener.address();
             let own = placeholders(name, at, AddressOnly { scheme }.placeholders(at));
             values.extend(self.servers.encryption.adjust_placeholders(name, own));
         }
@@ -127,7 +125,8 @@ impl Preparation<'_> {
         replacement: Option<&dyn DatabaseTemplate>,
         provided: &mut Provided,
     ) -> Result<(), EnvironmentError> {
-        let (commands, encryption) = (&self.manifest.prepare, &self.servers.encryption);
+        let commands = &self.manifest.prepare;
+        let encryption = &self.servers.encryption;
         let listen_ip: IpAddr = if commands.iter().any(|it| self.is_in_image(it)) {
             self.driver.host_address()
         } else {
@@ -232,7 +231,8 @@ impl Preparation<'_> {
         redirects: &Redirects,
         log: &str,
     ) -> Result<(), EnvironmentError> {
-        let (context, mut environment) = (&self.servers.context, aws_variables());
+        let context = &self.servers.context;
+        let mut environment = aws_variables();
         environment.extend(self.servers.encryption.variables());
         let (invocation, mut spec) = Invocation::new(
             self.manifest,

@@ -68,11 +68,10 @@ pub(super) struct Observer {
 impl Observer {
     pub(super) async fn open(ip: IpAddr, directory: &Path) -> io::Result<Self> {
         let listener = TcpListener::bind((ip, 0)).await?;
-        let (address, openings) = (
-            listener.local_addr()?,
-            Arc::<Mutex<HashMap<_, _>>>::default(),
-        );
-        let (mut accepting, shared) = (JoinSet::new(), Arc::clone(&openings));
+        let address = listener.local_addr()?;
+        let openings = Arc::<Mutex<HashMap<_, _>>>::default();
+        let mut accepting = JoinSet::new();
+        let shared = Arc::clone(&openings);
         accepting.spawn(async move {
             while let Ok((mut client, peer)) = admission::accept(&listener).await {
                 let openings = Arc::clone(&shared);

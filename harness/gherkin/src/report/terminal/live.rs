@@ -314,7 +314,9 @@ mod tests {
     /// Emulates a terminal that receives `bytes`, and returns the lines that end up on its screen.
     fn visible(bytes: &[u8]) -> Vec<String> {
         let text = String::from_utf8(bytes.to_vec()).unwrap();
-        let (mut lines, mut row, mut column) = (vec![String::new()], 0_usize, 0_usize);
+        let mut lines = vec![String::new()];
+        let mut row = 0_usize;
+        let mut column = 0_usize;
         let mut rest = text.as_str();
         while let Some(first) = rest.chars().next() {
             if let Some(sequence) = rest.strip_prefix("\u{1b}[") {

@@ -238,7 +238,8 @@ mod tests {
             outcome.clone()
         };
         let mut reported = HashMap::new();
-        let (first, second) = (outcome_at(1), outcome_at(9));
+        let first = outcome_at(1);
+        let second = outcome_at(9);
         assert_eq!(deduplicate_errors(&info(1), &first, &mut reported), first);
         let again = deduplicate_errors(&info(9), &second, &mut reported);
         insta::assert_snapshot!(again.evidence[0].message);

@@ -136,7 +136,10 @@ fn read_route<'n>(
     }
     let replies = read_replies(cx, &table, node.span, stub);
     let (method, path) = on?;
-    let (job, group, key_header, replies) = (job?, group?, key_header?, replies?);
+    let job = job?;
+    let group = group?;
+    let key_header = key_header?;
+    let replies = replies?;
     let has_id_in_path = path
         .split('/')
         .any(|part| matches!(part, "{message}" | "{job}"));

@@ -341,10 +341,8 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
     });
     reject_keys_by_provision(cx, &table, protocol, written == Some("external"));
     let is_at_least_once = table.or_default(cx, DependencyKeys::DELIVERY, |cx, node, key_path| {
-        let (written, known) = (
-            text(cx, node, key_path)?,
-            table.words(DependencyKeys::DELIVERY),
-        );
+        let written = text(cx, node, key_path)?;
+        let known = table.words(DependencyKeys::DELIVERY);
         choice(cx, node.span, key_path.to_owned(), written, &known).map(|it| it == "at-least-once")
     });
     let extensions = read_texts(cx, &table, DependencyKeys::EXTENSIONS, |_, _, _| Some(()));
@@ -552,7 +550,8 @@ fn read_url<'n>(
     };
     if !allow_external && !is_loopback(host) {
         let span = cx.source.narrow(span, host);
-        let (dependency, host) = (name.to_owned(), host.to_owned());
+        let dependency = name.to_owned();
+        let host = host.to_owned();
         return cx.fail(span, ManifestErrorKind::NotLoopback { dependency, host });
     }
     Some(written.to_owned())

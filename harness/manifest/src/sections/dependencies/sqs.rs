@@ -61,7 +61,8 @@ fn read_queues<'n>(
         };
         let target = &dead_letter.queue;
         if queues[target].is_fifo(target) != queue.is_fifo(name) {
-            let (queue, target) = (name.to_owned(), target.clone());
+            let queue = name.to_owned();
+            let target = target.clone();
             cx.report(
                 node.anchor(),
                 ManifestErrorKind::DeadLetterType { queue, target },
@@ -158,7 +159,8 @@ fn read_attributes<'n>(
     .is_fifo(queue);
     for (name, key, value) in mapping(cx, node, title)? {
         if FIFO_ATTRIBUTES.contains(&name) && !fifo {
-            let (name, queue) = (name.to_owned(), queue.to_owned());
+            let name = name.to_owned();
+            let queue = queue.to_owned();
             cx.report(key, ManifestErrorKind::FifoAttribute { name, queue });
             is_valid = false;
         }
@@ -192,7 +194,8 @@ fn check_integer(
         .parse()
         .is_ok_and(|number| (min..=max).contains(&number));
     if !is_in_range {
-        let (key_path, written) = (key_path.to_owned(), written.clone());
+        let key_path = key_path.to_owned();
+        let written = written.clone();
         let kind = ManifestErrorKind::OutOfRange {
             key_path,
             written,
@@ -259,10 +262,8 @@ fn read_dead_letter<'n>(
             template(cx, node, path, placeholders)
         })
     };
-    let (attempts, extra_receives) = (
-        optional(DeadLetterKeys::ATTEMPTS),
-        optional(DeadLetterKeys::EXTRA_RECEIVES),
-    );
+    let attempts = optional(DeadLetterKeys::ATTEMPTS);
+    let extra_receives = optional(DeadLetterKeys::EXTRA_RECEIVES);
     Some(DeadLetter {
         queue: queue?,
         max_receives: max_receives?,

@@ -85,7 +85,8 @@ fn read_verification<'n>(
     url: &Url,
 ) -> Option<Verification> {
     let span = table.get(DependencyKeys::URL)?.span;
-    let (mut file, mut any_name) = (None, false);
+    let mut file = None;
+    let mut any_name = false;
     for (name, value) in url.query_pairs() {
         let option = format!("{name}={value}");
         match parse_tls_request(&name, &value) {

@@ -77,7 +77,8 @@ impl Counters {
             .await?;
         let generators: Vec<(String, String, i64, i64, Option<String>)> =
             sqlx::query_as(GENERATORS_SQL).fetch_all(connection).await?;
-        let (rows, generators) = (rows.into_iter(), generators.into_iter());
+        let rows = rows.into_iter();
+        let generators = generators.into_iter();
         Ok(Self {
             values: rows
                 .map(|(name, last, unused, step)| (name, Counter { last, unused, step }))

@@ -24,7 +24,8 @@ pub(super) fn text(bytes: &[u8]) -> Option<String> {
     let mut lower_bounds = String::new();
     let mut has_default_bounds = true;
     for _ in 0..dimensions {
-        let (length, lower) = (reader.number()?, reader.number()?);
+        let length = reader.number()?;
+        let lower = reader.number()?;
         let upper = lower.checked_add(length)?.checked_sub(1)?;
         has_default_bounds &= lower == 1;
         let _ = write!(lower_bounds, "[{lower}:{upper}]");

@@ -38,7 +38,8 @@ pub(super) fn timestamp(micros: i64, zone: &str) -> String {
 }
 
 fn clock(micros: i64) -> String {
-    let (seconds, fraction) = (micros / 1_000_000, micros % 1_000_000);
+    let seconds = micros / 1_000_000;
+    let fraction = micros % 1_000_000;
     let clock = format!(
         "{:02}:{:02}:{:02}",
         seconds / 3600,
@@ -64,7 +65,8 @@ fn with_era(year: i64, month_and_day: &str, clock: &str) -> String {
 /// treats March as the first month, so that the leap day is the last day of a year.
 fn calendar(days: i64) -> (i64, String) {
     let days = days + EPOCH;
-    let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
+    let era = days.div_euclid(146_097);
+    let day = days.rem_euclid(146_097);
     let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
     let day = day - (365 * year + year / 4 - year / 100);
     let month = (5 * day + 2) / 153;

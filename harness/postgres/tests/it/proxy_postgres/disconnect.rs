@@ -150,7 +150,8 @@ async fn unreachable_server_closes_client() {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
     let closed_address = socket.local_addr().unwrap();
-    let (recorder, gate) = (PgRecorder::new(), Arc::new(Gate::new()));
+    let recorder = PgRecorder::new();
+    let gate = Arc::new(Gate::new());
     let proxy = open_proxy(closed_address, &recorder, &gate).await;
     let mut raw = RawClient::open(proxy.address()).await;
     raw.send(&raw::startup(&["user", "raw"])).await;

@@ -24,7 +24,8 @@ async fn prepared_transaction_is_durable_at_commit_prepared() {
     let Some(fixture) = Fixture::new().await else {
         return;
     };
-    let (mut first, mut second) = (fixture.raw().await, fixture.raw().await);
+    let mut first = fixture.raw().await;
+    let mut second = fixture.raw().await;
     for (name, id) in [("it''s", 1), ("gone", 2)] {
         first.query("BEGIN").await;
         first.query(&format!("INSERT INTO t VALUES ({id})")).await;

@@ -59,7 +59,8 @@ impl Fixture {
             .await
             .unwrap();
         owner.close().await.unwrap();
-        let (recorder, gate) = (PgRecorder::new(), Arc::new(Gate::new()));
+        let recorder = PgRecorder::new();
+        let gate = Arc::new(Gate::new());
         let proxy = open_proxy(server.address, &recorder, &gate).await;
         let fixture = Self {
             server,

@@ -153,7 +153,8 @@ async fn disconnect_abandons_held_reply() {
 #[tokio::test]
 async fn reply_after_disconnect_is_undeliverable() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let (recorder, gate) = (PgRecorder::new(), Arc::new(Gate::new()));
+    let recorder = PgRecorder::new();
+    let gate = Arc::new(Gate::new());
     let proxy = open_proxy(listener.local_addr().unwrap(), &recorder, &gate).await;
     let session = RawClient::session(proxy.address(), "any");
     let serving = async {

@@ -132,7 +132,8 @@ async fn rejects_malformed_messages() {
 #[tokio::test]
 async fn non_postgres_server_closes_connection() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let (recorder, gate) = (PgRecorder::new(), Arc::new(Gate::new()));
+    let recorder = PgRecorder::new();
+    let gate = Arc::new(Gate::new());
     let proxy = open_proxy(listener.local_addr().unwrap(), &recorder, &gate).await;
     let mut raw = RawClient::open(proxy.address()).await;
     raw.send(&raw::startup(&["user", "raw"])).await;

@@ -69,7 +69,8 @@ impl Stub {
             closing: CancellationToken::new(),
             connections: TaskTracker::new(),
         };
-        let (accepting, closing) = (stub.accepting.clone(), stub.closing.clone());
+        let accepting = stub.accepting.clone();
+        let closing = stub.closing.clone();
         let connections = stub.connections.clone();
         stub.connections.spawn(async move {
             loop {

@@ -7,7 +7,8 @@ use std::collections::HashSet;
 /// four fifths of the original's words. These must include the longest word, which is usually a
 /// generated ID.
 pub(super) fn is_copy(original: &[u8], copy: &[u8]) -> bool {
-    let (wanted, found) = (words(original), words(copy));
+    let wanted = words(original);
+    let found = words(copy);
     let Some(longest) = wanted.iter().max_by_key(|word| (word.len(), **word)) else {
         return original == copy;
     };

@@ -120,7 +120,8 @@ mod tests {
             }
         };
         let script = Command::new(&[b"EVAL", b"", b"0"]);
-        let (mut before, mut all) = (Vec::new(), Vec::new());
+        let mut before = Vec::new();
+        let mut all = Vec::new();
         for (call, state) in (1_u32..).zip(states) {
             let after = state.split_terminator(", ").map(member).collect();
             let snapshots = Snapshots { before, after };

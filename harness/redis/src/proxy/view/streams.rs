@@ -70,7 +70,8 @@ pub(super) fn diff_to_commands(Snapshots { before, after }: &Snapshots) -> Execu
             args.extend(fields.texts().into_iter().map(|it| &it[..]));
             steps.push((Command::new(&args), text(name)));
         } else if kind == PENDING {
-            let ((id, group), (_, consumer)) = (split(name), split(value));
+            let (id, group) = split(name);
+            let (_, consumer) = split(value);
             steps.push(read(key, id, &[group, consumer]));
         } else if let Some(old) = before
             .iter()
@@ -144,7 +145,8 @@ mod tests {
 
     /// Runs one script for each state.
     fn effects(states: &[State]) -> Vec<String> {
-        let (key, group) = ("s".to_owned(), "g".to_owned());
+        let key = "s".to_owned();
+        let group = "g".to_owned();
         let stream = queue(KeyKind::Stream { key, group }, &[]);
         let view = QueueView::new([(stream.name(), stream.clone())].into());
         let member = |kind: &'static str, name: &'static str, value: &'static str| Member {
@@ -153,7 +155,8 @@ mod tests {
             name: name.into(),
             value: value.into(),
         };
-        let (script, mut before) = (Command::new(&[b"EVAL", b"", b"1", b"s"]), Vec::new());
+        let script = Command::new(&[b"EVAL", b"", b"1", b"s"]);
+        let mut before = Vec::new();
         let run = |(call, (cursor, entries, pending)): (u32, &State)| {
             let entries = entries
                 .iter()

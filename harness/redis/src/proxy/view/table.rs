@@ -56,7 +56,8 @@ pub(super) enum IndexKey {
 }
 
 fn index_keys(element: &TrackedElement) -> BTreeSet<IndexKey> {
-    let (queue, text) = (|| element.queue.clone(), || element.text.clone());
+    let queue = || element.queue.clone();
+    let text = || element.text.clone();
     let mut index_keys =
         BTreeSet::from([IndexKey::Id(element.id.clone()), IndexKey::Queue(queue())]);
     index_keys.extend(
@@ -172,9 +173,11 @@ impl ElementTable {
             .all
             .get_mut(&number)
             .expect("the element should be in the table");
-        let (before, text_before) = (index_keys(element), element.text.clone());
+        let before = index_keys(element);
+        let text_before = element.text.clone();
         let result = apply(element);
-        let (mut after, text) = (index_keys(element), element.text.clone());
+        let mut after = index_keys(element);
+        let text = element.text.clone();
         let same_text = text == text_before;
         for index_key in before {
             if !(same_text && after.remove(&index_key)) {

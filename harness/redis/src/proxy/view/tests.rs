@@ -129,7 +129,8 @@ const NONE: [&str; 0] = [];
 #[test]
 fn pop_without_processing_key_finishes_element() {
     let mut fixture = Fixture::new(&[("jobs", list("jobs", &[]))]);
-    let (client, first) = (Caller::Client, worker(1));
+    let client = Caller::Client;
+    let first = worker(1);
     assert_eq!(
         fixture.run(&client, "LPUSH jobs a b", number(2)),
         ["jobs enqueued jobs-1", "jobs enqueued jobs-2"]
@@ -143,7 +144,8 @@ fn pop_without_processing_key_finishes_element() {
 #[test]
 fn processing_list_holds_element_until_removed() {
     let mut fixture = Fixture::new(&[("jobs", list("jobs", &["doing:*"]))]);
-    let (first, second) = (worker(1), worker(2));
+    let first = worker(1);
+    let second = worker(2);
     fixture.run(&Caller::Client, "LPUSH jobs a", number(1));
     let moved = fixture.run(&first, "BLMOVE jobs doing:1 RIGHT LEFT 0", text("a"));
     assert_eq!(moved, ["jobs delivered jobs-1~1"]);
@@ -165,7 +167,8 @@ fn processing_list_holds_element_until_removed() {
 #[test]
 fn push_back_preserves_element_identity() {
     let mut fixture = Fixture::new(&[("jobs", list("jobs", &["doing"]))]);
-    let (first, second) = (worker(1), worker(2));
+    let first = worker(1);
+    let second = worker(2);
     fixture.run(&Caller::Client, "LPUSH jobs a", number(1));
     fixture.run(&first, "LMOVE jobs doing RIGHT LEFT", text("a"));
     let atomic = ["LREM doing 1 a", "RPUSH jobs a"];
@@ -205,7 +208,9 @@ fn pop_reply_overtakes_push() {
 #[test]
 fn pop_reply_overtakes_requeue() {
     let mut fixture = Fixture::new(&[("jobs", list("jobs", &["doing:*"]))]);
-    let (first, second, reaper) = (worker(1), worker(2), Caller::Client);
+    let first = worker(1);
+    let second = worker(2);
+    let reaper = Caller::Client;
     fixture.run(&Caller::Client, "LPUSH jobs a", number(1));
     fixture.run(&first, "RPOPLPUSH jobs doing:1", text("a"));
     fixture.view.handle_orphan("jobs-1~1");
@@ -267,7 +272,8 @@ fn failed_push_has_no_effect() {
 fn crash_between_pop_and_store_loses_element() {
     let mut fixture = Fixture::new(&[("jobs", list("jobs", &["unacked"]))]);
     let body = r#"{"tag":"0190-ab","n":1}"#;
-    let (first, second) = (worker(1), worker(2));
+    let first = worker(1);
+    let second = worker(2);
     for _ in 0..2 {
         fixture.run(&Caller::Client, &format!("LPUSH jobs {body}"), number(1));
     }
@@ -353,7 +359,8 @@ fn reports_untracked_commands() {
 #[test]
 fn modified_requeue_preserves_element_identity() {
     let mut fixture = Fixture::new(&[("jobs", list("jobs", &["kept"]))]);
-    let (first, second) = (worker(1), worker(2));
+    let first = worker(1);
+    let second = worker(2);
     fixture.run(&first, "BRPOP jobs 0", pair("jobs", "{tag1}"));
     fixture.run(&first, "HSET kept tag1 [{tag1}]", number(1));
     let restore = ["HDEL kept tag1", "RPUSH jobs {tag1,again}"];

@@ -125,7 +125,8 @@ mod tests {
         let mut keys = UndeclaredKeys::default();
         keys.record_delivery(JOB.into());
         keys.record_delivery("job-id".into());
-        let (retry, dead) = (Bytes::from("retry"), Bytes::from("dead"));
+        let retry = Bytes::from("retry");
+        let dead = Bytes::from("dead");
         assert_eq!(keys.due_in(&dead, RETRY, now()), None);
         assert_eq!(keys.due_in(&dead, b"job-id", now() + 500.0), None);
         assert_eq!(keys.due_in(&dead, b"{\"other\":1}", now() + 500.0), None);

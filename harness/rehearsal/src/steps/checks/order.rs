@@ -40,7 +40,8 @@ pub(in crate::steps) fn check(
     let is_complete = used.len() == steps.len();
     let can_submit = !is_complete || used.iter().any(|step| step.is(StepCategory::Submission));
     let issues = used.iter().enumerate().filter_map(|(index, step)| {
-        let (earlier, later) = (&used[..index], &used[index + 1..]);
+        let earlier = &used[..index];
+        let later = &used[index + 1..];
         let mistake = (step.is_vacuous())
             .or_else(|| step.is_too_early(earlier, later))
             .or_else(|| step.is_too_late(earlier, later).filter(|_| is_complete));
@@ -64,7 +65,8 @@ impl Used<'_> {
     }
 
     fn is_vacuous(&self) -> Option<Mistake> {
-        let (expression, values) = (self.definition.expression.as_str(), self.arguments.values());
+        let expression = self.definition.expression.as_str();
+        let values = self.arguments.values();
         let searches = [" logged ", " contains ", " warned "]
             .iter()
             .any(|it| expression.contains(it));

@@ -87,10 +87,8 @@ async fn lists_callers_per_queue_excluding_harness() {
         .app_name(AppName::new(OWN_APPLICATION).unwrap())
         .build();
     let harness = aws_sdk_sqs::Client::from_conf(harness);
-    let (used, unused) = (
-        queue(&harness, "used").await,
-        queue(&harness, "unused").await,
-    );
+    let used = queue(&harness, "used").await;
+    let unused = queue(&harness, "unused").await;
     for url in [&used, &unused] {
         harness
             .send_message()

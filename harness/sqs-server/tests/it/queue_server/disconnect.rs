@@ -64,7 +64,8 @@ async fn random_aborts_lose_no_messages() {
     let client = sdk(&server.endpoint());
     let url = queue(&client, "jobs").await;
     let mut random = StdRng::seed_from_u64(2);
-    let (mut accepted, mut deleted) = (0, 0);
+    let mut accepted = 0;
+    let mut deleted = 0;
     for _ in 0..300 {
         let receive = client
             .receive_message()

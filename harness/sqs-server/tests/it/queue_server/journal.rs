@@ -66,11 +66,14 @@ async fn acknowledged_calls_survive_kill() {
         url = format!("{endpoint}/000000000000/jobs");
         let (deleted_tx, mut deleted_rx) = tokio::sync::mpsc::unbounded_channel();
         let worker = {
-            let (client, url) = (client.clone(), url.clone());
+            let client = client.clone();
+            let url = url.clone();
             tokio::spawn(async move {
                 // `unknown` holds messages whose delete request got no reply. They may or may not
                 // have been deleted.
-                let (mut accepted, mut deleted, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
+                let mut accepted = Vec::new();
+                let mut deleted = Vec::new();
+                let mut unknown = Vec::new();
                 loop {
                     let send = client.send_message().queue_url(&url).message_body("x");
                     let Ok(reply) = send.send().await else { break };

@@ -49,7 +49,8 @@ impl<'b> SimpleRequest<'b> {
                 let at = url.as_ptr().addr() - text.as_ptr().addr();
                 // `before` and `after` exclude the quotes around the URL, because `to_writer`
                 // writes new ones.
-                let (before, after) = (&text[..at - 1], &text[at + url.len() + 1..]);
+                let before = &text[..at - 1];
+                let after = &text[at + url.len() + 1..];
                 let mut whole = Vec::with_capacity(text.len() - url.len() + new.len());
                 whole.extend_from_slice(before);
                 serde_json::to_writer(&mut whole, new)?;

@@ -34,11 +34,13 @@ async fn kill_under_load() -> (usize, usize) {
     let kill = fault(Signal::SIGKILL, "tried", None, Times::Every);
     fixture.coordinator.faults().arm(kill);
     let bytes_before_trigger = Arc::new(AtomicUsize::new(0));
-    let (mut servers, mut clients) = (JoinSet::new(), JoinSet::new());
+    let mut servers = JoinSet::new();
+    let mut clients = JoinSet::new();
     for _ in 0..CONNECTIONS {
         let (client, mut server) = UnixStream::pair().unwrap();
         servers.spawn(async move { server.read_to_end(&mut Vec::new()).await.unwrap() });
-        let (history, gate) = (Arc::clone(fixture.coordinator.history()), Arc::clone(&gate));
+        let history = Arc::clone(fixture.coordinator.history());
+        let gate = Arc::clone(&gate);
         clients.spawn(flood(
             client,
             gate,

@@ -143,7 +143,8 @@ async fn first_fault_decides_disposition() {
 #[tokio::test]
 async fn holds_wait_concurrently() {
     let until = |message: &str| {
-        let (message, stage) = (message.into(), "tried".into());
+        let message = message.into();
+        let stage = "tried".into();
         (
             Effect::Hold(Some(HoldCondition {
                 message,

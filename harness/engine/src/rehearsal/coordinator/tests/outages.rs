@@ -191,7 +191,8 @@ async fn timers_start_when_system_is_ready() {
     let coordinator = &fixture.coordinator;
     let ending = outage(Effect::Hang, None, Some(SOON));
     let starting = outage(unavailable(), Some(SOON), None);
-    let (first, second) = (ending.to_string(), starting.to_string());
+    let first = ending.to_string();
+    let second = starting.to_string();
     coordinator.faults().inject(ending).await;
     coordinator.faults().inject(starting).await;
     tokio::time::sleep(Duration::from_millis(90)).await;
@@ -261,7 +262,8 @@ async fn stage_fault_supports_start_and_end_triggers() {
 async fn partial_refusal_is_confirmed_with_open_listener() {
     let fixture = running();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (address, carrier) = (listener.local_addr().unwrap(), "carrier".into());
+    let address = listener.local_addr().unwrap();
+    let carrier = "carrier".into();
     let coordinator = &fixture.coordinator;
     coordinator
         .outages()

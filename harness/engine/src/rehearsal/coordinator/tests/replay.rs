@@ -38,7 +38,8 @@ async fn replayed_history_matches_live_model() {
         versions: BTreeMap::new(),
     });
     let fixture = fixture.with_messages(&["M1", "M2"]);
-    let (coordinator, first) = (&fixture.coordinator, &fixture.packer);
+    let coordinator = &fixture.coordinator;
+    let first = &fixture.packer;
     coordinator.on_connect(&Caller::Process(first.clone()), &"carrier".into());
     coordinator.messages().record_submitting(&"M3".into());
     coordinator

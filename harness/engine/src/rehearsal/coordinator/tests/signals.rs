@@ -453,10 +453,8 @@ impl Injector for OwningInjector {
 #[tokio::test]
 async fn injector_does_not_keep_coordinator_alive() {
     let fixture = Fixture::new();
-    let (manifest, history) = (
-        Arc::clone(fixture.coordinator.manifest()),
-        Arc::clone(fixture.coordinator.history()),
-    );
+    let manifest = Arc::clone(fixture.coordinator.manifest());
+    let history = Arc::clone(fixture.coordinator.history());
     let coordinator = Coordinator::new(
         manifest,
         history,
@@ -465,10 +463,8 @@ async fn injector_does_not_keep_coordinator_alive() {
     );
     let injector: Arc<dyn Injector> = Arc::new(OwningInjector(coordinator.clone()));
     coordinator.set_injector(&injector);
-    let (inner, history) = (
-        Arc::downgrade(&coordinator.0),
-        Arc::downgrade(coordinator.history()),
-    );
+    let inner = Arc::downgrade(&coordinator.0);
+    let history = Arc::downgrade(coordinator.history());
     // Stub services also refer to the coordinator, through this slot.
     let slot = super::super::CoordinatorSlot::default();
     slot.set(&coordinator);

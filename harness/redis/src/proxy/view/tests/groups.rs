@@ -9,7 +9,8 @@ const ADD: &str = "XADD s * job a";
 
 fn two_groups() -> Fixture {
     let stream = |group: &str| {
-        let (key, group) = ("s".to_owned(), group.to_owned());
+        let key = "s".to_owned();
+        let group = group.to_owned();
         queue(KeyKind::Stream { key, group }, &[])
     };
     Fixture::new(&[("first", stream("g")), ("second", stream("h"))])

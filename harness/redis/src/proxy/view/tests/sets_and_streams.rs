@@ -43,7 +43,8 @@ fn claimed_member_stays_until_removed() {
     let claim = Some(KeyPattern::parse("in-progress:{job}").unwrap());
     let key = "arq:queue".to_owned();
     let mut fixture = Fixture::new(&[("jobs", queue(KeyKind::Sorted { key, claim }, &[]))]);
-    let (first, second) = (worker(1), worker(2));
+    let first = worker(1);
+    let second = worker(2);
     fixture.transaction(
         &Caller::Client,
         &["PSETEX job:j1 9 x", "ZADD arq:queue 5 j1"],
@@ -78,7 +79,8 @@ fn stream_entry_is_pending_until_acknowledged() {
         group: "g".to_owned(),
     };
     let mut fixture = Fixture::new(&[("events", queue(kind, &[]))]);
-    let (first, second) = (worker(1), worker(2));
+    let first = worker(1);
+    let second = worker(2);
     assert_eq!(
         fixture.run(&Caller::Client, "XADD s * job a", text("1-0")),
         ["s/g enqueued s/g/1-0"]
