@@ -92,7 +92,9 @@ pub async fn run() -> ExitCode {
 /// Sets up logging. The `LOG` environment variable is a level or a list of filters, such as
 /// `warn,sqlx=debug`.
 fn init_logging() {
-    let configured = std::env::var("LOG").ok().and_then(|it| it.parse().ok());
+    let configured = std::env::var("LOG")
+        .ok()
+        .and_then(|filter| filter.parse().ok());
     let targets = configured.unwrap_or_else(|| {
         let defaults = Targets::new().with_default(Level::INFO);
         defaults.with_target("html5ever", Level::ERROR)

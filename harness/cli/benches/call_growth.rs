@@ -74,7 +74,7 @@ fn rehearse() {
     routes.extend(
         toxiproxy
             .iter()
-            .map(|it| format!("toxiproxy {}", it.address)),
+            .map(|toxiproxy| format!("toxiproxy {}", toxiproxy.address)),
     );
     write("routes", &routes.join("\n"));
     let program = std::env::current_exe().unwrap();

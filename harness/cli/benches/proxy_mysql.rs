@@ -19,7 +19,8 @@ const EOF: u8 = 0xfe;
 
 fn main() {
     let directory = tempfile::tempdir().unwrap();
-    let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|it| it.local_addr());
+    let free =
+        TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
     let address = free.unwrap();
     let _server = Server::start(directory.path(), address);
     let routes = Routes::to(address, |context| rehearsal_mysql::Runtime.open(context));
@@ -40,7 +41,7 @@ impl Server {
             .spawn()
             .expect("failed to start /usr/sbin/mariadbd");
         let mut lines = BufReader::new(child.stderr.as_mut().unwrap()).lines();
-        assert!(lines.any(|it| it.unwrap().contains("ready for connections")));
+        assert!(lines.any(|line| line.unwrap().contains("ready for connections")));
         Self(child)
     }
 }

@@ -72,7 +72,10 @@ impl fmt::Display for Load {
 
 fn env_numbers(variable: &str, default: &str) -> Vec<usize> {
     let value = std::env::var(variable).unwrap_or_else(|_| default.to_owned());
-    value.split(',').map(|it| it.parse().unwrap()).collect()
+    value
+        .split(',')
+        .map(|number| number.parse().unwrap())
+        .collect()
 }
 
 fn run(root: &Path, load: Load) {
@@ -105,7 +108,7 @@ fn run(root: &Path, load: Load) {
     let entries = history::read(&history).unwrap();
     let counted = entries
         .iter()
-        .rfind(|it| matches!(it.event, Event::Counted { .. }));
+        .rfind(|entry| matches!(entry.event, Event::Counted { .. }));
     let elapsed = Duration::from_micros(counted.unwrap().at_us);
     println!(
         "{load}  rehearsal {:>7.1} s {:>10.1} s {:>5} MiB {:>5} KiB {:>8}",

@@ -290,22 +290,22 @@ impl Skipping<'_> {
     fn waits(&self) -> Vec<Wait> {
         let table = &self.clock.table;
         let members = self.clock.members();
-        let mut waits = table.waits(|it| members.resolve(it));
-        waits.retain(|it| {
-            let is_member = members.contains(it.process);
-            if !is_member && cpu_time(it.process).is_none() {
-                table.remove(it);
+        let mut waits = table.waits(|id| members.resolve(id));
+        waits.retain(|wait| {
+            let is_member = members.contains(wait.process);
+            if !is_member && cpu_time(wait.process).is_none() {
+                table.remove(wait);
             }
             is_member
-                && !members.is_stopped(it.process)
-                && self.wakes.get(it).is_none_or(|count| *count < MAX_WAKES)
+                && !members.is_stopped(wait.process)
+                && self.wakes.get(wait).is_none_or(|count| *count < MAX_WAKES)
         });
         waits
     }
 
     fn overdue(&self) -> Option<Wait> {
-        let first = self.waits().into_iter().min_by_key(|it| it.deadline);
-        first.filter(|it| it.deadline <= self.reached)
+        let first = self.waits().into_iter().min_by_key(|wait| wait.deadline);
+        first.filter(|wait| wait.deadline <= self.reached)
     }
 
     /// Returns the overdue waits to end together with `first`. Polls that a step has made late have
@@ -323,7 +323,7 @@ impl Skipping<'_> {
     async fn step(&mut self, step: Step, max_step: Duration) {
         let now = self.clock.table.now();
         let waits = self.waits().into_iter();
-        let waits = waits.map(|it| (it.deadline.saturating_sub(now), it.length));
+        let waits = waits.map(|wait| (wait.deadline.saturating_sub(now), wait.length));
         self.is_exact = step == Step::EXACT;
         let step = match step {
             Step::AtLeast(min_step) => step_length(waits, min_step),
@@ -344,9 +344,9 @@ impl Skipping<'_> {
     fn ring_alarm(&self) -> bool {
         let process = self.clock.table.take_alarm();
         let members = self.clock.members();
-        let process = process.and_then(|it| members.resolve(it));
-        let process = process.filter(|it| members.contains(*it));
-        process.is_some_and(|it| kill(Pid::from_raw(it), Signal::SIGALRM).is_ok())
+        let process = process.and_then(|id| members.resolve(id));
+        let process = process.filter(|pid| members.contains(*pid));
+        process.is_some_and(|pid| kill(Pid::from_raw(pid), Signal::SIGALRM).is_ok())
     }
 
     /// Returns `false` if the thread cannot be woken yet.

@@ -110,7 +110,7 @@ impl Members {
             let threads = process.has_run.then(|| open_threads(*id));
             let mut stats = threads.iter().flatten().filter_map(Thread::stat);
             let since = process.running_since.unwrap_or(now);
-            process.running_since = stats.any(|it| it.state == 'R').then_some(since);
+            process.running_since = stats.any(|stat| stat.state == 'R').then_some(since);
             Some(now - process.running_since?)
         });
         runs.max().unwrap_or_default()
@@ -138,7 +138,7 @@ impl Members {
         if let Id::Global(id) = id {
             return Some(id);
         }
-        let mut ids = self.processes.values().flat_map(|it| &it.ids);
+        let mut ids = self.processes.values().flat_map(|process| &process.ids);
         ids.find_map(|(local, global)| (*local == id).then_some(*global))
     }
 
@@ -148,7 +148,9 @@ impl Members {
 
     /// Returns whether a process is suspended, so that its timers cannot fire.
     pub(crate) fn is_stopped(&self, process: i32) -> bool {
-        self.processes.get(&process).is_some_and(|it| it.is_stopped)
+        self.processes
+            .get(&process)
+            .is_some_and(|member| member.is_stopped)
     }
 
     pub(crate) fn recipient(&self, wait: &Wait) -> Recipient {
@@ -197,14 +199,15 @@ impl Process {
             return Ok(false);
         }
         let stats: Option<Vec<Stat>> = self.threads.iter().map(Thread::stat).collect();
-        let Some(stats) = stats.filter(|all| all.first().is_some_and(|it| it.threads == all.len()))
+        let Some(stats) =
+            stats.filter(|all| all.first().is_some_and(|stat| stat.threads == all.len()))
         else {
             // A thread that starts in between changes the count, so it is found next time.
             self.threads = open_threads(id);
             self.ids = local_ids(id);
             return Ok(false);
         };
-        if stats.iter().any(|it| matches!(it.state, 'R' | 'D')) {
+        if stats.iter().any(|stat| matches!(stat.state, 'R' | 'D')) {
             return Ok(false);
         }
         if self.has_run {
@@ -245,7 +248,7 @@ fn open_threads(process: i32) -> Vec<Thread> {
 /// Returns the numbers among the names in a directory of `/proc`.
 fn list_ids(directory: &str) -> impl Iterator<Item = i32> + use<> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    entries.filter_map(|it| it.file_name().to_str()?.parse().ok())
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 
 fn pid_namespace(process: i32) -> Option<u64> {
@@ -253,7 +256,7 @@ fn pid_namespace(process: i32) -> Option<u64> {
 }
 
 fn processes_in(namespace: u64) -> impl Iterator<Item = i32> {
-    list_ids("/proc").filter(move |it| pid_namespace(*it) == Some(namespace))
+    list_ids("/proc").filter(move |pid| pid_namespace(*pid) == Some(namespace))
 }
 
 fn local_ids(process: i32) -> Vec<(Id, i32)> {
@@ -268,7 +271,9 @@ fn local_ids(process: i32) -> Vec<(Id, i32)> {
 
 /// Returns a thread's ID in its own PID namespace, given its `status` file.
 fn innermost_id(status: &str) -> Option<i32> {
-    let ids = status.lines().find_map(|it| it.strip_prefix("NSpid:"))?;
+    let ids = status
+        .lines()
+        .find_map(|line| line.strip_prefix("NSpid:"))?;
     ids.split_ascii_whitespace().next_back()?.parse().ok()
 }
 

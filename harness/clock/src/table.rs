@@ -163,7 +163,7 @@ impl Table {
         let arrived: usize = number(&self.layout().arrived);
         let new = (*known).max(arrived.saturating_sub(CAPACITY))..arrived;
         *known = arrived;
-        new.map(|it| Id::parse(self.layout().arrivals[it % CAPACITY].load(SeqCst)))
+        new.map(|index| Id::parse(self.layout().arrivals[index % CAPACITY].load(SeqCst)))
             .collect()
     }
 
@@ -173,7 +173,7 @@ impl Table {
         let waits = used.enumerate().filter_map(|(index, entry)| {
             let [thread, process, deadline, length, is_timer] = entry;
             // The library writes the deadline last, so it shows that the entry is complete.
-            let deadline = Some(duration(deadline)).filter(|it| !it.is_zero())?;
+            let deadline = Some(duration(deadline)).filter(|deadline| !deadline.is_zero())?;
             let owner = thread.load(SeqCst);
             Some(Wait {
                 index,

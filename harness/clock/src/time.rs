@@ -37,7 +37,7 @@ impl Time {
     }
 
     pub fn skipped(&self) -> Duration {
-        self.clock().map_or(Duration::ZERO, |it| it.skipped())
+        self.clock().map_or(Duration::ZERO, |clock| clock.skipped())
     }
 
     pub fn now(&self) -> Instant {

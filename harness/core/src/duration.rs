@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn describes_a_duration_with_two_units() {
-        let described = [45, 812, 3607].map(|it| describe(Duration::from_secs(it)));
+        let described = [45, 812, 3607].map(|seconds| describe(Duration::from_secs(seconds)));
         assert_eq!(described, ["45 s", "13 min 32 s", "1 h 0 min"]);
     }
 

@@ -29,7 +29,7 @@ impl Endpoint {
             return (!text.ends_with('/')).then_some(Self { host, port: None });
         }
         let parse_port = |text: &str| text.parse().ok().filter(|port| *port != 0);
-        if text.bytes().all(|it| it.is_ascii_digit()) {
+        if text.bytes().all(|byte| byte.is_ascii_digit()) {
             return parse_port(text).map(Self::local);
         }
         let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
@@ -59,7 +59,7 @@ impl Endpoint {
     /// Returns whether a connection to `other` is one to this endpoint. Distributions keep a socket
     /// in different directories, so only its file name counts.
     pub fn covers(&self, other: &Self) -> bool {
-        let name = |it: &Self| it.host.rsplit('/').next().map(str::to_owned);
+        let name = |endpoint: &Self| endpoint.host.rsplit('/').next().map(str::to_owned);
         name(self) == name(other) && self.port.is_none_or(|port| other.port == Some(port))
     }
 }

@@ -15,7 +15,7 @@ pub fn required_variables(text: &str) -> Vec<&str> {
     let names = names.filter_map(|rest| rest.split_once("_HERE"));
     let names: BTreeSet<&str> = names.map(|(name, _)| name).collect();
     let names = names.into_iter();
-    names.filter(|it| name_end(it) == it.len()).collect()
+    names.filter(|name| name_end(name) == name.len()).collect()
 }
 
 /// Replaces the variables in `text` with their values.

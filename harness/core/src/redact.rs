@@ -418,7 +418,9 @@ impl Redactor {
         let mut prefixes = vec![String::new()];
         if !is_distinctive(value) {
             let separators = ["=", ": ", "='", "=\"", "\":\"", "\": \"", "': '"];
-            prefixes = separators.map(|it| format!("{name}{it}")).into();
+            prefixes = separators
+                .map(|separator| format!("{name}{separator}"))
+                .into();
         }
         let forms = encodings(value);
         let mut state = self.write();

@@ -64,12 +64,14 @@ impl Encryption {
             let addresses = &dependency.addresses;
             if dependency.tls.accepted {
                 encryption.accepted.insert(name.clone());
-                let hosts = addresses.iter().filter(|it| !it.is_socket());
-                encryption.hosts.extend(hosts.map(|it| it.host.clone()));
+                let hosts = addresses.iter().filter(|address| !address.is_socket());
+                encryption
+                    .hosts
+                    .extend(hosts.map(|address| address.host.clone()));
             }
             if addresses
                 .iter()
-                .any(|it| it.port == Some(IMPLICIT_TLS_PORT))
+                .any(|address| address.port == Some(IMPLICIT_TLS_PORT))
             {
                 encryption.implicit.insert(name.clone());
             }
@@ -110,7 +112,7 @@ impl Encryption {
             remote: self
                 .tls_dependencies
                 .get(name)
-                .map(|it| Arc::clone(&it.remote)),
+                .map(|dependency| Arc::clone(&dependency.remote)),
         }
     }
 
@@ -171,7 +173,7 @@ impl Encryption {
 
     /// Returns the list of authorities that includes the run's own.
     pub(crate) fn bundle(&self) -> Option<std::path::PathBuf> {
-        self.authority.get().map(|it| it.bundle())
+        self.authority.get().map(|authority| authority.bundle())
     }
 
     /// Returns the environment variables that make a process trust the proxies' certificates.
@@ -180,7 +182,7 @@ impl Encryption {
             .authority
             .get()
             .into_iter()
-            .flat_map(|it| it.variables());
+            .flat_map(|authority| authority.variables());
         variables.map(|(name, file)| (name.into(), file)).collect()
     }
 }

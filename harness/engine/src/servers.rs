@@ -67,8 +67,12 @@ pub(crate) struct ProvisionedDependency {
 impl Servers {
     pub(crate) fn new(context: RunResources, encryption: Arc<Encryption>) -> Self {
         let dependencies = context.manifest.dependencies.iter();
-        let providers = dependencies
-            .map(|(name, it)| (name.clone(), runtime(it.protocol).provider(&*it.config)));
+        let providers = dependencies.map(|(name, dependency)| {
+            (
+                name.clone(),
+                runtime(dependency.protocol).provider(&*dependency.config),
+            )
+        });
         let password = uuid::Uuid::new_v4().simple().to_string();
         redactor().add_password(&password);
         Self {
@@ -168,15 +172,17 @@ impl Servers {
     /// Returns the reason why the server's data cannot be cached.
     pub(crate) fn data_format(&self) -> Result<String, String> {
         let mut formats = Vec::new();
-        for name in self.templates.iter().map(|it| it.dependency()) {
+        for name in self.templates.iter().map(|template| template.dependency()) {
             let format = self.providers[name].data_format(&*self.shared[name]);
             let format = format.ok_or_else(|| format!("`{name}` is not embedded"))?;
             formats.push(format!("{name}={format}"));
         }
-        let protocols = self
-            .templates
-            .iter()
-            .map(|it| self.context.manifest.protocol_of(it.dependency()).key());
+        let protocols = self.templates.iter().map(|template| {
+            self.context
+                .manifest
+                .protocol_of(template.dependency())
+                .key()
+        });
         if protocols.collect::<BTreeSet<_>>().len() > 1 {
             return Err(
                 "the cache holds only one server, but there are two kinds of database".to_owned(),
@@ -197,7 +203,10 @@ impl Servers {
     /// Replaces the server of the templates with one that has the [`Self::prepared_data`] of the
     /// earlier `run`. Changes nothing on failure. Requires that [`Self::data_format`] succeeds.
     pub(crate) async fn restore(&mut self, data: &Path, run: &str) -> Result<(), ProvideError> {
-        let names = self.templates.iter().map(|it| it.dependency().clone());
+        let names = self
+            .templates
+            .iter()
+            .map(|template| template.dependency().clone());
         let names: Vec<DependencyName> = names.collect();
         let context = self.server_context(&names[0], None);
         let server = self.providers[&names[0]]
@@ -214,7 +223,8 @@ impl Servers {
             }
         }
         let empty = Arc::clone(&self.shared[&names[0]]);
-        self.started.retain(|it| it.address() != empty.address());
+        self.started
+            .retain(|started| started.address() != empty.address());
         self.started.push(Arc::clone(&server));
         self.templates = templates;
         for name in names {
@@ -264,8 +274,10 @@ impl Servers {
         ServerContext {
             resources: &self.context,
             name,
-            rehearsal: request.map(|it| it.number),
-            time: request.map(|it| it.time.clone()).unwrap_or_default(),
+            rehearsal: request.map(|request| request.number),
+            time: request
+                .map(|request| request.time.clone())
+                .unwrap_or_default(),
             progress: Arc::new(|_| {}),
         }
     }

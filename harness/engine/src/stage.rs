@@ -101,13 +101,16 @@ pub fn checkpoint_stage<'m>(
 /// Returns the stages whose statement appears inside a committed PostgreSQL `DO` block. The
 /// database's reply does not show whether the block ran that statement.
 pub fn stages_in_do_blocks(manifest: &Manifest, call: &Call, reply: &Reply) -> Vec<StageName> {
-    if !reply.durable_statements().any(|it| it.sql().is_block()) {
+    if !reply
+        .durable_statements()
+        .any(|statement| statement.sql().is_block())
+    {
         return Vec::new();
     }
     let is_in_block = |text| {
         reply
             .durable_statements()
-            .any(|it| it.sql().block_contains(text))
+            .any(|statement| statement.sql().block_contains(text))
     };
     bound_stages(manifest, call, Some(Side::After))
         .filter(

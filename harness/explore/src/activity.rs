@@ -45,7 +45,7 @@ impl Calls {
                 let mut own = ProcessCalls::new(if process.start == 1 { started } else { now });
                 // A process can make calls before its driver reports that it runs.
                 let earlier = self.answered.iter();
-                let earlier = earlier.filter(|it| it.call.incarnation == *process);
+                let earlier = earlier.filter(|answered| answered.call.incarnation == *process);
                 earlier.for_each(|call| own.record_answered(call));
                 own
             });
@@ -62,7 +62,7 @@ impl Calls {
     /// Replaces the calls that are waiting for a reply.
     pub(crate) fn set_open(&mut self, open: Vec<SurveyedCall>, now: Instant) {
         for (process, own) in &mut self.running {
-            own.set_open(open.iter().filter(|it| it.incarnation == *process), now);
+            own.set_open(open.iter().filter(|call| call.incarnation == *process), now);
         }
         self.open = open;
     }
@@ -74,19 +74,19 @@ impl Calls {
 
     fn by<'a>(&'a self, process: &'a Incarnation) -> impl Iterator<Item = &'a AnsweredCall> {
         let calls = self.answered.iter();
-        calls.filter(move |it| it.call.incarnation == *process)
+        calls.filter(move |answered| answered.call.incarnation == *process)
     }
 
     /// Returns the calls that were answered after `since`, starting with the latest.
     fn after(&self, since: Instant) -> impl Iterator<Item = &AnsweredCall> {
         let calls = self.answered.iter().rev();
-        calls.take_while(move |it| it.answered > since)
+        calls.take_while(move |call| call.answered > since)
     }
 
     /// Returns whether `process` has a message that it has not deleted or released.
     fn holds_message(&self, process: &Incarnation) -> bool {
-        let received: usize = self.by(process).map(|it| it.received).sum();
-        received > self.by(process).map(|it| it.settled).sum()
+        let received: usize = self.by(process).map(|call| call.received).sum();
+        received > self.by(process).map(|call| call.settled).sum()
     }
 }
 
@@ -104,7 +104,7 @@ impl Activity<'_> {
     /// Returns when the system last did any work, was disturbed or finished starting a process.
     pub(crate) fn latest(&self) -> Instant {
         let mut answered = self.calls.answered.iter();
-        let work = answered.rfind(|it| self.routine.is_work(it));
+        let work = answered.rfind(|call| self.routine.is_work(call));
         let starts = self.calls.running.values();
         let starts = starts.filter_map(ProcessCalls::first_call);
         let times = starts.chain(work.map(|work| work.answered));
@@ -115,8 +115,8 @@ impl Activity<'_> {
     pub(crate) fn starting(&self) -> Vec<Incarnation> {
         let limit = self.manifest.limits.idle;
         let running = self.calls.running.iter();
-        let starting =
-            running.filter(|(it, own)| self.routine.is_starting(it, own, limit, self.now));
+        let starting = running
+            .filter(|(process, own)| self.routine.is_starting(process, own, limit, self.now));
         starting.map(|(process, _)| process.clone()).collect()
     }
 
@@ -142,7 +142,7 @@ impl Activity<'_> {
             .calls
             .answered
             .iter()
-            .filter(|it| self.routine.is_work(it))
+            .filter(|call| self.routine.is_work(call))
         {
             *counts.entry(&work.call.normalized).or_insert(0) += 1;
         }
@@ -170,14 +170,15 @@ impl Activity<'_> {
     /// only one side of the stop, so that no work was repeated. Receiving a message is not work.
     pub(crate) fn is_forgotten(&self, role: &RoleName, stopped: Instant) -> bool {
         let calls = self.calls.answered.iter();
-        let effects = calls.filter(|it| it.call.incarnation.role == *role && self.is_effect(it));
-        let (before, after): (Vec<_>, Vec<_>) = effects.partition(|it| it.answered < stopped);
-        after.is_empty() || before.iter().all(|it| it.received > 0)
+        let effects = calls
+            .filter(|answered| answered.call.incarnation.role == *role && self.is_effect(answered));
+        let (before, after): (Vec<_>, Vec<_>) = effects.partition(|call| call.answered < stopped);
+        after.is_empty() || before.iter().all(|call| call.received > 0)
     }
 
     /// Returns whether none of the first processes is left, so that none can remember a message.
     pub(crate) fn are_all_restarted(&self) -> bool {
-        self.calls.running.keys().all(|it| it.start > 1)
+        self.calls.running.keys().all(|process| process.start > 1)
     }
 
     /// Returns whether `caller` has stopped retrying the call `failing`: it has exited, has settled
@@ -195,10 +196,10 @@ impl Activity<'_> {
             || self.now - *last > self.manifest.limits.observe
             || !self.calls.running.contains_key(caller)
             // Extending a lease does not count: it is part of the retry loop (`extend-then-drop`).
-            || self.calls.after(*first).any(|it| {
-                it.received + it.settled > 0
-                    && it.call.incarnation == *caller
-                    && !failing.is_some_and(|call| call.covers(&it.call.normalized))
+            || self.calls.after(*first).any(|answered| {
+                answered.received + answered.settled > 0
+                    && answered.call.incarnation == *caller
+                    && !failing.is_some_and(|call| call.covers(&answered.call.normalized))
             })
     }
 
@@ -212,17 +213,20 @@ impl Activity<'_> {
     /// Returns the calls for the workload that were answered after `since`, starting with the latest.
     fn work_after(&self, since: Instant) -> impl Iterator<Item = &AnsweredCall> {
         // Once there is data, a periodic read can keep finding it.
-        let is_routine =
-            |it: &AnsweredCall| self.routine.is_idle_call(&it.call) && !self.routine.is_work(it);
-        self.calls.after(since).filter(move |it| !is_routine(it))
+        let is_routine = |answered: &AnsweredCall| {
+            self.routine.is_idle_call(&answered.call) && !self.routine.is_work(answered)
+        };
+        self.calls
+            .after(since)
+            .filter(move |call| !is_routine(call))
     }
 
     /// Returns whether an actor has done more than receive a message since `since`, or is trying to.
     pub(crate) fn has_other_actor_run(&self, held: CallId, since: Instant) -> bool {
         let mut open = self.calls.open.iter();
         self.work_after(since)
-            .any(|it| it.received == 0 && it.sent == 0 && it.settled == 0)
-            || open.any(|it| it.id != held && !self.routine.is_idle_call(it))
+            .any(|call| call.received == 0 && call.sent == 0 && call.settled == 0)
+            || open.any(|call| call.id != held && !self.routine.is_idle_call(call))
     }
 
     /// Returns what the other actors do while the call `held` of the process `holder` is held. They
@@ -236,14 +240,14 @@ impl Activity<'_> {
         has_lock_wait: bool,
     ) -> Others {
         let open = self.calls.open.iter();
-        let open = open.filter(|it| it.id != held && !self.routine.is_idle_call(it));
-        if let Some(latest) = open.max_by_key(|it| it.began) {
+        let open = open.filter(|call| call.id != held && !self.routine.is_idle_call(call));
+        if let Some(latest) = open.max_by_key(|call| call.began) {
             // A database says whether a statement waits for a lock. Other servers cannot.
             let dependency = self
                 .manifest
                 .dependencies
                 .get(&latest.normalized.dependency);
-            let can_tell = dependency.is_some_and(|it| it.protocol.is_database());
+            let can_tell = dependency.is_some_and(|dependency| dependency.protocol.is_database());
             let is_blocked = has_lock_wait || !can_tell && self.now - latest.began > BLOCKED;
             return if is_blocked {
                 Others::Blocked
@@ -252,24 +256,34 @@ impl Activity<'_> {
             };
         }
         let last = self.work_after(since).next();
-        let repeats = self.work_after(since).take_while(|it| {
+        let repeats = self.work_after(since).take_while(|answered| {
             last.is_some_and(|last| {
-                last.call.values == it.call.values && last.call.normalized == it.call.normalized
+                last.call.values == answered.call.values
+                    && last.call.normalized == answered.call.normalized
             })
         });
         if repeats.count() >= POLLS_OF_A_LOCK {
             return Others::Blocked;
         }
-        let since = last.map_or(since, |it| it.answered);
-        let mut running = self.calls.running.iter().filter(|(it, _)| *it != holder);
+        let since = last.map_or(since, |call| call.answered);
+        let mut running = self
+            .calls
+            .running
+            .iter()
+            .filter(|(process, _)| *process != holder);
         // A heartbeat that waits for the holder's lock stops no other job, so it does not end the
         // hold at once. A poll that waits for the lock can never finish, so it counts as done.
         let is_waiting = |process: &Incarnation| {
-            has_lock_wait && self.calls.open.iter().any(|it| it.incarnation == *process)
+            has_lock_wait
+                && self
+                    .calls
+                    .open
+                    .iter()
+                    .any(|call| call.incarnation == *process)
         };
         let is_silent = self.now - since > pause
-            && running.all(|(it, own)| {
-                is_waiting(it) || self.routine.has_polled(&it.role, own, since, self.now)
+            && running.all(|(process, own)| {
+                is_waiting(process) || self.routine.has_polled(&process.role, own, since, self.now)
             });
         match (is_silent, has_lock_wait) {
             (false, _) => Others::Working,
@@ -280,14 +294,14 @@ impl Activity<'_> {
 
     /// Returns whether `call` is still waiting for its reply.
     pub(crate) fn is_open(&self, call: CallId) -> bool {
-        self.calls.open.iter().any(|it| it.id == call)
+        self.calls.open.iter().any(|open| open.id == call)
     }
 
     /// Returns the latest call that another instance of `held`'s role made for the workload.
     fn last_other_call(&self, held: &Incarnation, since: Instant) -> Option<&AnsweredCall> {
-        self.calls.after(since).find(|it| {
-            let caller = &it.call.incarnation;
-            caller.role == held.role && caller != held && !self.routine.is_idle_reply(it)
+        self.calls.after(since).find(|answered| {
+            let caller = &answered.call.incarnation;
+            caller.role == held.role && caller != held && !self.routine.is_idle_reply(answered)
         })
     }
 
@@ -298,9 +312,9 @@ impl Activity<'_> {
 
     /// Returns whether another instance of `held`'s role has received a message after `since`.
     pub(crate) fn has_other_received(&self, held: &Incarnation, since: Instant) -> bool {
-        self.calls.after(since).any(|it| {
-            let caller = &it.call.incarnation;
-            caller.role == held.role && caller != held && it.received > 0
+        self.calls.after(since).any(|answered| {
+            let caller = &answered.call.incarnation;
+            caller.role == held.role && caller != held && answered.received > 0
         })
     }
 
@@ -318,7 +332,7 @@ impl Activity<'_> {
         let other = &last.call.incarnation;
         let mut open = self.calls.open.iter();
         if let Some(call) =
-            open.find(|it| it.incarnation == *other && !self.routine.is_idle_call(it))
+            open.find(|call| call.incarnation == *other && !self.routine.is_idle_call(call))
         {
             return self.now - call.began > BLOCKED;
         }
@@ -346,7 +360,8 @@ pub(crate) enum Others {
 pub(crate) fn is_started_up(manifest: &Manifest, runs: &[&Calls], now: Instant) -> bool {
     let distinct = runs.iter().map(|run| {
         let running = run.running.iter();
-        let calls = running.flat_map(|(it, own)| own.distinct().map(|call| (&it.role, call)));
+        let calls =
+            running.flat_map(|(process, own)| own.distinct().map(|call| (&process.role, call)));
         calls.collect::<BTreeSet<_>>()
     });
     let pause = match distinct.collect::<BTreeSet<_>>().len() {
@@ -429,12 +444,13 @@ mod tests {
     #[test]
     fn polls_are_not_activity() {
         let calls = started(&[call("INSERT", 200), poll(550)]);
-        assert_eq!(ask(&calls, 600, |it| it.latest()), at(201));
+        assert_eq!(ask(&calls, 600, |activity| activity.latest()), at(201));
     }
 
     #[test]
     fn is_steady_after_the_next_poll() {
-        let is_steady = |later: &[_], now| ask(&started(later), now, |it| it.is_steady());
+        let is_steady =
+            |later: &[_], now| ask(&started(later), now, |activity| activity.is_steady());
         assert!(!is_steady(&[call("INSERT", 200)], 600));
         assert!(is_steady(&[call("INSERT", 200), poll(550)], 600));
     }
@@ -443,8 +459,8 @@ mod tests {
     fn open_call_counts_as_work_until_it_is_stuck() {
         let mut calls = started(&[poll(550)]);
         calls.set_open(vec![call("UPDATE", 600).call], at(700));
-        assert!(!ask(&calls, 2500, |it| it.is_steady()));
-        assert!(ask(&calls, 2700, |it| it.is_steady()));
+        assert!(!ask(&calls, 2500, |activity| activity.is_steady()));
+        assert!(ask(&calls, 2700, |activity| activity.is_steady()));
     }
 
     #[test]
@@ -459,8 +475,8 @@ mod tests {
     fn a_sweep_by_another_instance_is_not_a_delivery() {
         let has_received = |caller, made| {
             let calls = calls(&[], &[by(worker(caller, 1), made)]);
-            ask(&calls, 500, |it| {
-                it.has_other_received(&worker(1, 1), at(100))
+            ask(&calls, 500, |activity| {
+                activity.has_other_received(&worker(1, 1), at(100))
             })
         };
         assert!(has_received(2, receive(200)));
@@ -472,25 +488,32 @@ mod tests {
     #[test]
     fn retry_loop_is_not_progress() {
         let retries = [200, 300, 400].map(|millis| call("INSERT", millis));
-        let progress = |messages| ask(&calls(&[], &retries), 500, |it| it.progress(messages));
+        let progress = |messages| {
+            ask(&calls(&[], &retries), 500, |activity| {
+                activity.progress(messages)
+            })
+        };
         assert_eq!([progress(1), progress(2)], [1, 2]);
     }
 
     #[test]
     fn process_is_silent_until_it_works() {
-        let is_silent =
-            |made: &[_]| ask(&calls(&[relay()], made), 500, |it| it.has_silent_process());
+        let is_silent = |made: &[_]| {
+            ask(&calls(&[relay()], made), 500, |activity| {
+                activity.has_silent_process()
+            })
+        };
         assert!(is_silent(&[by(relay(), call("select", 10))]));
         assert!(!is_silent(&[by(relay(), call("PUBLISH", 10))]));
-        assert!(!ask(&started(&[]), 500, |it| it.has_silent_process()));
+        assert!(!ask(&started(&[]), 500, |activity| activity.has_silent_process()));
     }
 
     #[test]
     fn kill_is_forgotten_unless_work_was_repeated() {
         let is_forgotten = |before: &[AnsweredCall], after: &[AnsweredCall]| {
             let calls = started(&[before, &[call("SETUP", 1010)], after].concat());
-            ask(&calls, 2000, |it| {
-                it.is_forgotten(&"worker".into(), at(1000))
+            ask(&calls, 2000, |activity| {
+                activity.is_forgotten(&"worker".into(), at(1000))
             })
         };
         let first = [receive(200), call("INSERT", 300)];
@@ -505,8 +528,8 @@ mod tests {
         let has_given_up = |calls: &Calls, failing, attempts: usize, now| {
             let failing = normalized(failing);
             let attempts = vec![at(300); attempts];
-            ask(calls, now, |it| {
-                it.has_given_up(&worker(1, 1), Some(&failing), &attempts)
+            ask(calls, now, |activity| {
+                activity.has_given_up(&worker(1, 1), Some(&failing), &attempts)
             })
         };
         let retrying = started(&[receive(200), call("EXTEND", 400)]);
@@ -525,16 +548,19 @@ mod tests {
     #[test]
     fn other_instance_is_done_when_it_is_idle_or_blocked() {
         let other = |made: &[AnsweredCall]| {
-            let made: Vec<_> = made.iter().map(|it| by(worker(2, 1), it.clone())).collect();
+            let made: Vec<_> = made
+                .iter()
+                .map(|call| by(worker(2, 1), call.clone()))
+                .collect();
             calls(&[worker(1, 1), worker(2, 1)], &made)
         };
         let pause = Duration::from_millis(300);
         let is_done = |calls: &Calls, now| {
-            ask(calls, now, |it| {
-                it.are_others_done(&worker(1, 1), at(100), pause)
+            ask(calls, now, |activity| {
+                activity.are_others_done(&worker(1, 1), at(100), pause)
             })
         };
-        assert!(!ask(&other(&[poll(200)]), 300, |it| it
+        assert!(!ask(&other(&[poll(200)]), 300, |activity| activity
             .has_taken_over(&worker(1, 1), at(100))));
 
         let finished = other(&[receive(200), delete(300), poll(400)]);
@@ -550,14 +576,17 @@ mod tests {
     fn held_call_waits_until_the_others_are_silent_or_blocked() {
         let held = call("UPDATE", 100).call;
         let with_lock = |made: &[AnsweredCall], open: &[AnsweredCall], now, has_lock_wait| {
-            let other = |it: &AnsweredCall| by(worker(2, 1), it.clone());
+            let other = |call: &AnsweredCall| by(worker(2, 1), call.clone());
             let made: Vec<_> = made.iter().map(other).collect();
             let mut calls = calls(&[worker(1, 1), worker(2, 1)], &made);
-            let open = open.iter().map(|it| other(it).call).chain([held.clone()]);
+            let open = open
+                .iter()
+                .map(|call| other(call).call)
+                .chain([held.clone()]);
             calls.set_open(open.collect(), at(now));
             let pause = Duration::from_millis(300);
-            ask(&calls, now, |it| {
-                it.others((&worker(1, 1), held.id), at(100), pause, has_lock_wait)
+            ask(&calls, now, |activity| {
+                activity.others((&worker(1, 1), held.id), at(100), pause, has_lock_wait)
             })
         };
         let others = |made: &[_], open: &[_], now| with_lock(made, open, now, false);
@@ -571,7 +600,7 @@ mod tests {
         let waiting = [call("lock", 300)];
         assert_eq!(others(&[], &waiting, 1200), Others::Working);
         assert_eq!(others(&[], &waiting, 1400), Others::Blocked);
-        let polling = [200, 300, 400, 500, 600].map(|it| call("try", it));
+        let polling = [200, 300, 400, 500, 600].map(|millis| call("try", millis));
         assert_eq!(others(&polling, &[], 650), Others::Blocked);
     }
 

@@ -76,7 +76,7 @@ impl Baseline {
         let is_queue = |name: &str| {
             manifest
                 .queues()
-                .any(|(of, it)| name == format!("{of}/{it}"))
+                .any(|(of, queue)| name == format!("{of}/{queue}"))
         };
         if let Some(name) = unknown.into_iter().find(|name| !is_queue(name)) {
             return Err(ExploreError::UnknownIgnore {
@@ -88,8 +88,8 @@ impl Baseline {
         let queue_bookkeeping = queue_bookkeeping(manifest, &libraries, &first.calls);
         let ignore = manifest.explore.ignore.iter().chain(&queue_bookkeeping);
         // The state names a Redis key outside database 0 with a prefix such as `db2:`.
-        let keys = queue_bookkeeping.iter().filter(|it| it.contains('/'));
-        let prefixed = keys.map(|it| it.replacen('/', "/db*:", 1));
+        let keys = queue_bookkeeping.iter().filter(|entry| entry.contains('/'));
+        let prefixed = keys.map(|key| key.replacen('/', "/db*:", 1));
         let ignore: Vec<String> = ignore.cloned().chain(prefixed).collect();
         let filter = Filter::new(&ignore, &controls.idle, &controls.restarted, &first.state);
         let filter = Arc::new(filter);
@@ -149,9 +149,9 @@ impl Baseline {
             return Ok(&self.workloads[load]);
         };
         let run_controls = || {
-            let paces = self.workloads.values().map(|it| it.pace);
+            let paces = self.workloads.values().map(|workload| workload.pace);
             let slowest = paces
-                .max_by_key(|it| it.longest_pause)
+                .max_by_key(|pace| pace.longest_pause)
                 .expect("there is a workload");
             let runs = if let Some(runs) = self.known_race_runs(load) {
                 runs
@@ -202,7 +202,10 @@ impl Baseline {
     pub(crate) fn record_comparison(&self, manifest: &Manifest, coverage: &mut Coverage) {
         coverage.compared.clear();
         let workloads = || self.workloads.values();
-        for store in workloads().take(1).flat_map(|it| &it.runs[0].state.stores) {
+        for store in workloads()
+            .take(1)
+            .flat_map(|workload| &workload.runs[0].state.stores)
+        {
             if !self.filter.ignores(&store.name) {
                 let names = coverage.compared.entry(store.kind).or_default();
                 names.push(store.name.clone());
@@ -223,7 +226,9 @@ impl Baseline {
             coverage.has_expiring_keys |= expected.has_expiring_keys();
         }
         coverage.bookkeeping = self.filter.bookkeeping();
-        coverage.bookkeeping.retain(|it| !self.filter.ignores(it));
+        coverage
+            .bookkeeping
+            .retain(|entry| !self.filter.ignores(entry));
         coverage
             .queue_bookkeeping
             .clone_from(&self.queue_bookkeeping);
@@ -233,7 +238,7 @@ impl Baseline {
     /// Returns whether the fault-free runs leave keys that are compared in `dependency`.
     pub(crate) fn has_keys_in(&self, dependency: &DependencyName) -> bool {
         let mut expected = self.workloads.values().flat_map(Workload::expected);
-        expected.any(|it| it.has_keys_in(dependency.as_str()))
+        expected.any(|state| state.has_keys_in(dependency.as_str()))
     }
 }
 
@@ -270,7 +275,10 @@ impl Workload {
     ) -> Result<&Self, &ExploreError> {
         let run_controls = || {
             let messages = self.load.messages + 1;
-            let orders = self.orders.iter().map(|it| [it, &[messages][..]].concat());
+            let orders = self
+                .orders
+                .iter()
+                .map(|order| [order, &[messages][..]].concat());
             let orders: Vec<Vec<u32>> = orders.collect();
             let known: Option<Vec<FaultFree>> =
                 self.runs.iter().map(FaultFree::with_next_message).collect();
@@ -333,7 +341,7 @@ impl Workload {
             };
             let runs = slot.block_on(run_serial(context, &[run]));
             let run = runs.map_err(RehearsalError::Thread)??.remove(0);
-            let aged = run.aged.iter().map(|it| self.compare(it));
+            let aged = run.aged.iter().map(|state| self.compare(state));
             Ok(Drift::new(&self.compare(&run.state), aged))
         });
         drift.as_ref().map(drop)
@@ -341,21 +349,29 @@ impl Workload {
 
     /// Returns the states that are known to be correct.
     pub(crate) fn expected(&self) -> &[Expected] {
-        let refined = self.refined.get().and_then(|it| it.as_deref().ok());
+        let refined = self.refined.get().and_then(|result| result.as_deref().ok());
         refined.unwrap_or(std::slice::from_ref(&self.expected))
     }
 
     /// Compares `state` with the closest correct state.
     pub(crate) fn compare(&self, state: &State) -> Comparison {
-        let comparisons = self.expected().iter().map(|it| it.compare(state));
-        let closest = comparisons.min_by_key(|it| it.differences.len());
+        let comparisons = self
+            .expected()
+            .iter()
+            .map(|expected| expected.compare(state));
+        let closest = comparisons.min_by_key(|comparison| comparison.differences.len());
         closest.expect("there is an expected state")
     }
 
     /// Returns whether further control runs could explain the differences in `comparison`. Two runs
     /// can agree on a varying value by chance, and they cover only one order of the messages.
     pub(crate) fn could_explain(&self, comparison: &Comparison) -> bool {
-        let has = |kind| comparison.differences.iter().any(|it| it.kind == kind);
+        let has = |kind| {
+            comparison
+                .differences
+                .iter()
+                .any(|difference| difference.kind == kind)
+        };
         let is_certain = self.orders.len() == 1 && comparison.is_plainly_wrong();
         !comparison.differences.is_empty()
             && !matches!(self.refined.get(), Some(Ok(_)))
@@ -434,7 +450,8 @@ impl Workload {
         let runs = orders.iter().zip(run_serial(context, &runs).await?);
         // An order that ends in another state needs a second run to show what varies.
         let runs = runs.filter(|(_, run)| !all[0].compare(&run.state).differences.is_empty());
-        let (again, runs): (Vec<_>, Vec<_>) = runs.map(|(it, run)| (serial(it, 3), run)).unzip();
+        let (again, runs): (Vec<_>, Vec<_>) =
+            runs.map(|(order, run)| (serial(order, 3), run)).unzip();
         for (run, again) in runs.iter().zip(run_serial(context, &again).await?) {
             all.push(expected(filter, &[run, &again])?);
         }
@@ -472,7 +489,7 @@ impl Workload {
             runs => runs?,
         };
         let differences = usual.compare(&runs[0].state).differences;
-        let has = |kind| differences.iter().any(|it| it.kind == kind);
+        let has = |kind| differences.iter().any(|difference| difference.kind == kind);
         let adds_records = (has(DifferenceKind::Unexpected) || has(DifferenceKind::Duplicate))
             && !has(DifferenceKind::Missing);
         let expected = expected(filter, &[&runs[0], &runs[1]]).ok();
@@ -606,22 +623,26 @@ fn queue_bookkeeping(
     libraries: &[(DependencyName, Library)],
     calls: &[AnsweredCall],
 ) -> BTreeSet<String> {
-    let is_database = |it: &&Dependency| it.protocol.is_database();
+    let is_database = |dependency: &&Dependency| dependency.protocol.is_database();
     let databases = manifest.dependencies.values().filter(is_database).count();
     let mut addresses = BTreeSet::new();
     for (name, dependency) in &manifest.dependencies {
         let calls = || {
             calls
                 .iter()
-                .filter(|it| it.call.normalized.dependency == *name)
+                .filter(|answered| answered.call.normalized.dependency == *name)
         };
         let library = libraries.iter().find(|(of, _)| of == name);
-        let mut own = library.map(|(_, it)| it.bookkeeping()).unwrap_or_default();
+        let mut own = library
+            .map(|(_, library)| library.bookkeeping())
+            .unwrap_or_default();
         let tables = dependency.config.get::<SqlConfig>().into_iter();
         for queue in tables.flat_map(|config| config.queues.values()) {
             let claimed =
                 claimed_columns(calls(), queue.table.rsplit('.').next().unwrap_or_default());
-            let claimed = claimed.iter().filter(|it| !queue.waiting.contains(*it));
+            let claimed = claimed
+                .iter()
+                .filter(|column| !queue.waiting.contains(*column));
             own.extend(claimed.map(|column| format!("{}.{column}", queue.table)));
         }
         let prefix = match (dependency.protocol.is_database(), databases) {

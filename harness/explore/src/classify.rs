@@ -90,7 +90,8 @@ impl Assessment {
     /// Adds an error that ended a test. A process that can no longer start is the system's failure.
     pub(crate) fn add_error(&mut self, error: &RehearsalError, test: Option<&TestCase>) {
         // After other faults, the process may be waiting for a server or a call that is held.
-        let only_stops = test.is_some_and(|it| it.parts().all(|it| it.fault.stops_process()));
+        let only_stops =
+            test.is_some_and(|test| test.parts().all(|part| part.fault.stops_process()));
         let cannot_start = match error {
             RehearsalError::Process(ProcessError::Failed(cause)) => match &**cause {
                 ProcessError::CrashLoop { .. } => true,
@@ -179,13 +180,15 @@ impl Assessment {
         let differences = || comparison.differences.iter();
         self.marks.extend(differences().map(mark_of));
         // Waiting does not undo work that was done twice.
-        let is_final = differences().any(|it| it.kind == DifferenceKind::Duplicate);
+        let is_final = differences().any(|difference| difference.kind == DifferenceKind::Duplicate);
         let Some(unfinished) = unfinished.filter(|_| !is_final) else {
             return;
         };
-        let is_incomplete = differences().any(|it| it.kind != DifferenceKind::Unexpected);
-        let has_extra_record = differences().any(|it| {
-            it.kind == DifferenceKind::Unexpected && it.store_kind != StoreKind::Requests
+        let is_incomplete =
+            differences().any(|difference| difference.kind != DifferenceKind::Unexpected);
+        let has_extra_record = differences().any(|difference| {
+            difference.kind == DifferenceKind::Unexpected
+                && difference.store_kind != StoreKind::Requests
         });
         let timer = comparison.timer.as_deref().or(comparison.expiry.as_deref());
         if !unfinished.reasons.is_empty() {
@@ -219,14 +222,18 @@ impl Assessment {
         if unfinished.reasons.is_empty() {
             return;
         }
-        let is_delayed = reasons().any(|it| matches!(it, Reason::Queue { delayed: 1.., .. }));
+        let is_delayed =
+            reasons().any(|reason| matches!(reason, Reason::Queue { delayed: 1.., .. }));
         let timer = timer.or(is_delayed.then_some("a message is not due yet"));
         let timer = timer.or(unfinished
             .is_progressing
             .then_some("the system is still working"));
-        let is_harness =
-            |it: &Reason| it.is_caused_by_fault() || matches!(it, Reason::Outage { .. });
-        let mark = if timer.is_some() || reasons().any(|it| is_harness(it) || it.is_scheduled()) {
+        let is_harness = |reason: &Reason| {
+            reason.is_caused_by_fault() || matches!(reason, Reason::Outage { .. })
+        };
+        let mark = if timer.is_some()
+            || reasons().any(|reason| is_harness(reason) || reason.is_scheduled())
+        {
             Mark::Inconclusive
         } else {
             Mark::Stuck
@@ -260,7 +267,10 @@ impl Assessment {
         for error in &check.errors {
             // The engine also writes the error that ended a rehearsal into its history. That copy
             // has no ID, and would turn a process that cannot start into a harness error.
-            let is_copy = self.reasons.iter().any(|it| it.text.contains(&error.text));
+            let is_copy = self
+                .reasons
+                .iter()
+                .any(|reason| reason.text.contains(&error.text));
             // The comparison needs no correlation, so a call of an unknown message is harmless.
             if !check.ambiguities.contains(error) && !is_copy {
                 self.add(Mark::Error, ReasonId::Diagnostic(error.kind), &error.text);
@@ -279,7 +289,11 @@ impl Assessment {
                 );
             }
         }
-        for violation in check.violations.iter().filter(|it| !check.is_ambiguous(it)) {
+        for violation in check
+            .violations
+            .iter()
+            .filter(|violation| !check.is_ambiguous(violation))
+        {
             let mark = match violation.rule {
                 // The comparison shows whether these did any harm.
                 Rule::EarlyDelete
@@ -308,14 +322,17 @@ impl Assessment {
         }
         // A refusal explains everything that went wrong after it.
         let refusal = ReasonId::Diagnostic(FindingKind::RefusedConnection);
-        self.reasons.sort_by_key(|it| it.id != refusal);
+        self.reasons.sort_by_key(|reason| reason.id != refusal);
     }
 }
 
 /// Describes how long a test has waited for `unfinished`, and how to make it wait longer.
 fn time_limit(unfinished: &Unfinished, manifest: &Manifest) -> (String, String) {
     // A busy system may have skipped almost nothing. Only `limits.idle` can then give it more time.
-    let (limit, key) = match unfinished.waited.filter(|it| *it > manifest.limits.idle) {
+    let (limit, key) = match unfinished
+        .waited
+        .filter(|waited| *waited > manifest.limits.idle)
+    {
         Some(waited) => (rehearsal_core::duration::describe(waited), "horizon"),
         None => (format!("{:?}", manifest.limits.idle), "idle"),
     };
@@ -338,11 +355,11 @@ fn can_disturb_client(test: Option<&TestCase>, manifest: &Manifest) -> bool {
     test.into_iter().flat_map(TestCase::parts).any(|part| {
         let point = part.site.crash_point();
         part.fault == FaultKind::Restart
-            || point.is_some_and(|it| {
+            || point.is_some_and(|point| {
                 manifest
                     .processes
-                    .get(&it.process)
-                    .is_some_and(|it| it.listens)
+                    .get(&point.process)
+                    .is_some_and(|process| process.listens)
             })
     })
 }
@@ -353,8 +370,9 @@ pub(crate) fn keep_only_duplicates(comparison: &mut Comparison) {
         let mut changes = difference.changes.iter();
         // A value that only the test has, such as an error text, is a record of giving up.
         difference.kind == DifferenceKind::Duplicate
-            || changes
-                .any(|it| it.direction == Direction::TooMuch && it.expected != Expectation::Absent)
+            || changes.any(|change| {
+                change.direction == Direction::TooMuch && change.expected != Expectation::Absent
+            })
     });
 }
 
@@ -364,8 +382,9 @@ pub(crate) fn drop_repeats(comparison: &mut Comparison, requests: &[&FlowCall]) 
     let differences = &mut comparison.differences;
     let count = differences.len();
     for request in requests {
-        let is_repeat =
-            |it: &Difference| it.kind == DifferenceKind::Duplicate && request.writes(it);
+        let is_repeat = |difference: &Difference| {
+            difference.kind == DifferenceKind::Duplicate && request.writes(difference)
+        };
         if let Some(index) = differences.iter().position(is_repeat) {
             differences.remove(index);
         }
@@ -410,7 +429,7 @@ mod tests {
     }
 
     fn result(assessment: &Assessment) -> (Mark, Vec<ReasonId>) {
-        let ids = assessment.reasons().iter().map(|it| it.id);
+        let ids = assessment.reasons().iter().map(|reason| reason.id);
         (assessment.mark(), ids.collect())
     }
 

@@ -183,7 +183,7 @@ impl Coverage {
     pub fn is_complete(&self) -> bool {
         self.gaps
             .iter()
-            .all(|it| matches!(it, Gap::NotApplicable(_)))
+            .all(|gap| matches!(gap, Gap::NotApplicable(_)))
     }
 
     /// Returns each fact as a label and its text. Long lists are shortened unless `in_full`.
@@ -245,7 +245,7 @@ impl Coverage {
             facts.push(("left out", format!("{tests} at reads and at repeated calls of a library; `--thorough` tests every call")));
         }
         facts.retain(|(_, text)| !text.is_empty());
-        facts.extend(self.gaps.iter().map(|it| (it.label(), it.to_string())));
+        facts.extend(self.gaps.iter().map(|gap| (gap.label(), gap.to_string())));
         facts
     }
 }

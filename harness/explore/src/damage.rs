@@ -84,8 +84,11 @@ pub(crate) fn windows<'a>(flow: &Flow, outcomes: &'a [Outcome]) -> Vec<Window<'a
     // The windows that the previous test of each fault and process was in.
     let mut open: BTreeMap<_, BTreeMap<DamageKey, usize>> = BTreeMap::new();
     // A test without a verdict says nothing about its crash point, so it does not end a window.
-    let outcomes = outcomes.iter().filter(|it| it.test.kind == flow.kind);
-    for outcome in outcomes.filter(|it| !matches!(it.mark, Mark::Unreached | Mark::Error)) {
+    let outcomes = outcomes
+        .iter()
+        .filter(|outcome| outcome.test.kind == flow.kind);
+    for outcome in outcomes.filter(|outcome| !matches!(outcome.mark, Mark::Unreached | Mark::Error))
+    {
         let trigger = Trigger::of(&outcome.test);
         let damage = damage(outcome);
         let open = open
@@ -99,7 +102,7 @@ pub(crate) fn windows<'a>(flow: &Flow, outcomes: &'a [Outcome]) -> Vec<Window<'a
         // Pairs are tested in random order, so they have no neighbors and form one window.
         if outcome.mark != Mark::Inconclusive && trigger.then.is_none() {
             // Damage to the next message has another cause than the same damage to this one.
-            let hits_next = |it: &Outcome| it.follow_up == Some(FollowUp::Failed);
+            let hits_next = |outcome: &Outcome| outcome.follow_up == Some(FollowUp::Failed);
             open.retain(|key, at| {
                 damage.contains_key(key) && hits_next(windows[*at].example()) == hits_next(outcome)
             });
@@ -114,7 +117,7 @@ pub(crate) fn windows<'a>(flow: &Flow, outcomes: &'a [Outcome]) -> Vec<Window<'a
                     trigger,
                     tests: Vec::new(),
                     amount: 1,
-                    positions: position.map(|it| it..=it),
+                    positions: position.map(|position| position..=position),
                 });
                 windows.len() - 1
             });
@@ -141,7 +144,7 @@ pub(crate) fn extents(
     let windows = flows.iter().flat_map(|flow| {
         windows(flow, outcomes)
             .into_iter()
-            .map(move |it| (flow, it))
+            .map(move |window| (flow, window))
     });
     for (flow, window) in windows {
         let faults = all.entry(window.key.clone()).or_default();
@@ -154,7 +157,7 @@ pub(crate) fn extents(
             && window.example().test.messages == 1
             && window.key.kind != Mark::Inconclusive;
         if let Some(positions) = window.positions.as_ref().filter(|_| is_exact) {
-            let name = |it: &FlowCall| short_name(&it.call.masked());
+            let name = |effect: &FlowCall| short_name(&effect.call.masked());
             let effects = flow.effects(&window.key.process);
             let inside = &effects[*positions.start()..*positions.end()];
             extent.inside.extend(inside.iter().copied().map(name));
@@ -194,7 +197,7 @@ pub(crate) fn damage(outcome: &Outcome) -> BTreeMap<DamageKey, u32> {
     });
     let differences = outcome.differences.iter();
     for (key, amount) in differences
-        .flat_map(|it| damage_in(outcome, it))
+        .flat_map(|difference| damage_in(outcome, difference))
         .chain(reasons)
     {
         *all.entry(key).or_default() += amount;
@@ -248,8 +251,8 @@ impl<'a> Window<'a> {
         let effects = flow.effects(&self.key.process);
         let positions = self.positions.as_ref();
         let indexes = [
-            positions.and_then(|it| it.start().checked_sub(1)),
-            positions.map(|it| *it.end()),
+            positions.and_then(|range| range.start().checked_sub(1)),
+            positions.map(|range| *range.end()),
         ];
         indexes.map(|index| effects.get(index?).copied())
     }
@@ -279,7 +282,9 @@ impl DamageKey {
 impl fmt::Display for DamageKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} `{}` in `{}`", self.kind, self.state, self.process)?;
-        self.action.iter().try_for_each(|it| write!(f, " ({it})"))
+        self.action
+            .iter()
+            .try_for_each(|action| write!(f, " ({action})"))
     }
 }
 
@@ -290,7 +295,7 @@ impl Trigger {
     pub(crate) fn of(test: &TestCase) -> Self {
         Self {
             fault: test.fault,
-            then: test.then.as_ref().map(|it| it.fault),
+            then: test.then.as_ref().map(|second| second.fault),
             every: test.every,
         }
     }
@@ -337,7 +342,8 @@ mod tests {
     fn describe(outcomes: &[Outcome]) -> Vec<String> {
         let describe = |(key, faults): (DamageKey, BTreeMap<Trigger, Extent>)| {
             let faults = faults.iter();
-            let faults = faults.map(|(fault, it)| format!("{fault} {}/{}", it.amount, it.windows));
+            let faults = faults
+                .map(|(fault, extent)| format!("{fault} {}/{}", extent.amount, extent.windows));
             format!(
                 "{} {}: {}",
                 key.kind,

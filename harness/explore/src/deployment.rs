@@ -342,7 +342,7 @@ impl Deployment {
 
     /// Returns the refusals as state, because they must be those of some serial order too.
     fn refused_requests(&self) -> Option<Store> {
-        let refusals = Some(self.refusals.borrow()).filter(|it| !it.is_empty())?;
+        let refusals = Some(self.refusals.borrow()).filter(|refusals| !refusals.is_empty())?;
         let records = refusals.iter().map(|(number, status)| {
             Record::new([
                 ("path", message(*number).as_str().into()),
@@ -423,15 +423,15 @@ impl Deployment {
         let _hold = self.rehearsal.timekeeper().time().hold();
         loop {
             self.open_submissions.update(|count| count + 1);
-            self.withhold(|it| _ = it.insert(number));
+            self.withhold(|withholding| _ = withholding.insert(number));
             let submission = self.rehearsal.client().submit(&message).await;
-            self.withhold(|it| _ = it.remove(&number));
+            self.withhold(|withholding| _ = withholding.remove(&number));
             self.open_submissions.update(|count| count - 1);
             self.disturb();
             let Submission::Rejected { reason, status } = submission? else {
                 return Ok(None);
             };
-            if let Some(status) = status.filter(|it| is_refusal(*it))
+            if let Some(status) = status.filter(|status| is_refusal(*status))
                 && (self.is_race || self.is_repeating.get())
             {
                 // An API may answer 409 while the first request with the same key is in progress.
@@ -519,7 +519,7 @@ impl Deployment {
             Reason::InFlight { owner, .. } => self.is_pushed(owner),
             reason => !reason.suggests_manifest_error(),
         });
-        let starting = self.activity(|it| it.starting()).into_iter();
+        let starting = self.activity(|activity| activity.starting()).into_iter();
         reasons.extend(starting.map(|process| Reason::Starting {
             process: process.to_string(),
         }));
@@ -539,23 +539,24 @@ impl Deployment {
         let mut computed = 0;
         loop {
             // On a slow machine, a job can be silent for much longer than in the control runs.
-            if clock.is_some_and(|it| it.is_computing()) {
+            if clock.is_some_and(|clock| clock.is_computing()) {
                 self.disturb();
                 computed += 1;
             }
-            let (latest, was_steady) = self.activity(|it| (it.latest(), it.is_steady()));
+            let (latest, was_steady) =
+                self.activity(|activity| (activity.latest(), activity.is_steady()));
             let pending = self.pending().await?;
             // The queues are read in several steps, so a message could move past them unnoticed.
-            let is_steady = was_steady && self.activity(|it| it.latest()) == latest;
+            let is_steady = was_steady && self.activity(|activity| activity.latest()) == latest;
             if is_steady && !is_starting(&pending) && check(&pending, self.now() - latest).await? {
                 return Ok(None);
             }
-            let unfinished = self.activity(|it| {
+            let unfinished = self.activity(|activity| {
                 limit.check(
                     pending,
-                    it.calls.most_starts(),
-                    it.progress(self.messages) + computed,
-                    it.now,
+                    activity.calls.most_starts(),
+                    activity.progress(self.messages) + computed,
+                    activity.now,
                 )
             });
             if unfinished.is_some() {
@@ -575,7 +576,7 @@ impl Deployment {
         // A timeline leaves out the calls that belong to no known message, unless they are cited.
         let routine = self.routine();
         let work = calls.iter().filter(|call| routine.is_work(call));
-        let work: HashSet<_> = work.map(|it| it.call.id).collect();
+        let work: HashSet<_> = work.map(|answered| answered.call.id).collect();
         let cited = entries.iter().filter_map(|entry| match &entry.event {
             Event::Called { call, .. } if work.contains(call) => Some(entry.seq),
             _ => None,

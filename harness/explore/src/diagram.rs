@@ -37,8 +37,8 @@ pub(crate) fn diagrams(flow: &Flow, example: &Outcome) -> [Diagram; 2] {
             Event::Call { call, .. } => Some(call),
             Event::Fault { .. } => None,
         });
-        let mut called = called.chain(flow.calls.iter().map(|it| &it.call));
-        called.any(|it| it.dependency.as_str() == name)
+        let mut called = called.chain(flow.calls.iter().map(|flow_call| &flow_call.call));
+        called.any(|call| call.dependency.as_str() == name)
     };
     names.sort_by_cached_key(|name| is_dependency(name));
     let index = |name: &String| names.get_index_of(name).unwrap_or_default();
@@ -67,7 +67,9 @@ fn with_fault(flow: &Flow, example: &Outcome) -> Vec<Row> {
         rows.push(match event {
             Event::Call { call, kind, .. } => {
                 let usual = flow.calls_of(by.role.as_str());
-                let usual = usual.filter(|it| it.call.covers(call)).count();
+                let usual = usual
+                    .filter(|flow_call| flow_call.call.covers(call))
+                    .count();
                 let made = count(&example.sequence[..=at], by.role.as_str(), call);
                 let is_repeated = usual > 0 && made > usual * example.test.messages as usize;
                 // A second delivery is how recovery works, so only a repeated write is marked.
@@ -86,7 +88,7 @@ fn with_fault(flow: &Flow, example: &Outcome) -> Vec<Row> {
             }
         });
     }
-    let fault = rows.iter().position(|it| it.kind == EventKind::Fault);
+    let fault = rows.iter().position(|row| row.kind == EventKind::Fault);
     shorten(rows, fault.unwrap_or_default())
 }
 
@@ -144,7 +146,7 @@ fn arrow(
     }
     let name = short_name(call)
         + &source
-            .map(|it| format!(", {}", it.label()))
+            .map(|source| format!(", {}", source.label()))
             .unwrap_or_default();
     let kind = mark.map_or(EventKind::Call, |_| EventKind::MarkedCall);
     let text = mark.map(|mark| format!("{name} ({mark})")).unwrap_or(name);
@@ -168,7 +170,7 @@ fn note(kind: EventKind, lane: String, text: String) -> Row {
 }
 
 fn describe(test: &TestCase) -> String {
-    let call = test.site.crash_point().map(|it| short_name(&it.call));
+    let call = test.site.crash_point().map(|point| short_name(&point.call));
     let call = call.unwrap_or_default();
     match test.fault {
         FaultKind::Kill => "killed".to_owned(),
@@ -234,8 +236,8 @@ mod tests {
         let [one, other] = diagrams(&flow(calls), &example);
         assert_eq!(one.participants, other.participants);
         assert_eq!(one.participants[0], "worker");
-        [one, other].map(|it| {
-            let texts: Vec<String> = it.events.into_iter().map(|it| it.text).collect();
+        [one, other].map(|diagram| {
+            let texts: Vec<String> = diagram.events.into_iter().map(|event| event.text).collect();
             texts.join(", ")
         })
     }

@@ -346,7 +346,7 @@ impl Explorer {
     fn find_points(&self) -> Result<BTreeMap<Load, Traces>, ExploreError> {
         let mut all = BTreeMap::new();
         for (load, workload) in &self.baseline.workloads {
-            if self.flows.iter().all(|it| it.kind != load.kind) {
+            if self.flows.iter().all(|flow| flow.kind != load.kind) {
                 continue;
             }
             let first_message = self.trace_first_message(workload);
@@ -396,7 +396,7 @@ impl Explorer {
             let workload = baseline
                 .workloads
                 .values()
-                .find(|it| it.load.kind == kind)?;
+                .find(|workload| workload.load.kind == kind)?;
             let trace = self.trace_first_message(workload);
             let calls = &workload.runs[0].calls;
             Some(Flow::new(
@@ -414,7 +414,7 @@ impl Explorer {
         let messages = load.messages;
         let kind = kinds(self.context.manifest())
             .iter()
-            .position(|it| *it == load.kind);
+            .position(|kind| *kind == load.kind);
         let jobs = [1, 2].map(|number| {
             let explorer = self.clone();
             let load = load.clone();
@@ -460,7 +460,7 @@ impl Explorer {
         }
         let kinds: Vec<_> = findings(plan, outcomes)
             .into_iter()
-            .map(|it| it.tests[0].kind.clone())
+            .map(|finding| finding.tests[0].kind.clone())
             .collect();
         let files = Files::new(manifest);
         let flows = self
@@ -489,7 +489,7 @@ impl Explorer {
     }
 
     fn flow_of(&self, kind: Option<&String>) -> &Flow {
-        let flow = self.flows.iter().find(|it| it.kind.as_ref() == kind);
+        let flow = self.flows.iter().find(|flow| flow.kind.as_ref() == kind);
         flow.expect("each kind that is tested has a flow")
     }
 
@@ -657,7 +657,7 @@ impl Explorer {
             let mut reasons = result.assessment.reasons().iter();
             let is_unopposed = test.fault == FaultKind::Race
                 && !mark.is_failure()
-                && reasons.any(|it| it.id == ReasonId::FaultIncomplete);
+                && reasons.any(|reason| reason.id == ReasonId::FaultIncomplete);
             // A key that a killed process leaves behind can be a lock that turns later work away.
             let needs_follow_up = !forces_follow_up
                 && mark == Mark::Survived
@@ -667,7 +667,7 @@ impl Explorer {
                     .comparison
                     .notes
                     .iter()
-                    .any(|it| it.kind == DifferenceKind::Unexpected);
+                    .any(|note| note.kind == DifferenceKind::Unexpected);
             forces_follow_up |= needs_follow_up;
             // A second fault often lies on a path that recovery takes only sometimes.
             let is_last = attempt == MAX_ATTEMPTS || inspect.is_some() || test.then.is_some();
@@ -683,7 +683,8 @@ impl Explorer {
                     outcome.mark = Mark::Inconclusive;
                 }
                 let mut equivalents = test.equivalents.iter().zip(&test.merged);
-                let used = equivalents.find(|(it, _)| attempted.site.crash_point() == Some(it));
+                let used =
+                    equivalents.find(|(point, _)| attempted.site.crash_point() == Some(point));
                 outcome.notes.extend(used.map(|(_, location)| {
                     format!("the call was not made, so the equivalent point {location} was used")
                 }));
@@ -716,7 +717,7 @@ impl Explorer {
             && test
                 .site
                 .crash_point()
-                .is_some_and(|it| it.phase == Phase::Work);
+                .is_some_and(|point| point.phase == Phase::Work);
         let traces = self.traces_of(test);
         Outcome {
             test: test.clone(),
@@ -740,7 +741,7 @@ impl Explorer {
                 };
                 if test.fault == FaultKind::Race {
                     let other = test.against.as_ref().or(test.kind.as_ref());
-                    let flows = [test.kind.as_ref(), other].map(|it| self.flow_of(it));
+                    let flows = [test.kind.as_ref(), other].map(|kind| self.flow_of(kind));
                     second_faults_of_race(scope, test, &result.trace, flows)
                 } else {
                     second_faults(scope, test, &result.trace, traces)

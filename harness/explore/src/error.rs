@@ -35,7 +35,7 @@ pub enum ExploreError {
     #[error("even without faults, a `{0}` message changes nothing that is compared")]
     NoEffect(String),
     /// The fault-free runs did not write the same records, so there is no expected state.
-    #[error("the system is unstable even without faults; only one of the fault-free runs has:\n{}", .0.iter().take(10).map(|it| format!("{}: {}", it.store, it.record)).collect::<Vec<_>>().join("\n"))]
+    #[error("the system is unstable even without faults; only one of the fault-free runs has:\n{}", .0.iter().take(10).map(|difference| format!("{}: {}", difference.store, difference.record)).collect::<Vec<_>>().join("\n"))]
     Unstable(Vec<Difference>),
     /// `explore.ignore` contains an unknown name.
     #[error("`explore.ignore` contains `{name}`, which is not a known table, column, key, queue or service{}", .nearest.as_ref().map(|nearest| format!("; did you mean `{nearest}`?")).unwrap_or_default())]
@@ -72,7 +72,7 @@ impl ExploreError {
     pub fn check_processes(processes: &[RoleName], manifest: &Manifest) -> Result<(), Self> {
         match processes
             .iter()
-            .find(|it| !manifest.processes.contains_key(*it))
+            .find(|role| !manifest.processes.contains_key(*role))
         {
             None => Ok(()),
             Some(name) => Err(Self::UnknownProcess {

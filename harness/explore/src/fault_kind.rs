@@ -83,7 +83,7 @@ impl FaultKind {
     pub fn defaults(every: bool) -> impl Iterator<Item = Self> {
         Self::DEFAULT
             .into_iter()
-            .filter(move |it| !every || it.can_follow())
+            .filter(move |kind| !every || kind.can_follow())
     }
 
     /// Returns the name used on the command line.

@@ -78,7 +78,10 @@ pub fn findings(plan: &TestPlan, outcomes: &[Outcome]) -> Vec<Finding> {
     });
     let mut joined: Vec<Finding> = Vec::new();
     for (_, finding) in findings {
-        match joined.iter_mut().find(|it| it.is_same_bug(&finding)) {
+        match joined
+            .iter_mut()
+            .find(|earlier| earlier.is_same_bug(&finding))
+        {
             Some(earlier) => earlier.absorb(finding),
             None => joined.push(finding),
         }
@@ -95,9 +98,9 @@ fn findings_of(flow: &Flow, outcomes: &[Outcome]) -> Vec<(Rank, Finding)> {
     let mut members: Vec<Member<'_>> = members.collect();
     // The first member of a group describes it, and a crash is the fault that is easiest to picture.
     // Among the columns of a job's row, the status says best what went wrong.
-    members.sort_by_key(|it| {
-        let window = &it.window;
-        let rank = it.rank;
+    members.sort_by_key(|member| {
+        let window = &member.window;
+        let rank = member.rank;
         let is_detail = !is_status(&window.key.state);
         (rank == Rank::Reason, window.trigger, rank, is_detail)
     });
@@ -121,7 +124,7 @@ fn findings_of(flow: &Flow, outcomes: &[Outcome]) -> Vec<(Rank, Finding)> {
     }
     groups
         .iter()
-        .map(|it| (it[0].rank, join(flow, it)))
+        .map(|group| (group[0].rank, join(flow, group)))
         .collect()
 }
 
@@ -139,7 +142,9 @@ impl Rank {
         let mut libraries = flow.libraries.iter();
         match difference.store_kind {
             StoreKind::Requests => Self::External,
-            _ if libraries.any(|it| words.clone().any(|w| it.name.eq_ignore_ascii_case(w))) => {
+            _ if libraries
+                .any(|library| words.clone().any(|w| library.name.eq_ignore_ascii_case(w))) =>
+            {
                 Self::Library
             }
             _ if looks_like_bookkeeping(&state) => Self::Bookkeeping,
@@ -153,7 +158,7 @@ impl Member<'_> {
     fn shares_cause(&self, other: &Self, flow: &Flow) -> bool {
         let one = &self.window;
         let two = &other.window;
-        let is_inconclusive = |it: &Window<'_>| it.key.kind == Mark::Inconclusive;
+        let is_inconclusive = |window: &Window<'_>| window.key.kind == Mark::Inconclusive;
         if one.key.process != two.key.process || is_inconclusive(one) != is_inconclusive(two) {
             return false;
         }
@@ -163,7 +168,7 @@ impl Member<'_> {
         }
         let shape = self.diagnosis.shape();
         let other_shape = other.diagnosis.shape();
-        let is_library = |it: &Self| matches!(it.diagnosis.owner, Owner::Library { .. });
+        let is_library = |member: &Self| matches!(member.diagnosis.owner, Owner::Library { .. });
         if one.key != two.key
             || other_shape.is_some()
                 && (shape != other_shape || is_library(self) != is_library(other))
@@ -180,7 +185,11 @@ impl Member<'_> {
             }
             (Some(first), Some(second)) => {
                 // A loop has the same window once in each iteration.
-                let calls = |it: &Window<'_>| it.bounds(flow).map(|it| it.map(|it| &it.call));
+                let calls = |window: &Window<'_>| {
+                    window
+                        .bounds(flow)
+                        .map(|bound| bound.map(|flow_call| &flow_call.call))
+                };
                 first.start() <= second.end() && second.start() <= first.end()
                     || calls(one) == calls(two)
             }
@@ -192,31 +201,34 @@ impl Member<'_> {
 fn join(flow: &Flow, group: &[Member<'_>]) -> Finding {
     let lead = &group[0];
     let mut ranked: Vec<&Member<'_>> = group.iter().collect();
-    ranked[1..].sort_by_key(|it| it.rank);
+    ranked[1..].sort_by_key(|member| member.rank);
     let mut keys = Vec::new();
     let mut differences = Vec::new();
     for Member { window, .. } in ranked {
         if !keys.contains(&window.key) {
             keys.push(window.key.clone());
             // The columns of one row are separate damage, but only one difference.
-            let new = window.differences().filter(|it| !differences.contains(*it));
+            let new = window
+                .differences()
+                .filter(|difference| !differences.contains(*difference));
             differences.extend(new.cloned().collect::<Vec<_>>());
         }
     }
     let mut seen = BTreeSet::new();
-    let tests = group.iter().flat_map(|it| &it.window.tests);
+    let tests = group.iter().flat_map(|member| &member.window.tests);
     let tests: Vec<&Outcome> = tests
         .copied()
-        .filter(|it| seen.insert(it.test.key()))
+        .filter(|outcome| seen.insert(outcome.test.key()))
         .collect();
-    for key in tests.iter().flat_map(|it| damage(it).into_keys()) {
+    for key in tests.iter().flat_map(|outcome| damage(outcome).into_keys()) {
         if key.is_reason() && !keys.contains(&key) {
             keys.push(key);
         }
     }
     // A repeat that could have been avoided makes the whole finding the application's.
-    let is_avoidable =
-        |it: &Member<'_>| it.diagnosis.owner == Owner::Application && it.rank < Rank::Library;
+    let is_avoidable = |member: &Member<'_>| {
+        member.diagnosis.owner == Owner::Application && member.rank < Rank::Library
+    };
     let owner = match &lead.diagnosis.owner {
         Owner::TradeOff { .. } if group.iter().any(is_avoidable) => Owner::Application,
         owner => owner.clone(),
@@ -227,12 +239,12 @@ fn join(flow: &Flow, group: &[Member<'_>]) -> Finding {
         damage: keys,
         shape: lead.diagnosis.shape(),
         owner,
-        tests: tests.iter().map(|it| it.test.clone()).collect(),
+        tests: tests.iter().map(|outcome| outcome.test.clone()).collect(),
         differences,
         cause: lead
             .diagnosis
             .cause
-            .map(|it| wording::cause(flow, &lead.window, it)),
+            .map(|cause| wording::cause(flow, &lead.window, cause)),
     }
 }
 
@@ -245,13 +257,21 @@ impl Finding {
         if self.is_inconclusive() != other.is_inconclusive() {
             return false;
         }
-        let is_shared = |key: &DamageKey| other.damage.iter().any(|it| it.state == key.state);
+        let is_shared = |key: &DamageKey| {
+            other
+                .damage
+                .iter()
+                .any(|other_key| other_key.state == key.state)
+        };
         let shares_state = self
             .damage
             .iter()
-            .any(|it| !it.is_reason() && is_shared(it));
-        let pair = |it: &TestCase| {
-            BTreeSet::from([it.kind.clone(), it.against.clone().or(it.kind.clone())])
+            .any(|key| !key.is_reason() && is_shared(key));
+        let pair = |test: &TestCase| {
+            BTreeSet::from([
+                test.kind.clone(),
+                test.against.clone().or(test.kind.clone()),
+            ])
         };
         match (one.fault, two.fault) {
             // Between two kinds, the side that is held decides which record is damaged.
@@ -278,11 +298,14 @@ impl Finding {
         {
             std::mem::swap(self, &mut other);
         }
-        other.tests.retain(|it| !self.tests.contains(it));
-        other.damage.retain(|it| !self.damage.contains(it));
-        let is_shown =
-            |new: &Difference| self.differences.iter().any(|it| it.address == new.address);
-        other.differences.retain(|it| !is_shown(it));
+        other.tests.retain(|test| !self.tests.contains(test));
+        other.damage.retain(|key| !self.damage.contains(key));
+        let is_shown = |new: &Difference| {
+            self.differences
+                .iter()
+                .any(|shown| shown.address == new.address)
+        };
+        other.differences.retain(|difference| !is_shown(difference));
         self.tests.append(&mut other.tests);
         self.damage.append(&mut other.damage);
         self.differences.append(&mut other.differences);
@@ -310,13 +333,13 @@ mod tests {
             flows: vec![flow(calls)],
             ..TestPlan::default()
         };
-        let describe = |it: Finding| {
-            let state: Vec<&str> = it.damage.iter().map(|it| &*it.state).collect();
+        let describe = |finding: Finding| {
+            let state: Vec<&str> = finding.damage.iter().map(|key| &*key.state).collect();
             format!(
                 "{}: {} in {}",
-                it.owner.id(),
+                finding.owner.id(),
                 state.join(" "),
-                it.tests.len()
+                finding.tests.len()
             )
         };
         findings(&plan, outcomes)

@@ -116,7 +116,7 @@ impl TimeLimit {
 pub(crate) fn is_starting(pending: &[Reason]) -> bool {
     pending
         .iter()
-        .any(|it| matches!(it, Reason::Starting { .. }))
+        .any(|reason| matches!(reason, Reason::Starting { .. }))
 }
 
 /// Returns how long to wait before the next look at a system that has been silent for `quiet`. A
@@ -244,8 +244,8 @@ impl Pace {
         let is_certain = if comparison.differences.is_empty() {
             // Some libraries keep an unfinished job in a key that expires.
             let mut notes = comparison.notes.iter();
-            if notes.any(|it| {
-                it.kind != DifferenceKind::Missing && it.direction() != Direction::TooMuch
+            if notes.any(|note| {
+                note.kind != DifferenceKind::Missing && note.direction() != Direction::TooMuch
             }) {
                 return None;
             }
@@ -255,10 +255,12 @@ impl Pace {
             memory.is_forgotten && memory.are_all_restarted
         } else {
             // A sweeper can finish work that is missing, but is not expected to undo extra work.
-            let is_irreversible = differences().any(|it| {
-                it.store_kind == StoreKind::Requests && it.kind == DifferenceKind::Duplicate
+            let is_irreversible = differences().any(|difference| {
+                difference.store_kind == StoreKind::Requests
+                    && difference.kind == DifferenceKind::Duplicate
             });
-            let is_repeated = differences().all(|it| it.direction() == Direction::TooMuch);
+            let is_repeated =
+                differences().all(|difference| difference.direction() == Direction::TooMuch);
             return (is_irreversible || is_repeated).then_some(observe);
         };
         Some(if is_certain { Duration::ZERO } else { observe })

@@ -133,7 +133,7 @@ impl CallKind {
             (true, false) => Self::Receive,
             (false, true) => Self::Acknowledge,
             _ if answered.sent > 0 => Self::Enqueue,
-            _ => match dependency.filter(|it| it.protocol.is_service()) {
+            _ => match dependency.filter(|dependency| dependency.protocol.is_service()) {
                 Some(service) if answered.wrote => Self::of_request(service, &call.signature),
                 None if answered.call.takes_permanent_lock => Self::Lock,
                 // Any other change to a message only extends its lease.
@@ -151,9 +151,9 @@ impl CallKind {
             ["*", method].contains(&route.method.as_str())
                 && match_path(&route.path, path).is_some()
         });
-        if route.is_some_and(|it| !it.is_write(method) && !it.store) {
+        if route.is_some_and(|route| !route.is_write(method) && !route.store) {
             Self::Read
-        } else if route.is_some_and(|it| it.key_header.is_some())
+        } else if route.is_some_and(|route| route.key_header.is_some())
             || matches!(method.as_str(), "PUT" | "DELETE")
         {
             Self::IdempotentRequest
@@ -215,7 +215,9 @@ pub(crate) fn may_name(call: &NormalizedCall, difference: &Difference) -> bool {
         (StoreKind::Requests, Signature::Request { path, .. }) => {
             let address = difference.address.split('/').skip(1);
             let segments = path.trim_start_matches('/').split('/');
-            let fits = |(it, own): (&str, &str)| it == own || it.contains('*') || own == "{}";
+            let fits = |(segment, own): (&str, &str)| {
+                segment == own || segment.contains('*') || own == "{}"
+            };
             is_own
                 && address.clone().count() == segments.clone().count()
                 && address.zip(segments).all(fits)
@@ -224,7 +226,7 @@ pub(crate) fn may_name(call: &NormalizedCall, difference: &Difference) -> bool {
         (StoreKind::Table, Signature::Statements(sql) | Signature::Commit(sql)) => {
             let table = difference.store.rsplit([':', '.']).next();
             let mut words = sql.split(|c: char| !c.is_alphanumeric() && c != '_');
-            words.any(|word| table.is_some_and(|it| it.eq_ignore_ascii_case(word)))
+            words.any(|word| table.is_some_and(|table| table.eq_ignore_ascii_case(word)))
         }
         _ => false,
     }
@@ -259,7 +261,7 @@ impl Flow {
         libraries: &[(DependencyName, Library)],
     ) -> Self {
         let calls = trace.steps.iter().filter_map(|step| {
-            let answered = calls.iter().find(|it| it.call.id == step.id)?;
+            let answered = calls.iter().find(|answered| answered.call.id == step.id)?;
             let call = FlowCall {
                 reply: step.point.reply?,
                 call: step.point.call.clone(),
@@ -269,9 +271,12 @@ impl Flow {
         });
         let mut calls: Vec<_> = calls.collect();
         calls.sort_by_key(|(at, _)| *at);
-        let servers = manifest.processes.iter().filter(|(_, it)| it.listens);
+        let servers = manifest
+            .processes
+            .iter()
+            .filter(|(_, process)| process.listens);
         let databases = manifest.dependencies.iter();
-        let databases = databases.filter(|(_, it)| it.protocol.is_database());
+        let databases = databases.filter(|(_, dependency)| dependency.protocol.is_database());
         let libraries = libraries.iter().map(|(dependency, library)| UsedLibrary {
             name: library.preset.library.clone(),
             dependency: dependency.clone(),
@@ -291,19 +296,19 @@ impl Flow {
     pub(crate) fn source_of(&self, process: &str, call: &NormalizedCall) -> Option<&Source> {
         let mut sources = self
             .calls_of(process)
-            .filter(|it| it.call.covers(call))
-            .map(|it| it.source.as_ref());
+            .filter(|candidate| candidate.call.covers(call))
+            .map(|covering| covering.source.as_ref());
         let first = sources.next()?;
-        first.filter(|_| sources.all(|it| it == first))
+        first.filter(|_| sources.all(|source| source == first))
     }
 
     pub(crate) fn has_sources(&self) -> bool {
-        self.calls.iter().any(|it| it.source.is_some())
+        self.calls.iter().any(|call| call.source.is_some())
     }
 
     pub(crate) fn calls_of(&self, process: &str) -> impl Iterator<Item = &FlowCall> {
         let calls = self.calls.iter();
-        calls.filter(move |it| it.process.as_str() == process)
+        calls.filter(move |call| call.process.as_str() == process)
     }
 
     /// Returns whether `call` uses the keys or functions of a worker library.
@@ -335,7 +340,7 @@ impl Flow {
     /// Returns the calls of `process` whose effect outlives a crash.
     pub(crate) fn effects(&self, process: &str) -> Vec<&FlowCall> {
         let calls = self.calls_of(process);
-        calls.filter(|it| it.kind != CallKind::Read).collect()
+        calls.filter(|call| call.kind != CallKind::Read).collect()
     }
 
     /// Returns the call of `point` and the calls of its process before it.
@@ -344,8 +349,9 @@ impl Flow {
             return None;
         }
         let mut calls: Vec<&FlowCall> = self.calls_of(point.process.as_str()).collect();
-        let fits =
-            |it: &FlowCall| it.call == point.call && point.reply.is_none_or(|r| r == it.reply);
+        let fits = |call: &FlowCall| {
+            call.call == point.call && point.reply.is_none_or(|r| r == call.reply)
+        };
         let matches: Vec<usize> = (0..calls.len()).filter(|at| fits(calls[*at])).collect();
         // With several messages, the later occurrences repeat those of the first message.
         let occurrence = (point.nth as usize).checked_sub(1)?;
@@ -367,7 +373,12 @@ impl Flow {
         if point.reply.is_none() && test.fault != FaultKind::Duplicated {
             calls.pop();
         }
-        Some(calls.iter().filter(|it| it.kind != CallKind::Read).count())
+        Some(
+            calls
+                .iter()
+                .filter(|call| call.kind != CallKind::Read)
+                .count(),
+        )
     }
 
     /// Returns the request that any sender may have to repeat after the fault of `test`, because
@@ -396,10 +407,10 @@ impl Flow {
     pub(crate) fn quote(&self, call: &FlowCall) -> String {
         let name = short_name(&call.call);
         let own = self.calls_of(call.process.as_str());
-        let earlier = own.take_while(|it| !std::ptr::eq(*it, call));
-        let is_alike = |it: &&FlowCall| {
-            (it.kind == CallKind::Read) == (call.kind == CallKind::Read)
-                && short_name(&it.call) == name
+        let earlier = own.take_while(|other| !std::ptr::eq(*other, call));
+        let is_alike = |other: &&FlowCall| {
+            (other.kind == CallKind::Read) == (call.kind == CallKind::Read)
+                && short_name(&other.call) == name
         };
         match earlier.filter(is_alike).count() {
             0 => format!("`{name}`"),
@@ -421,7 +432,7 @@ impl Flow {
             let call = &*answered.call.normalized;
             let kind = CallKind::of(answered, manifest);
             let mut own = self.calls_of(by.role.as_str());
-            let is_shown = match own.position(|it| it.call.covers(call)) {
+            let is_shown = match own.position(|known| known.call.covers(call)) {
                 // The first call shows that the work has started again, even if it is a read.
                 Some(at) if at == 0 || with_reads || kind != CallKind::Read => {
                     !routine.is_idle_reply(answered)
@@ -504,7 +515,9 @@ mod tests {
             (after(Kill, "insert a"), None),
             (after(Kill, "PUT /c"), None),
         ] {
-            let found = flow.repeatable_request(&test).map(|it| it.call.to_string());
+            let found = flow
+                .repeatable_request(&test)
+                .map(|found| found.call.to_string());
             assert_eq!(found.as_deref(), request, "{test}");
         }
     }

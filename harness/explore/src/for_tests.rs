@@ -111,7 +111,7 @@ pub(crate) fn flow(names: &str) -> Flow {
 
 /// Returns these calls as the events of the worker's start with the number `start`.
 pub(crate) fn events(names: &str, start: u32) -> Vec<Event> {
-    let names = names.split(", ").filter(|it| !it.is_empty());
+    let names = names.split(", ").filter(|name| !name.is_empty());
     let events = names.map(|name| Event::Call {
         by: worker(1, start),
         call: normalized(name),
@@ -316,7 +316,7 @@ pub(crate) fn failed(test: TestCase, damage: &[(DifferenceKind, &str)]) -> Outco
 
 /// Returns a comparison in which one row of a table differs for each of `kinds`.
 pub(crate) fn comparison(kinds: &[DifferenceKind]) -> Comparison {
-    let differences = kinds.iter().map(|it| difference(*it, StoreKind::Table));
+    let differences = kinds.iter().map(|kind| difference(*kind, StoreKind::Table));
     Comparison {
         differences: differences.collect(),
         ..Comparison::default()

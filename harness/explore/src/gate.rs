@@ -86,14 +86,19 @@ impl GatedRun<'_> {
         faults.all(|fault| self.faults.contains(&fault))
             && trigger.every == self.every
             && (trigger.then.is_none() || self.plan.pairs > 0)
-            && (self.processes.is_empty() || self.processes.iter().any(|it| it.as_str() == process))
+            && (self.processes.is_empty()
+                || self.processes.iter().any(|role| role.as_str() == process))
     }
 
     /// Returns whether the run would have found damage that `trigger` causes in `process`. A shard
     /// or a sample of the pairs may just not have had the right test.
     fn is_exhaustive(&self, process: &str, trigger: Trigger) -> bool {
-        let finished = self.outcomes.iter().filter(|it| it.mark != Mark::Error);
-        let (pairs, singles): (Vec<_>, Vec<_>) = finished.partition(|it| it.test.then.is_some());
+        let finished = self
+            .outcomes
+            .iter()
+            .filter(|outcome| outcome.mark != Mark::Error);
+        let (pairs, singles): (Vec<_>, Vec<_>) =
+            finished.partition(|outcome| outcome.test.then.is_some());
         self.selects(process, trigger)
             && singles.len() >= self.plan.tests.len()
             && (trigger.then.is_none() || pairs.len() >= self.plan.pairs)
@@ -119,14 +124,17 @@ impl GatedRun<'_> {
 
     /// Returns the faults of the planned tests by process, without tests that missed their fault.
     fn tested(&self) -> BTreeMap<String, BTreeSet<Trigger>> {
-        let missed = self.outcomes.iter().filter(|it| it.mark == Mark::Unreached);
-        let missed: BTreeSet<_> = missed.map(|it| it.test.key()).collect();
+        let missed = self
+            .outcomes
+            .iter()
+            .filter(|outcome| outcome.mark == Mark::Unreached);
+        let missed: BTreeSet<_> = missed.map(|outcome| outcome.test.key()).collect();
         let mut tested: BTreeMap<String, BTreeSet<Trigger>> = BTreeMap::new();
         for test in self
             .plan
             .tests
             .iter()
-            .filter(|it| !missed.contains(&it.key()))
+            .filter(|test| !missed.contains(&test.key()))
         {
             let faults = tested.entry(test.site.owner().to_owned()).or_default();
             faults.insert(Trigger::of(test));
@@ -184,7 +192,10 @@ impl GateResult {
 
     /// Returns the descriptions of the results that have `status`.
     pub fn with_status(&self, status: Status) -> impl Iterator<Item = &str> {
-        let lines = self.lines.iter().filter(move |(it, _)| *it == status);
+        let lines = self
+            .lines
+            .iter()
+            .filter(move |(line_status, _)| *line_status == status);
         lines.map(|(_, text)| text.as_str())
     }
 }
@@ -208,7 +219,7 @@ impl AcceptedFindings {
             } else {
                 let renamed = take(&mut gone, |entry| entry.resembles(key));
                 let detail =
-                    |it: &Entry| format!("if it was only renamed, it replaces {}", it.key());
+                    |entry: &Entry| format!("if it was only renamed, it replaces {}", entry.key());
                 (Status::New, renamed.map(detail).unwrap_or_default())
             };
             (key.clone(), status)
@@ -254,7 +265,7 @@ impl AcceptedFindings {
                 && entry
                     .faults
                     .keys()
-                    .all(|it| run.is_exhaustive(&entry.process, *it))
+                    .all(|trigger| run.is_exhaustive(&entry.process, *trigger))
         };
         self.findings.iter().filter(is_gone).collect()
     }
@@ -354,7 +365,7 @@ impl AcceptedFindings {
                     skipped.push(name);
                 } else if trigger.fault != FaultKind::Race
                     // A fix such as an atomic update leaves no calls that could race.
-                    && !tested.get(process).is_some_and(|it| it.contains(trigger))
+                    && !tested.get(process).is_some_and(|triggers| triggers.contains(trigger))
                 {
                     lines.push((
                         Status::Unchecked,
@@ -382,12 +393,13 @@ impl AcceptedFindings {
             let mut entry = entry.clone();
             entry
                 .faults
-                .retain(|it, _| !run.is_exhaustive(&entry.process, *it));
+                .retain(|trigger, _| !run.is_exhaustive(&entry.process, *trigger));
             entries.insert(entry.key(), entry);
         }
         for (key, faults) in found {
             let entry = entries.entry(key.clone()).or_insert_with(|| Entry {
-                reason: take(&mut gone, |it| it.resembles(&key)).and_then(|it| it.reason.clone()),
+                reason: take(&mut gone, |old| old.resembles(&key))
+                    .and_then(|old| old.reason.clone()),
                 damage: key.kind,
                 state: key.state.clone(),
                 process: key.process.clone(),
@@ -406,10 +418,10 @@ impl AcceptedFindings {
         }
         self.findings = entries
             .into_values()
-            .filter(|it| !it.faults.is_empty())
+            .filter(|entry| !entry.faults.is_empty())
             .collect();
         for (process, triggers) in &mut self.tested {
-            triggers.retain(|it| !run.selects(process, *it));
+            triggers.retain(|trigger| !run.selects(process, *trigger));
         }
         for (process, triggers) in run.tested() {
             self.tested.entry(process).or_default().extend(triggers);
@@ -428,11 +440,12 @@ fn growth(entry: &Entry, faults: &Faults, run: &GatedRun<'_>) -> Option<String> 
         };
         // A harmless call inside a window widens it too, but leaves its bounds in place. A shard
         // has only some of the tests, so it cannot tell where a window ends.
-        let count = |extent: &Extent, name| extent.inside.iter().filter(|it| *it == name).count();
+        let count =
+            |extent: &Extent, name| extent.inside.iter().filter(|call| *call == name).count();
         if let Some(call) = accepted
             .bounds
             .iter()
-            .find(|it| count(now, *it) > count(accepted, *it))
+            .find(|bound| count(now, *bound) > count(accepted, *bound))
             && run.is_exhaustive(&entry.process, *trigger)
         {
             return Some(format!(
@@ -453,7 +466,7 @@ fn growth(entry: &Entry, faults: &Faults, run: &GatedRun<'_>) -> Option<String> 
 
 /// Removes and returns the first item that fits, so that it cannot explain a second change.
 fn take<'a, T>(items: &mut Vec<&'a T>, fits: impl Fn(&T) -> bool) -> Option<&'a T> {
-    let position = items.iter().position(|it| fits(it))?;
+    let position = items.iter().position(|candidate| fits(candidate))?;
     Some(items.remove(position))
 }
 
@@ -502,14 +515,14 @@ impl AcceptedFile for AcceptedFindings {
                 entry
                     .kind
                     .iter()
-                    .map(|it| format!("    kind: {}\n", scalar(it))),
+                    .map(|kind| format!("    kind: {}\n", scalar(kind))),
             );
             text += "    faults:\n";
             for (trigger, extent) in &entry.faults {
                 let amount = extent.amount;
                 let windows = extent.windows;
                 let list = |key, names: Vec<&String>| {
-                    let names: Vec<String> = names.into_iter().map(|it| scalar(it)).collect();
+                    let names: Vec<String> = names.into_iter().map(|name| scalar(name)).collect();
                     let text =
                         (!names.is_empty()).then(|| format!(", {key}: [{}]", names.join(", ")));
                     text.unwrap_or_default()
@@ -524,7 +537,7 @@ impl AcceptedFile for AcceptedFindings {
             let reason = entry
                 .reason
                 .iter()
-                .map(|it| format!("    reason: {}\n", scalar(it)));
+                .map(|reason| format!("    reason: {}\n", scalar(reason)));
             text.extend(reason);
             text
         });
@@ -569,7 +582,10 @@ mod tests {
 
     impl Explored {
         fn new(outcomes: &[Outcome]) -> Self {
-            let tests = outcomes.iter().map(|it| it.test.clone()).collect();
+            let tests = outcomes
+                .iter()
+                .map(|outcome| outcome.test.clone())
+                .collect();
             let plan = TestPlan {
                 tests,
                 flows: vec![crate::flow::Flow::default()],
@@ -638,7 +654,7 @@ mod tests {
             edited
                 .outcomes
                 .iter()
-                .all(|it| it.mark == Mark::Survived || result.is_known(it))
+                .all(|outcome| outcome.mark == Mark::Survived || result.is_known(outcome))
         );
     }
 

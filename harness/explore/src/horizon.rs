@@ -79,7 +79,7 @@ type Place = (DifferenceKind, String, Option<String>);
 fn places(difference: &Difference) -> Vec<Place> {
     let place = |path| (difference.kind, difference.address.clone(), path);
     let changes = difference.changes.iter();
-    let paths = changes.map(|it| it.path.split('[').next().map(str::to_owned));
+    let paths = changes.map(|change| change.path.split('[').next().map(str::to_owned));
     let whole = difference.changes.is_empty().then_some(None);
     paths.chain(whole).map(place).collect()
 }
@@ -94,7 +94,9 @@ pub(crate) struct Drift(BTreeSet<Place>);
 
 impl Drift {
     pub(crate) fn new(before: &Comparison, aged: impl Iterator<Item = Comparison>) -> Self {
-        let aged: BTreeSet<Place> = aged.flat_map(|it| all_places(&it)).collect();
+        let aged: BTreeSet<Place> = aged
+            .flat_map(|comparison| all_places(&comparison))
+            .collect();
         Self(&aged - &all_places(before))
     }
 
@@ -106,7 +108,7 @@ impl Drift {
 /// Returns whether waiting could not repair `comparison`, because work was done twice.
 pub(crate) fn is_irreparable(comparison: &Comparison) -> bool {
     let mut differences = comparison.differences.iter();
-    differences.any(|it| it.kind == DifferenceKind::Duplicate)
+    differences.any(|difference| difference.kind == DifferenceKind::Duplicate)
 }
 
 /// Returns whether the same parts of the state differ in both comparisons.
@@ -131,20 +133,24 @@ pub(crate) fn discount(
         // Damage that was there before is not excused, even if time would have hidden it.
         let excused = drift - &all_places(&before);
         let differences = &mut comparison.differences;
-        differences.retain(|it| !places(it).iter().all(|it| excused.contains(it)));
+        differences.retain(|difference| {
+            !places(difference)
+                .iter()
+                .all(|place| excused.contains(place))
+        });
     }
     if was_idle && before.differences.is_empty() {
         // One control run cannot tell all that periodic tasks do, so only more work counts.
-        comparison.differences.retain(|it| {
-            let is_external = it.store_kind == StoreKind::Requests;
-            it.direction() == Direction::TooMuch
-                || is_external && it.kind == DifferenceKind::Unexpected
+        comparison.differences.retain(|difference| {
+            let is_external = difference.store_kind == StoreKind::Requests;
+            difference.direction() == Direction::TooMuch
+                || is_external && difference.kind == DifferenceKind::Unexpected
         });
         comparison.notes = before.notes;
     } else {
         comparison
             .notes
-            .retain(|it| it.kind != DifferenceKind::Missing);
+            .retain(|note| note.kind != DifferenceKind::Missing);
     }
 }
 
@@ -163,7 +169,11 @@ mod tests {
         let drift = Drift::new(&comparison(&[]), std::iter::once(comparison(drift)));
         let mut after = comparison(after);
         discount(&mut after, comparison(before), was_idle, Some(&drift));
-        after.differences.iter().map(|it| it.kind).collect()
+        after
+            .differences
+            .iter()
+            .map(|difference| difference.kind)
+            .collect()
     }
 
     #[test]

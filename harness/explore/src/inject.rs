@@ -200,7 +200,7 @@ impl FaultPhase<'_> {
         messages: u32,
     ) -> Result<Injected, RehearsalError> {
         let mut injected = Injected::default();
-        let Some(test) = test.filter(|it| it.fault != FaultKind::BadMessage) else {
+        let Some(test) = test.filter(|test| test.fault != FaultKind::BadMessage) else {
             injected.rejection = self.submit(1, messages).await?;
             return Ok(injected);
         };
@@ -238,7 +238,9 @@ impl FaultPhase<'_> {
                 &self.deployment.routine(),
                 injected.faults.last().copied(),
             );
-            injected.faults.extend(fault.map(|it| rehearsal.arm(it)));
+            injected
+                .faults
+                .extend(fault.map(|fault| rehearsal.arm(fault)));
         }
         let error_hold = self.hold_first_error(test);
         let completion = self.complete_faults(test, error_hold, &mut injected);
@@ -299,7 +301,9 @@ impl FaultPhase<'_> {
         let mut parts: Vec<_> = test.parts().zip(injected.faults.clone()).collect();
         // The first hold of a race completes the second one too.
         let second_hold = parts
-            .pop_if(|(it, _)| it.fault == FaultKind::Race && test.then.as_deref() == Some(*it))
+            .pop_if(|(part, _)| {
+                part.fault == FaultKind::Race && test.then.as_deref() == Some(*part)
+            })
             .map(|(_, fault)| fault);
         let mut shortfall = None;
         for (part, fault) in parts {
@@ -547,7 +551,7 @@ impl FaultPhase<'_> {
         let is_done = |others| others == Others::Silent || is_stopped(others);
         // A crash closes the connection too.
         let has_timed_out = |hit: &Hit| {
-            !deployment.activity(|it| it.is_open(hit.call))
+            !deployment.activity(|activity| activity.is_open(hit.call))
                 && rehearsal.incarnations().contains(&hit.incarnation)
         };
         self.wait_for_others(hit, hit.at, limits.idle, is_done)
@@ -577,15 +581,15 @@ impl FaultPhase<'_> {
                 self.wait_for_others(hit, self.deployment.now(), limits.idle, is_done)
                     .await?;
             }
-            let has_run = deployment.activity(|it| it.has_other_actor_run(hit.call, hit.at))
+            let has_run = deployment.activity(|activity| activity.has_other_actor_run(hit.call, hit.at))
                 // The lock also keeps out a worker that waits for it in its poll.
                 || rehearsal.has_lock_waits().await?;
             let mut is_late = has_timed_out(hit);
             rehearsal.disarm(fault);
             if let Some(hit) = second_hit() {
                 rehearsal.set_held(Some(hit.incarnation.clone()));
-                self.wait_for_others(&hit, self.deployment.now(), limits.idle, |it| {
-                    it != Others::Working
+                self.wait_for_others(&hit, self.deployment.now(), limits.idle, |others| {
+                    others != Others::Working
                 })
                 .await?;
                 is_late |= has_timed_out(&hit);
@@ -599,7 +603,10 @@ impl FaultPhase<'_> {
         let (rejection, (has_run, has_timed_out)) = tokio::try_join!(second, release)?;
         let unopposed =
             (!has_run).then(|| "no other job or request ran while the call was held".to_owned());
-        Ok((rejection.map(|it| it.reason).or(unopposed), has_timed_out))
+        Ok((
+            rejection.map(|rejection| rejection.reason).or(unopposed),
+            has_timed_out,
+        ))
     }
 
     /// Waits up to `timeout` until `is_done` accepts what the other actors have done after `since`.
@@ -617,7 +624,7 @@ impl FaultPhase<'_> {
             let held = (&hit.incarnation, hit.call);
             let others = self
                 .deployment
-                .activity(|it| it.others(held, since, pause, has_lock_wait));
+                .activity(|activity| activity.others(held, since, pause, has_lock_wait));
             if is_done(others) || self.deployment.now() >= deadline {
                 return Ok(others);
             }
@@ -634,7 +641,7 @@ impl FaultPhase<'_> {
             let hits = self.deployment.rehearsal().hits(fault);
             let attempts: Vec<Instant> = hits.iter().map(|hit| hit.at).collect();
             self.deployment
-                .activity(|it| it.has_given_up(&first.incarnation, failing, &attempts))
+                .activity(|activity| activity.has_given_up(&first.incarnation, failing, &attempts))
         };
         if !wait_until(self.pace.job_pause(), has_given_up).await {
             self.slot.release();
@@ -665,8 +672,11 @@ impl FaultPhase<'_> {
         }
         let has_expired = rehearsal.expire_deliveries(held).await > 0;
         // Only a suspended process stops renewing a lease that the harness cannot end.
-        let has_lease =
-            has_expired || is_paused && self.deployment.activity(|it| it.may_hold_lease(held));
+        let has_lease = has_expired
+            || is_paused
+                && self
+                    .deployment
+                    .activity(|activity| activity.may_hold_lease(held));
         let timeout = match (has_expired, has_lease) {
             // The message is visible, so another instance gets it with its next poll.
             (true, _) => 2 * limits.observe,
@@ -704,7 +714,9 @@ impl FaultPhase<'_> {
         let deployment = self.deployment;
         let held = &hit.incarnation;
         let pending = deployment.pending().await?;
-        if !pending.iter().any(|it| matches!(it, Reason::Queue { .. }))
+        if !pending
+            .iter()
+            .any(|reason| matches!(reason, Reason::Queue { .. }))
             || deployment.rehearsal().has_lock_waits().await?
         {
             return Ok(());
@@ -712,7 +724,8 @@ impl FaultPhase<'_> {
         let since = deployment.now();
         let limit = deployment.manifest().limits.idle;
         deployment.rehearsal().timekeeper().abandon(hit.call);
-        let has_received = || deployment.activity(|it| it.has_other_received(held, since));
+        let has_received =
+            || deployment.activity(|activity| activity.has_other_received(held, since));
         if deployment.wait_until(limit, has_received).await {
             wait_until(limit, || self.are_others_done(held, since)).await;
         }
@@ -721,13 +734,13 @@ impl FaultPhase<'_> {
 
     fn has_taken_over(&self, held: &Incarnation, since: Instant) -> bool {
         self.deployment
-            .activity(|it| it.has_taken_over(held, since))
+            .activity(|activity| activity.has_taken_over(held, since))
     }
 
     fn are_others_done(&self, held: &Incarnation, since: Instant) -> bool {
         let pause = self.pace.job_pause();
         self.deployment
-            .activity(|it| it.are_others_done(held, since, pause))
+            .activity(|activity| activity.are_others_done(held, since, pause))
     }
 }
 

@@ -169,7 +169,7 @@ impl Serialize for ReasonId {
 impl<'de> Deserialize<'de> for ReasonId {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let id = String::deserialize(deserializer)?;
-        let found = Self::all().find(|it| it.as_str() == id);
+        let found = Self::all().find(|reason| reason.as_str() == id);
         found.ok_or_else(|| serde::de::Error::custom(format!("unknown reason `{id}`")))
     }
 }

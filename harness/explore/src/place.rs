@@ -20,7 +20,7 @@ impl Place {
         if test.fault.kills() && bounds != [None, None] {
             Self::between(bounds.map(source))
         } else {
-            source(flow.target(test)).map(|it| Self::new("at", it))
+            source(flow.target(test)).map(|source| Self::new("at", source))
         }
     }
 
@@ -115,7 +115,7 @@ mod tests {
             })
         };
         let celery = || Some(Source::Library("Celery".to_owned()));
-        let summary = |bounds| Place::between(bounds).map(|it| it.summary);
+        let summary = |bounds| Place::between(bounds).map(|place| place.summary);
         assert_eq!(
             summary([line(266), line(267)]).unwrap(),
             "between `views.py:266` and `views.py:267`"

@@ -68,7 +68,9 @@ impl TestPlan {
         let mut tests = Vec::new();
         for flow in &flows {
             let own = traces.iter().filter(|(load, _)| load.kind == flow.kind);
-            let all = own.flat_map(|(_, it)| [it.all_messages.points(), it.first_message.points()]);
+            let all = own.flat_map(|(_, traces)| {
+                [traces.all_messages.points(), traces.first_message.points()]
+            });
             let known: Vec<CrashPoint> = all.flatten().chain(idle.iter().cloned()).collect();
             let mut found = Vec::new();
             for fault in &request.fault_kinds {
@@ -93,7 +95,7 @@ impl TestPlan {
             found.sort_by_cached_key(|test| {
                 let point = test.site.crash_point();
                 let role = point.and_then(|point| manifest.processes.get_index_of(&point.process));
-                let index = known.iter().position(|it| Some(it) == point);
+                let index = known.iter().position(|candidate| Some(candidate) == point);
                 (role.is_none(), role, point.map(|point| point.phase), index)
             });
             tests.append(&mut found);
@@ -102,7 +104,9 @@ impl TestPlan {
         }
         let mut seen = Vec::new();
         coverage.gaps.retain(|gap| {
-            let is_applicable = tests.iter().any(|it| *gap == Gap::NotApplicable(it.fault));
+            let is_applicable = tests
+                .iter()
+                .any(|test| *gap == Gap::NotApplicable(test.fault));
             let is_new = !seen.contains(gap);
             seen.push(gap.clone());
             is_new && !is_applicable
@@ -159,7 +163,7 @@ impl TestPlan {
 
     /// Returns the flow of the kind of message that `test` submits.
     pub(crate) fn flow_of(&self, test: &TestCase) -> &Flow {
-        let flow = self.flows.iter().find(|it| it.kind == test.kind);
+        let flow = self.flows.iter().find(|flow| flow.kind == test.kind);
         flow.expect("each test is planned from a flow")
     }
 
@@ -193,7 +197,7 @@ pub(crate) fn kinds(manifest: &Manifest) -> Vec<Option<String>> {
         .messages
         .kinds
         .iter()
-        .filter(|(_, it)| it.kills.is_none());
+        .filter(|(_, kind)| kind.kills.is_none());
     let kinds: Vec<_> = kinds.map(|(name, _)| Some(name.clone())).collect();
     if kinds.len() > 1 { kinds } else { vec![None] }
 }
@@ -202,15 +206,18 @@ pub(crate) fn kinds(manifest: &Manifest) -> Vec<Option<String>> {
 /// the same calls. Returns their names.
 pub(crate) fn merge_kinds(manifest: &Manifest, flows: &mut Vec<Flow>) -> Vec<String> {
     let has_content = |flow: &Flow| {
-        let kind = flow.kind.as_ref().map(|it| &manifest.messages.kinds[it]);
-        kind.is_some_and(|it| it.submit.is_none() && it.content.is_some())
+        let kind = flow
+            .kind
+            .as_ref()
+            .map(|name| &manifest.messages.kinds[name]);
+        kind.is_some_and(|kind| kind.submit.is_none() && kind.content.is_some())
     };
     let (mut kept, mut merged): (Vec<Flow>, Vec<String>) = Default::default();
     for flow in flows.drain(..) {
         if has_content(&flow)
             && kept
                 .iter()
-                .any(|it| has_content(it) && it.calls == flow.calls)
+                .any(|earlier| has_content(earlier) && earlier.calls == flow.calls)
         {
             merged.extend(flow.kind);
         } else {
@@ -228,10 +235,18 @@ pub(crate) fn combine(mut one: Coverage, other: Coverage) -> Coverage {
         _ => None,
     };
     one.gaps.retain(|gap| {
-        idle_role(gap).is_none() || other.gaps.iter().any(|it| idle_role(it) == idle_role(gap))
+        idle_role(gap).is_none()
+            || other
+                .gaps
+                .iter()
+                .any(|other_gap| idle_role(other_gap) == idle_role(gap))
     });
-    one.gaps
-        .extend(other.gaps.into_iter().filter(|it| idle_role(it).is_none()));
+    one.gaps.extend(
+        other
+            .gaps
+            .into_iter()
+            .filter(|gap| idle_role(gap).is_none()),
+    );
     one.idle_writes.extend(other.idle_writes);
     one
 }
@@ -239,14 +254,14 @@ pub(crate) fn combine(mut one: Coverage, other: Coverage) -> Coverage {
 /// Returns the order in which to run tests, so that the likeliest findings come first. It follows
 /// how often each cause occurs in public bug reports.
 pub(crate) fn priority(test: &TestCase, flow: &Flow) -> u8 {
-    let earlier = test.site.crash_point().and_then(|it| flow.up_to(it));
+    let earlier = test.site.crash_point().and_then(|point| flow.up_to(point));
     let has_enqueued = earlier
         .iter()
         .flatten()
-        .any(|it| it.kind == CallKind::Enqueue);
+        .any(|call| call.kind == CallKind::Enqueue);
     let is_at_read = flow
         .target(test)
-        .is_some_and(|it| it.kind == CallKind::Read);
+        .is_some_and(|call| call.kind == CallKind::Read);
     match test.fault {
         // A write that follows the enqueue of its own job is nearly always a finding.
         FaultKind::Race if has_enqueued => 0,
@@ -276,13 +291,20 @@ pub(crate) fn trace_coverage(
 ) -> Coverage {
     let trace = &traces.first_message;
     let mut coverage = Coverage::default();
-    let is_data_store =
-        |it: &DependencyName| manifest.protocol_of(it).is_database() || has_keys_in(it);
+    let is_data_store = |dependency: &DependencyName| {
+        manifest.protocol_of(dependency).is_database() || has_keys_in(dependency)
+    };
     let processes = manifest.processes.iter();
-    for (role, process) in processes.filter(|(role, it)| it.instances > 0 && request.selects(role))
+    for (role, process) in
+        processes.filter(|(role, process)| process.instances > 0 && request.selects(role))
     {
-        let own = || trace.steps.iter().filter(|it| it.point.process == *role);
-        let after = |kind| own().filter(move |it| it.point.reply == Some(kind));
+        let own = || {
+            trace
+                .steps
+                .iter()
+                .filter(|step| step.point.process == *role)
+        };
+        let after = |kind| own().filter(move |step| step.point.reply == Some(kind));
         // One call receives the message and one deletes it. Either can also write data.
         let has_effect = traces.has_files
             || after(ReplyKind::Data).any(|step| step.is_durable)
@@ -307,7 +329,7 @@ pub(crate) fn trace_coverage(
     // In containers, a URL in a job leads the worker to the proxy of the submit command.
     let is_service = |name: &&DependencyName| {
         let dependency = manifest.dependencies.get(*name);
-        dependency.is_some_and(|it| it.protocol.is_service())
+        dependency.is_some_and(|dependency| dependency.protocol.is_service())
     };
     let points = trace.steps.iter().map(|step| &step.point);
     let services: BTreeSet<&DependencyName> = points
@@ -321,8 +343,8 @@ pub(crate) fn trace_coverage(
     let irregular = trace
         .irregular
         .iter()
-        .filter(|it| request.selects(&it.process));
-    let calls: BTreeSet<_> = irregular.map(|it| it.call.clone()).collect();
+        .filter(|point| request.selects(&point.process));
+    let calls: BTreeSet<_> = irregular.map(|point| point.call.clone()).collect();
     if !calls.is_empty() {
         coverage.gaps.push(Gap::Irregular(calls));
     }
@@ -341,9 +363,9 @@ pub(crate) fn substitute<'t>(
     made: &Trace,
 ) -> Option<&'t CrashPoint> {
     let reached = test.points().find(|point| made.contains(point))?;
-    let mut skipped = test.points().take_while(|it| *it != reached);
+    let mut skipped = test.points().take_while(|point| *point != reached);
     // A run that makes other calls has crash points that the plan lacks.
-    (planned.covers(made) && skipped.all(|it| planned.is_optional(it))).then_some(reached)
+    (planned.covers(made) && skipped.all(|point| planned.is_optional(point))).then_some(reached)
 }
 
 /// Returns the second faults that can follow `first`. `recovery` has the calls that came after it.
@@ -358,7 +380,7 @@ pub(crate) fn second_faults(
     let load = first.load();
     let usual = |point: &CrashPoint| {
         let mut steps = fault_free.all_messages.steps.iter();
-        steps.any(|it| it.point.call == point.call && it.point.reply == point.reply)
+        steps.any(|step| step.point.call == point.call && step.point.reply == point.reply)
     };
     // The startup calls of a restarted process are tested by `--thorough`.
     let mut recovery = recovery.clone();
@@ -405,7 +427,7 @@ pub(crate) fn second_faults_of_race(
         };
         // A later occurrence belongs to the first actor, after its release.
         let own = other.calls_of(point.process.as_str());
-        own.filter(|it| it.call == point.call).count() >= point.nth as usize
+        own.filter(|call| call.call == point.call).count() >= point.nth as usize
             && is_hold(other, &usual, held)
     });
     let holds = holds.map(|point| (true, planner(FaultKind::Race).at_call(&[point])));
@@ -414,7 +436,7 @@ pub(crate) fn second_faults_of_race(
         let planner = planner(FaultKind::Kill);
         // A client would repeat its request after the crash of a server, which no serial run does.
         let roles = planner.roles().into_iter();
-        let consumers = roles.filter(|it| !scope.manifest.processes[*it].listens);
+        let consumers = roles.filter(|role| !scope.manifest.processes[*role].listens);
         let kills = consumers.flat_map(|role| planner.at_calls(role, later, false));
         tests.extend(kills.map(|test| (false, test)));
     }
@@ -513,10 +535,13 @@ impl Planner<'_> {
         }
         if fault == FaultKind::CancelConsumer {
             let brokers = self.manifest().dependencies.iter();
-            let brokers =
-                brokers.filter(|(_, it)| it.protocol.receive_mode() == Some(ReceiveMode::Pushed));
+            let brokers = brokers.filter(|(_, dependency)| {
+                dependency.protocol.receive_mode() == Some(ReceiveMode::Pushed)
+            });
             let site = |(name, _): (&DependencyName, _)| Site::BeforeWorkload(name.clone());
-            tests.extend(brokers.map(|it| self.at(site(it), "before the workload".to_owned())));
+            tests.extend(
+                brokers.map(|broker| self.at(site(broker), "before the workload".to_owned())),
+            );
         }
         if fault == FaultKind::Restart {
             self.add_restarts(&mut tests, &mut reasons);
@@ -538,15 +563,15 @@ impl Planner<'_> {
     ) -> Vec<TestCase> {
         let request = self.scope.request;
         let roles = self.roles();
-        let points = traces.first_message.steps.iter().map(|it| &it.point);
+        let points = traces.first_message.steps.iter().map(|step| &step.point);
         // A submit command is the system's own code, such as a sweeper or a call of its library.
-        let points = points.filter(|it| {
-            roles.contains(&&it.process)
-                || it.process.as_str() == OPERATOR && request.processes.is_empty()
+        let points = points.filter(|point| {
+            roles.contains(&&point.process)
+                || point.process.as_str() == OPERATOR && request.processes.is_empty()
         });
         let at = |point: &CrashPoint, other: &Flow| {
             let against = other.kind.clone().filter(|_| other.kind != flow.kind);
-            let suffix = against.as_ref().map(|it| format!(", against {it}"));
+            let suffix = against.as_ref().map(|kind| format!(", against {kind}"));
             let location = point.location(self.known) + &suffix.unwrap_or_default();
             TestCase {
                 messages: 2,
@@ -556,13 +581,15 @@ impl Planner<'_> {
         };
         // No proxy sees which files a job uses, so any of its calls may separate two that conflict.
         let is_in_doubt =
-            |it: &CrashPoint| (traces.has_files || request.thorough) && is_work(flow, it);
+            |point: &CrashPoint| (traces.has_files || request.thorough) && is_work(flow, point);
         let mut tests = Vec::new();
         for other in flows {
-            let holds = points.clone().filter(|it| {
-                is_in_doubt(it) || is_hold(flow, it, other) || is_queued_hold(flow, it, other)
+            let holds = points.clone().filter(|point| {
+                is_in_doubt(point)
+                    || is_hold(flow, point, other)
+                    || is_queued_hold(flow, point, other)
             });
-            tests.extend(holds.map(|it| at(it, other)));
+            tests.extend(holds.map(|point| at(point, other)));
         }
         // A client that has timed out repeats its request while the first one is still running.
         let submit = self.manifest().messages.submit_of(flow.kind.as_deref());
@@ -572,7 +599,7 @@ impl Planner<'_> {
         {
             let holds = points
                 .clone()
-                .filter(|it| it.process == *api && is_hold(flow, it, flow));
+                .filter(|point| point.process == *api && is_hold(flow, point, flow));
             tests.extend(holds.map(|point| {
                 let location = point.location(self.known) + ", against its repeat";
                 self.at(Site::Call(point.clone()), location)
@@ -583,12 +610,12 @@ impl Planner<'_> {
             tests.extend(
                 points
                     .clone()
-                    .rfind(|it| is_work(flow, it))
-                    .map(|it| at(it, flow)),
+                    .rfind(|point| is_work(flow, point))
+                    .map(|point| at(point, flow)),
             );
         }
         for (role, process) in &self.manifest().processes {
-            let is_held = tests.iter().any(|it| it.site.owner() == role.as_str());
+            let is_held = tests.iter().any(|test| test.site.owner() == role.as_str());
             if is_held && process.is_singleton && !process.consumes.is_empty() {
                 gaps.push(Gap::Impossible {
                     fault: self.fault,
@@ -609,7 +636,7 @@ impl Planner<'_> {
         let queue = (submit.dependency.clone(), submit.queue.clone());
         let mut roles = self.roles().into_iter();
         let Some(process) =
-            roles.find(|it| self.manifest().processes[*it].consumes.contains(&queue))
+            roles.find(|role| self.manifest().processes[*role].consumes.contains(&queue))
         else {
             return Vec::new();
         };
@@ -617,7 +644,7 @@ impl Planner<'_> {
         let is_id = |text: String| {
             ["key", "uuid", "name"]
                 .iter()
-                .any(|it| text.contains(&format!("${{message.{it}}}")))
+                .any(|field| text.contains(&format!("${{message.{field}}}")))
         };
         let names = fields.filter(|(_, value)| !is_id(value.to_string()));
         let tests = names.flat_map(|(name, _)| {
@@ -675,7 +702,7 @@ impl Planner<'_> {
     fn has_scratch(&self, role: &RoleName) -> bool {
         let command = &self.manifest().processes[role].command;
         let mut templates = command.words.iter().chain(command.environment.values());
-        templates.any(|it| it.placeholders().any(|name| name == "scratch"))
+        templates.any(|template| template.placeholders().any(|name| name == "scratch"))
     }
 
     fn at_calls(&self, role: &RoleName, trace: &Trace, has_files: bool) -> Vec<TestCase> {
@@ -694,10 +721,11 @@ impl Planner<'_> {
                 trace
                     .steps
                     .iter()
-                    .any(|it| it.point == *point && it.is_from_child)
+                    .any(|step| step.point == *point && step.is_from_child)
             };
             let groups = trace.groups(role, merge).into_iter();
-            let groups = groups.filter(|it| self.fault != FaultKind::KillChild || is_child(it[0]));
+            let groups =
+                groups.filter(|group| self.fault != FaultKind::KillChild || is_child(group[0]));
             // A fault that fires every time cannot single out a later occurrence.
             let groups = groups.filter(|group| !self.scope.request.every || group[0].nth == 1);
             return groups.map(|group| self.at_call(&group)).collect();
@@ -782,7 +810,8 @@ impl Planner<'_> {
             }
             let before = (Site::BeforeWorkload(name.clone()), "before the workload");
             let after = (Site::AfterWorkload(name.clone()), "after the workload");
-            tests.extend([before, after].map(|(site, it)| self.at(site, it.to_owned())));
+            tests
+                .extend([before, after].map(|(site, location)| self.at(site, location.to_owned())));
         }
     }
 
@@ -889,8 +918,9 @@ mod tests {
 
     /// Lists the calls at which `tests` inject their faults. `>` means after the call.
     fn sites<'t>(tests: impl IntoIterator<Item = &'t TestCase>) -> String {
-        let points = tests.into_iter().filter_map(|it| it.site.crash_point());
-        let site = |it: &CrashPoint| format!("{}{}", it.call, it.reply.map_or("", |_| ">"));
+        let points = tests.into_iter().filter_map(|test| test.site.crash_point());
+        let site =
+            |point: &CrashPoint| format!("{}{}", point.call, point.reply.map_or("", |_| ">"));
         points.map(site).collect::<Vec<_>>().join(" ")
     }
 
@@ -937,7 +967,10 @@ mod tests {
     #[test]
     fn race_is_followed_by_a_hold_of_the_other_actor_or_a_crash() {
         let names = ["select from a", "update a", "update a"];
-        let calls = (300..).step_by(2).zip(names).map(|(at, it)| call(it, at));
+        let calls = (300..)
+            .step_by(2)
+            .zip(names)
+            .map(|(at, name)| call(name, at));
         let later = trace(&calls.collect::<Vec<_>>());
         let first = test(FaultKind::Race, "update a");
         let flow = flow("receive, select from a, update a, ack");
@@ -948,17 +981,20 @@ mod tests {
                 routine: &routine(),
             };
             let tests = second_faults_of_race(scope, &first, &later, [&flow, &flow]);
-            tests.into_iter().map(|(_, it)| it).collect::<Vec<_>>()
+            tests.into_iter().map(|(_, test)| test).collect::<Vec<_>>()
         };
         assert_eq!(sites(&second(&[FaultKind::Race])), "update a");
         let with_kills = second(&[FaultKind::Race, FaultKind::Kill]);
-        assert!(with_kills.iter().any(|it| it.fault == FaultKind::Kill));
+        assert!(with_kills.iter().any(|test| test.fault == FaultKind::Kill));
     }
 
     #[test]
     fn process_needs_to_work_for_only_one_kind() {
         let silent = |roles: &[&str]| Coverage {
-            gaps: roles.iter().map(|it| Gap::NoCalls((*it).into())).collect(),
+            gaps: roles
+                .iter()
+                .map(|role| Gap::NoCalls((*role).into()))
+                .collect(),
             ..Coverage::default()
         };
         assert_eq!(
@@ -1094,8 +1130,9 @@ mod tests {
         let planned = trace(&job()[1..]);
         let kill = request(&[FaultKind::Kill]);
         let test = &plan_with(&kill, "", &routine(), traces(&job()[1..])).tests[0];
-        let replacement =
-            |made: &[_]| substitute(test, &planned, &trace(made)).map(|it| it.call.to_string());
+        let replacement = |made: &[_]| {
+            substitute(test, &planned, &trace(made)).map(|point| point.call.to_string())
+        };
         assert_eq!(replacement(&job()[2..]).as_deref(), Some("INSERT"));
         assert_eq!(
             replacement(&[call("INSERT", 400), call("OTHER", 500)]),

@@ -129,7 +129,7 @@ pub struct TestKey(Vec<(FaultKind, Site, bool)>, Load);
 impl CrashPoint {
     /// Describes the point as briefly as possible while telling it apart from all of `others`.
     pub(crate) fn location(&self, others: &[Self]) -> String {
-        let others = || others.iter().filter(|it| it.process == self.process);
+        let others = || others.iter().filter(|other| other.process == self.process);
         let is_unique = |name: &String| {
             others().all(|other| other.call == self.call || !other.call.names().contains(name))
         };
@@ -139,7 +139,8 @@ impl CrashPoint {
             |name| format!("\"{name}\""),
         );
         let name = redactor().stable(&name);
-        let has_reply = |kind| others().any(|it| it.call == self.call && it.reply == Some(kind));
+        let has_reply =
+            |kind| others().any(|other| other.call == self.call && other.reply == Some(kind));
         let reply = match self.reply {
             Some(ReplyKind::Empty)
                 if has_reply(ReplyKind::Data) || has_reply(ReplyKind::Messages) =>
@@ -209,7 +210,7 @@ impl TestCase {
     pub fn key(&self) -> TestKey {
         let parts = self
             .parts()
-            .map(|it| (it.fault, it.site.masked(), it.every));
+            .map(|part| (part.fault, part.site.masked(), part.every));
         TestKey(parts.collect(), self.load())
     }
 
@@ -245,15 +246,15 @@ impl TestCase {
     /// the table. `--point` can therefore still find a test after a fix has changed its statement.
     pub fn id(&self) -> String {
         let ids = self.parts().map(|part| {
-            let outline = part.site.crash_point().map(|it| {
-                let name = it.call.masked().names().swap_remove(0);
+            let outline = part.site.crash_point().map(|point| {
+                let name = point.call.masked().names().swap_remove(0);
                 (
-                    &it.process,
-                    &it.call.dependency,
+                    &point.process,
+                    &point.call.dependency,
                     name,
-                    it.reply,
-                    it.nth,
-                    it.phase,
+                    point.reply,
+                    point.nth,
+                    point.phase,
                 )
             });
             digest(&(
@@ -297,7 +298,9 @@ fn digest(value: &impl Serialize) -> String {
 pub(crate) fn select(tests: Vec<TestCase>, id: &str) -> Option<TestCase> {
     let outlines = |id: &str| -> Vec<String> {
         let parts = id.split('-').filter(|part| part.len() == 2 * HALF_ID);
-        parts.map(|it| it.chars().take(HALF_ID).collect()).collect()
+        parts
+            .map(|part| part.chars().take(HALF_ID).collect())
+            .collect()
     };
     let mut similar = tests;
     similar.retain(|test| outlines(&test.id()) == outlines(id));
@@ -366,7 +369,7 @@ mod tests {
     #[test]
     fn id_finds_its_test_after_a_fix_unless_that_is_ambiguous() {
         let [insert, upsert, other] =
-            [INSERT, UPSERT, "DELETE"].map(|it| test(FaultKind::Kill, it));
+            [INSERT, UPSERT, "DELETE"].map(|sql| test(FaultKind::Kill, sql));
         let find =
             |tests: &[&TestCase]| select(tests.iter().copied().cloned().collect(), &insert.id());
         assert_eq!(find(&[&insert, &upsert]), Some(insert.clone()));

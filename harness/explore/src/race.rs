@@ -43,7 +43,7 @@ impl Access {
             | (Signature::Commands(_), CallKind::Acknowledge | CallKind::Enqueue) => return None,
             (Signature::Statements(sql) | Signature::Commit(sql), _) => {
                 // A statement in an open transaction is not durable yet, but it is a write.
-                let mut statements = sql.split("; ").filter(|it| !it.is_empty());
+                let mut statements = sql.split("; ").filter(|statement| !statement.is_empty());
                 if statements.clone().any(calls_function) {
                     (None, true)
                 } else {
@@ -51,8 +51,10 @@ impl Access {
                 }
             }
             (Signature::Commands(commands), kind) => {
-                let keys = commands.iter().flat_map(|it| it.split(' ').skip(1));
-                let is_script = commands.iter().any(|it| it.starts_with("EVAL"));
+                let keys = commands
+                    .iter()
+                    .flat_map(|command| command.split(' ').skip(1));
+                let is_script = commands.iter().any(|command| command.starts_with("EVAL"));
                 let keys = (!is_script).then(|| keys.map(str::to_owned).collect());
                 (keys, kind != CallKind::Read)
             }
@@ -66,20 +68,22 @@ impl Access {
 }
 
 fn is_object_action(action: &str) -> bool {
-    rehearsal_manifest::protocol::all().any(|it| it.has_objects() && it.actions().contains(&action))
+    rehearsal_manifest::protocol::all()
+        .any(|protocol| protocol.has_objects() && protocol.actions().contains(&action))
 }
 
 /// Returns the tables that a normalized statement names. An extra word only causes an extra test.
 fn tables(sql: &str) -> BTreeSet<String> {
     let words: Vec<&str> = sql
         .split([' ', '(', ')', ';', ','])
-        .filter(|it| !it.is_empty())
+        .filter(|word| !word.is_empty())
         .collect();
     let pairs = words.windows(2);
-    let names = pairs.filter(|it| matches!(it[0], "from" | "into" | "update" | "join" | "using"));
+    let names =
+        pairs.filter(|pair| matches!(pair[0], "from" | "into" | "update" | "join" | "using"));
     // `on conflict do update set` and `for update skip locked` name no table.
-    let names = names.filter(|it| !matches!(it[1], "set" | "skip" | "nowait" | "of"));
-    let unqualified = names.filter_map(|it| it[1].rsplit('.').next());
+    let names = names.filter(|pair| !matches!(pair[1], "set" | "skip" | "nowait" | "of"));
+    let unqualified = names.filter_map(|pair| pair[1].rsplit('.').next());
     unqualified.map(str::to_owned).collect()
 }
 
@@ -98,7 +102,7 @@ fn conflict(one: &FlowCall, other: &FlowCall) -> bool {
 fn actor<'f>(flow: &'f Flow, point: &CrashPoint) -> Option<(&'f FlowCall, Vec<&'f FlowCall>)> {
     let mut calls = flow.up_to(point)?;
     let held = calls.pop()?;
-    let start = calls.iter().rposition(|it| it.kind.is_delivery());
+    let start = calls.iter().rposition(|call| call.kind.is_delivery());
     Some((held, calls.split_off(start.unwrap_or_default())))
 }
 
@@ -108,19 +112,26 @@ pub(crate) fn is_hold(flow: &Flow, point: &CrashPoint, other: &Flow) -> bool {
         return false;
     };
     // A worker library makes dozens of calls for each job, and is built for several workers.
-    let is_job = earlier.iter().any(|it| it.kind.is_delivery());
+    let is_job = earlier.iter().any(|call| call.kind.is_delivery());
     // Every action enqueues through the same keys, which does not make two of them conflict.
     let trusts_library = is_job || flow.kind != other.kind;
     let conflicts = |call: &FlowCall| {
         !(trusts_library && flow.is_library_call(call))
-            && other.calls.iter().any(|it| conflict(call, it))
+            && other
+                .calls
+                .iter()
+                .any(|other_call| conflict(call, other_call))
     };
     // The test of an action against itself also lets the jobs of one message overtake each other.
-    let jobs = flow.calls.iter().filter(|it| it.kind.is_delivery()).count();
+    let jobs = flow
+        .calls
+        .iter()
+        .filter(|call| call.kind.is_delivery())
+        .count();
     let has_siblings = flow.kind == other.kind
         && earlier
             .iter()
-            .any(|it| it.kind == CallKind::Enqueue || it.kind.is_delivery() && jobs > 1);
+            .any(|call| call.kind == CallKind::Enqueue || call.kind.is_delivery() && jobs > 1);
     // After a write upstream, the hold is one for `is_queued_hold`.
     let may_be_stale = flow.kind != other.kind
         && copied_read(flow, point).is_some_and(conflicts)
@@ -246,7 +257,7 @@ pub(crate) fn is_proven(
 /// acknowledge its message.
 pub(crate) fn is_work(flow: &Flow, point: &CrashPoint) -> bool {
     let held = actor(flow, point).filter(|_| point.reply.is_none());
-    held.is_some_and(|(it, _)| Access::of(it).is_some() || it.kind == CallKind::Request)
+    held.is_some_and(|(call, _)| Access::of(call).is_some() || call.kind == CallKind::Request)
 }
 
 /// Returns the writes that only one fault-free run made, to a table or a route that their process
@@ -259,18 +270,18 @@ pub(crate) fn unstable_calls(trace: &Trace) -> BTreeSet<NormalizedCall> {
         _ => BTreeSet::new(),
     };
     let is_unstable = |point: &&CrashPoint| {
-        let regular = trace.steps.iter().map(|it| &it.point);
+        let regular = trace.steps.iter().map(|step| &step.point);
         let regular = regular
-            .filter(|it| it.process == point.process)
+            .filter(|other| other.process == point.process)
             .flat_map(written);
         !written(point).is_subset(&regular.collect())
     };
-    let points = trace.irregular.iter().filter(|it| it.reply.is_none());
+    let points = trace.irregular.iter().filter(|point| point.reply.is_none());
     // Tables whose names are generated differ in every run.
-    let points = points.filter(|it| it.call.generalized() == it.call);
+    let points = points.filter(|point| point.call.generalized() == point.call);
     points
         .filter(is_unstable)
-        .map(|it| it.call.clone())
+        .map(|point| point.call.clone())
         .collect()
 }
 
@@ -279,13 +290,13 @@ pub(crate) fn is_write(call: &FlowCall) -> bool {
 }
 
 pub(crate) fn is_read(call: &FlowCall) -> bool {
-    Access::of(call).is_some_and(|it| !it.writes)
+    Access::of(call).is_some_and(|access| !access.writes)
 }
 
 /// Returns the last read that the actor makes before the call at `point`.
 pub(crate) fn last_read<'f>(flow: &'f Flow, point: &CrashPoint) -> Option<&'f FlowCall> {
     let (_, earlier) = actor(flow, point)?;
-    earlier.into_iter().rfind(|it| is_read(it))
+    earlier.into_iter().rfind(|call| is_read(call))
 }
 
 /// Returns the pattern of the race that a hold at `point` has exposed, with the call that starts it.
@@ -296,12 +307,13 @@ pub(crate) fn pattern<'f>(
     difference: &Difference,
 ) -> Option<(Shape, &'f FlowCall)> {
     let (held, earlier) = actor(flow, point)?;
-    let last = |fits: &dyn Fn(&FlowCall) -> bool| earlier.iter().copied().rfind(|it| fits(it));
-    let is_elsewhere = |it: &FlowCall| {
-        it.call.dependency != held.call.dependency || flow.databases.contains(&it.call.dependency)
+    let last = |fits: &dyn Fn(&FlowCall) -> bool| earlier.iter().copied().rfind(|call| fits(call));
+    let is_elsewhere = |call: &FlowCall| {
+        call.call.dependency != held.call.dependency
+            || flow.databases.contains(&call.call.dependency)
     };
-    if let Some(enqueue) =
-        last(&|it| it.kind == CallKind::Enqueue && is_elsewhere(it)).filter(|_| is_write(held))
+    if let Some(enqueue) = last(&|call| call.kind == CallKind::Enqueue && is_elsewhere(call))
+        .filter(|_| is_write(held))
     {
         return Some((Shape::EnqueueBeforeCommit, enqueue));
     }
@@ -311,7 +323,7 @@ pub(crate) fn pattern<'f>(
     {
         return Some((Shape::StaleArgument, read));
     }
-    let same_read = last(&|it| is_read(it) && it.writes(difference));
+    let same_read = last(&|call| is_read(call) && call.writes(difference));
     let read = same_read.or_else(|| last_read(flow, point))?;
     let shape = match difference.kind {
         DifferenceKind::Changed if difference.direction() == Direction::TooMuch => {
@@ -357,14 +369,14 @@ mod tests {
         let own = flow(calls);
         let other = other.map_or_else(
             || own.clone(),
-            |it| Flow {
+            |other_calls| Flow {
                 kind: Some(String::new()),
-                ..flow(it)
+                ..flow(other_calls)
             },
         );
         let holds = calls
             .split(", ")
-            .filter(|it| is_hold(&own, &point(it), &other));
+            .filter(|call| is_hold(&own, &point(call), &other));
         holds.collect::<Vec<_>>().join(", ")
     }
 
@@ -385,7 +397,7 @@ mod tests {
         let mut own =
             flow("receive, select courier_fetch (?), update a, select courier_finish (?)");
         let holds = |own: &Flow| {
-            ["update a", "select courier_finish (?)"].map(|it| is_hold(own, &point(it), own))
+            ["update a", "select courier_finish (?)"].map(|call| is_hold(own, &point(call), own))
         };
         assert_eq!(holds(&own), [true, true]);
         own.libraries.push(UsedLibrary {
@@ -418,7 +430,7 @@ mod tests {
                 let calls: Vec<_> = (300..)
                     .step_by(2)
                     .zip(calls)
-                    .map(|(at, it)| call(it, at))
+                    .map(|(at, name)| call(name, at))
                     .collect();
                 Trace::new(
                     &calls,

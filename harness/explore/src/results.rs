@@ -117,7 +117,7 @@ fn read_outcomes(directory: &Path) -> Result<Outcomes, FileError> {
     let text = fs::read_to_string(&path).map_err(|error| FileError::new("read", &path, error))?;
     let complete_lines = text.rfind('\n').map_or("", |end| &text[..end]);
     let outcomes = serde_json::Deserializer::from_str(complete_lines).into_iter::<Outcome>();
-    let outcomes = outcomes.map(|outcome| outcome.map(|it| (it.test.key(), it)));
+    let outcomes = outcomes.map(|outcome| outcome.map(|outcome| (outcome.test.key(), outcome)));
     let outcomes: Result<_, _> = outcomes.collect();
     outcomes.map_err(|error| FileError::new("read", &path, error))
 }
@@ -146,7 +146,7 @@ pub fn merge(runs: &[&Path], directory: &Path) -> Result<Merged, FileError> {
         if let Some(mut plan) = read_plan(run)? {
             // A system that does not always make the same calls gives some shards further tests.
             let keys: BTreeSet<TestKey> = plan.tests.iter().map(TestCase::key).collect();
-            merged.plan.tests.retain(|it| !keys.contains(&it.key()));
+            merged.plan.tests.retain(|test| !keys.contains(&test.key()));
             plan.tests.append(&mut merged.plan.tests);
             // Each shard tests the pairs that start with its own faults.
             pairs += plan.pairs;
@@ -169,12 +169,13 @@ pub fn merge(runs: &[&Path], directory: &Path) -> Result<Merged, FileError> {
         }
     }
     // A resumed shard can also have outcomes from an earlier plan.
-    let (pairs, singles): (Vec<_>, Vec<_>) =
-        found.into_values().partition(|it| it.test.then.is_some());
+    let (pairs, singles): (Vec<_>, Vec<_>) = found
+        .into_values()
+        .partition(|outcome| outcome.test.then.is_some());
     merged
         .plan
         .tests
-        .extend(singles.iter().map(|it| it.test.clone()));
+        .extend(singles.iter().map(|outcome| outcome.test.clone()));
     merged.outcomes.extend(singles.into_iter().chain(pairs));
     Ok(merged)
 }

@@ -106,12 +106,12 @@ impl ProcessCalls {
     }
 
     pub(crate) fn first_call(&self) -> Option<Instant> {
-        self.calls.values().map(|it| it.first).min()
+        self.calls.values().map(|call| call.first).min()
     }
 
     /// Returns when the process last made a call that it had not made before.
     pub(crate) fn last_new_call(&self) -> Instant {
-        let firsts = self.calls.values().map(|it| it.first);
+        let firsts = self.calls.values().map(|call| call.first);
         firsts.max().unwrap_or(self.started)
     }
 }
@@ -192,7 +192,7 @@ impl Routine {
                 routine.periodic.insert(Arc::clone(call), periodic);
             }
         }
-        let firsts: BTreeSet<Instant> = process.calls.values().map(|it| it.first).collect();
+        let firsts: BTreeSet<Instant> = process.calls.values().map(|call| call.first).collect();
         let pauses = firsts.iter().zip(firsts.iter().skip(1));
         let pauses = pauses.map(|(earlier, later)| *later - *earlier);
         routine.longest_pause = pauses.max().unwrap_or_default();
@@ -223,7 +223,11 @@ impl Routine {
         };
         let is_made = |call: &Call| other.calls.contains_key(call);
         for (call, constant) in &mut routine.idle_values {
-            let seen = other.calls.get(call).into_iter().flat_map(|it| &it.values);
+            let seen = other
+                .calls
+                .get(call)
+                .into_iter()
+                .flat_map(|seen| &seen.values);
             for (digests, seen) in constant.iter_mut().zip(seen) {
                 digests.take_if(|digests| !seen.is_subset(digests));
             }
@@ -289,7 +293,7 @@ impl Routine {
     ) -> impl Iterator<Item = Duration> {
         let routine = self.0.get(role).into_iter();
         let calls =
-            routine.flat_map(|routine| routine.periodic.iter().map(move |it| (routine, it)));
+            routine.flat_map(|routine| routine.periodic.iter().map(move |entry| (routine, entry)));
         calls.filter_map(move |(routine, (call, periodic))| {
             let is_repeated = process.calls.get(call).is_some_and(|seen| {
                 let latest = seen.replies.iter().max_by_key(|(_, at)| **at);
@@ -305,17 +309,24 @@ impl Routine {
 
     /// Returns whether an idle process uses `call` to take a lock that a crash does not release.
     pub(crate) fn is_idle_lock(&self, role: &RoleName, call: &NormalizedCall) -> bool {
-        self.0.get(role).is_some_and(|it| it.locks.contains(call))
+        self.0
+            .get(role)
+            .is_some_and(|routine| routine.locks.contains(call))
     }
 
     pub(crate) fn has_periodic_calls(&self, role: &RoleName) -> bool {
-        self.0.get(role).is_some_and(|it| !it.periodic.is_empty())
+        self.0
+            .get(role)
+            .is_some_and(|routine| !routine.periodic.is_empty())
     }
 
     /// Returns whether any process looks at its state periodically, and not only at its queue.
     pub(crate) fn has_timers(&self) -> bool {
-        let mut periodic = self.0.values().flat_map(|it| it.periodic.values());
-        periodic.any(|it| !it.blocks)
+        let mut periodic = self
+            .0
+            .values()
+            .flat_map(|routine| routine.periodic.values());
+        periodic.any(|call| !call.blocks)
     }
 
     fn idle_replies(&self, call: &SurveyedCall) -> Option<&BTreeSet<ReplyKind>> {
@@ -334,8 +345,12 @@ impl Routine {
         reply: Option<ReplyKind>,
     ) -> Option<&BTreeSet<u64>> {
         let routine = self.0.get(role)?;
-        let is_reached =
-            reply.is_none_or(|kind| routine.idle.get(call).is_some_and(|it| it.contains(&kind)));
+        let is_reached = reply.is_none_or(|kind| {
+            routine
+                .idle
+                .get(call)
+                .is_some_and(|replies| replies.contains(&kind))
+        });
         let constant = routine.idle_values.get(call).filter(|_| is_reached)?;
         constant.iter().flatten().next()
     }
@@ -478,7 +493,9 @@ mod tests {
     fn values_identify_an_idle_call_only_if_they_are_constant_in_every_run() {
         let polls = |digests: [u64; 4]| -> Vec<_> {
             let polls = [200, 700, 1200, 1700].map(poll).into_iter().zip(digests);
-            polls.map(|(poll, it)| with_values(it, poll)).collect()
+            polls
+                .map(|(poll, digest)| with_values(digest, poll))
+                .collect()
         };
         let role = "worker".into();
         let call = poll(0).call.normalized;

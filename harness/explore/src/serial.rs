@@ -177,7 +177,7 @@ pub(crate) async fn run_with_stacks(context: &Context, run: &Serial) -> Option<V
         deployment.wait_until_steady().await?;
         run.submit(&deployment).await
     };
-    let work = submitted.await.ok().map(|it| it.calls);
+    let work = submitted.await.ok().map(|result| result.calls);
     let traced = work.map(|work| trace(&deployment, &work));
     deployment.end(Conclusion::Passed, Vec::new()).await;
     traced
@@ -186,7 +186,7 @@ pub(crate) async fn run_with_stacks(context: &Context, run: &Serial) -> Option<V
 /// Returns the calls up to the end of `work`, each with its stacks.
 fn trace(deployment: &Deployment, work: &[AnsweredCall]) -> Vec<TracedCall> {
     let mut answered = deployment.calls().answered.clone();
-    answered.sort_by_key(|it| it.call.id);
+    answered.sort_by_key(|answered| answered.call.id);
     let mut by_process: BTreeMap<&Incarnation, Vec<_>> = BTreeMap::new();
     for it in &answered {
         by_process
@@ -198,18 +198,18 @@ fn trace(deployment: &Deployment, work: &[AnsweredCall]) -> Vec<TracedCall> {
         .iter()
         .flat_map(|(process, calls)| deployment.rehearsal().stacks(process, calls));
     let mut stacks: BTreeMap<_, _> = stacks.collect();
-    let work: BTreeSet<_> = work.iter().map(|it| it.call.id).collect();
+    let work: BTreeSet<_> = work.iter().map(|answered| answered.call.id).collect();
     let traced = answered
         .iter()
-        .filter(|it| Some(&it.call.id) <= work.last())
-        .map(|it| TracedCall {
-            process: it.call.incarnation.role.clone(),
-            call: (*it.call.normalized).clone(),
-            reply: it.kind,
-            stacks: stacks.remove(&it.call.id).unwrap_or_default(),
-            is_work: work.contains(&it.call.id),
-            receives: it.received > 0,
-            settles: it.settled > 0,
+        .filter(|answered| Some(&answered.call.id) <= work.last())
+        .map(|answered| TracedCall {
+            process: answered.call.incarnation.role.clone(),
+            call: (*answered.call.normalized).clone(),
+            reply: answered.kind,
+            stacks: stacks.remove(&answered.call.id).unwrap_or_default(),
+            is_work: work.contains(&answered.call.id),
+            receives: answered.received > 0,
+            settles: answered.settled > 0,
         });
     traced.collect()
 }
@@ -236,7 +236,11 @@ impl Serial {
     }
 
     pub(crate) fn setup(&self) -> Setup {
-        let order: Vec<String> = self.order.iter().map(|it| format!("M{it}")).collect();
+        let order: Vec<String> = self
+            .order
+            .iter()
+            .map(|number| format!("M{number}"))
+            .collect();
         let order = match &order[..] {
             // The name becomes a directory, so it must stay short with many messages.
             [first, second, third, _, _, ..] => {
@@ -249,7 +253,7 @@ impl Serial {
             .into_iter()
             .flatten();
         let parts: Vec<String> = parts
-            .map(|it| it.replace(|c: char| !c.is_alphanumeric(), "_") + "-")
+            .map(|part| part.replace(|c: char| !c.is_alphanumeric(), "_") + "-")
             .collect();
         Setup {
             name: format!("fault-free-{}{order}-{}", parts.concat(), self.variant + 1),
@@ -480,7 +484,8 @@ pub(crate) async fn start_all(
         return Ok(deployments);
     };
     let ending = deployments.into_iter();
-    join_all(ending.map(|it| it.end(Conclusion::Error, vec![error.to_string()]))).await;
+    join_all(ending.map(|deployment| deployment.end(Conclusion::Error, vec![error.to_string()])))
+        .await;
     Err(error)
 }
 
@@ -493,15 +498,15 @@ pub(crate) async fn end_all(
     let ending = deployments
         .into_iter()
         .enumerate()
-        .map(|(index, it)| match &results {
+        .map(|(index, deployment)| match &results {
             Ok(results) => {
                 let assessment = &results[index].assessment;
-                it.end(assessment.mark().conclusion(), assessment.describe())
+                deployment.end(assessment.mark().conclusion(), assessment.describe())
             }
-            Err(error) => it.end(Conclusion::Error, vec![error.to_string()]),
+            Err(error) => deployment.end(Conclusion::Error, vec![error.to_string()]),
         });
     let ended = join_all(ending).await;
-    let refusals = ended.iter().flat_map(|it| it.refusals.iter().cloned());
+    let refusals = ended.iter().flat_map(|run| run.refusals.iter().cloned());
     let refusals = Vec::from_iter(refusals.collect::<BTreeSet<_>>());
     let mut results = results.map_err(|error| error.after(&refusals))?;
     for (result, ended) in results.iter_mut().zip(ended) {
@@ -532,7 +537,9 @@ pub(crate) async fn restart_all(
     let signals = [Some(Signal::SIGKILL), graceful.then_some(Signal::SIGTERM)];
     for signal in signals.into_iter().flatten() {
         let mut processes = deployment.rehearsal().incarnations();
-        processes.retain(|it| deployment.manifest().processes[&it.role].restart != Restart::Never);
+        processes.retain(|process| {
+            deployment.manifest().processes[&process.role].restart != Restart::Never
+        });
         try_join_all(processes.iter().map(async |process| {
             let rehearsal = deployment.rehearsal();
             rehearsal.signal_one(process.clone(), signal).await?;

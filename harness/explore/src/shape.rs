@@ -54,7 +54,7 @@ pub(crate) struct Diagnosis<'a> {
 
 impl<'a> Diagnosis<'a> {
     pub(crate) fn new(flow: &'a Flow, window: &Window<'_>) -> Self {
-        let mut cause = Suspects::new(flow, window).and_then(|it| it.cause());
+        let mut cause = Suspects::new(flow, window).and_then(|suspects| suspects.cause());
         let mut owner = cause.and_then(|(shape, call)| library_owner(flow, shape, call));
         // A library's setting protects against a crash. It does not retry a job that has failed.
         if let Some(target) = flow.target(&window.example().test)
@@ -81,11 +81,11 @@ impl<'a> Diagnosis<'a> {
 /// Returns whether `target` is `delivery`, or the call with which a library records that delivery.
 fn is_next_call(flow: &Flow, delivery: &FlowCall, target: &FlowCall) -> bool {
     let own = flow.calls_of(delivery.process.as_str());
-    let next = own.skip_while(|it| !std::ptr::eq(*it, delivery)).nth(1);
+    let next = own.skip_while(|call| !std::ptr::eq(*call, delivery)).nth(1);
     let has_library = flow
         .libraries
         .iter()
-        .any(|it| it.dependency == target.call.dependency);
+        .any(|library| library.dependency == target.call.dependency);
     target == delivery
         || delivery.kind == CallKind::Receive
             && next == Some(target)
@@ -95,7 +95,7 @@ fn is_next_call(flow: &Flow, delivery: &FlowCall, target: &FlowCall) -> bool {
 
 fn library_owner(flow: &Flow, shape: Shape, blamed: &FlowCall) -> Option<Owner> {
     let mut libraries = flow.libraries.iter();
-    let library = libraries.find(|it| it.dependency == blamed.call.dependency)?;
+    let library = libraries.find(|library| library.dependency == blamed.call.dependency)?;
     let call = blamed.call.to_string();
     let window = library.windows.iter().find(|window| {
         window.shape == shape && window.after.iter().any(|text| call.contains(text))
@@ -113,13 +113,14 @@ fn failed_library_call(flow: &Flow, window: &Window<'_>) -> Option<Owner> {
     let test = &window.example().test;
     let target = flow.target(test)?;
     let calls: Vec<&FlowCall> = flow.calls_of(target.process.as_str()).collect();
-    let (before, rest) = calls.split_at(calls.iter().position(|it| std::ptr::eq(*it, target))?);
-    let delivery = before.iter().rposition(|it| it.kind.is_delivery())?;
-    let is_library = |it: &&FlowCall| it.kind != CallKind::Enqueue && flow.is_library_call(it);
-    let mut after = rest.iter().take_while(|it| !it.kind.is_delivery());
+    let (before, rest) = calls.split_at(calls.iter().position(|call| std::ptr::eq(*call, target))?);
+    let delivery = before.iter().rposition(|call| call.kind.is_delivery())?;
+    let is_library =
+        |call: &&FlowCall| call.kind != CallKind::Enqueue && flow.is_library_call(call);
+    let mut after = rest.iter().take_while(|call| !call.kind.is_delivery());
     let is_around_job = before[delivery + 1..].iter().all(is_library) || after.all(is_library);
     let mut libraries = flow.libraries.iter();
-    let library = libraries.find(|it| it.dependency == target.call.dependency)?;
+    let library = libraries.find(|library| library.dependency == target.call.dependency)?;
     let is_to_blame = test.fault.fails_call()
         && test.then.is_none()
         && matches!(window.key.kind, Mark::Lost | Mark::Stuck)
@@ -136,7 +137,7 @@ fn trade_off(flow: &Flow, window: &Window<'_>) -> Option<Owner> {
     let difference = window.difference()?;
     let is_unavoidable = |outcome: &&Outcome| {
         let request = flow.repeatable_request(&outcome.test);
-        outcome.test.then.is_none() && request.is_some_and(|it| it.writes(difference))
+        outcome.test.then.is_none() && request.is_some_and(|request| request.writes(difference))
     };
     let is_trade_off = difference.kind == DifferenceKind::Duplicate
         && window.key.kind == Mark::Duplicated
@@ -185,7 +186,7 @@ impl<'a, 'w> Suspects<'a, 'w> {
     fn cause(&self) -> Option<(Shape, &'a FlowCall)> {
         let example = self.window.example();
         let difference = self.window.difference();
-        let has_reason = |id| example.reasons.iter().any(|it| it.id == id);
+        let has_reason = |id| example.reasons.iter().any(|reason| reason.id == id);
         if has_reason(ReasonId::NoTimeout) {
             return Some((Shape::NoTimeout, self.flow.target(&example.test)?));
         }
@@ -238,7 +239,8 @@ impl<'a, 'w> Suspects<'a, 'w> {
 
     fn repeated_write(&self) -> Option<&'a FlowCall> {
         let difference = self.window.difference()?;
-        let is_write = |it: &&FlowCall| !it.kind.is_delivery() && it.kind != CallKind::Acknowledge;
+        let is_write =
+            |call: &&FlowCall| !call.kind.is_delivery() && call.kind != CallKind::Acknowledge;
         // A write can cause other work, but a request changes only its own service.
         let may_cause = |call: &&FlowCall| {
             !call.kind.is_request() || call.call.dependency.as_str() == difference.store
@@ -246,7 +248,7 @@ impl<'a, 'w> Suspects<'a, 'w> {
         let opening = self.done.last().copied().filter(is_write).filter(may_cause);
         // With two instances, the window opens before the write.
         let mut later = self.rest.iter().copied();
-        let direct = later.find(|it| it.writes(difference));
+        let direct = later.find(|call| call.writes(difference));
         match difference.store_kind {
             // No call writes a file.
             StoreKind::Files => None,
@@ -265,7 +267,10 @@ impl<'a, 'w> Suspects<'a, 'w> {
     fn claim(&self) -> Option<&'a FlowCall> {
         let example = self.window.example();
         let opening = *self.done.last()?;
-        let mut own = example.differences.iter().filter(|it| opening.writes(it));
+        let mut own = example
+            .differences
+            .iter()
+            .filter(|difference| opening.writes(difference));
         let is_claim = match opening.kind {
             CallKind::Receive => {
                 example.mark == Mark::Stuck
@@ -273,10 +278,11 @@ impl<'a, 'w> Suspects<'a, 'w> {
                     && !self.is_repeated(opening)
             }
             // A key that the fault-free runs leave too is a marker, and not a lock.
-            CallKind::Lock => own.any(|it| it.kind == DifferenceKind::Unexpected),
+            CallKind::Lock => own.any(|difference| difference.kind == DifferenceKind::Unexpected),
             // A status such as `sending` is neither the first nor the last value of its column.
-            CallKind::Write => own.any(|it| {
-                has_intermediate_status(it) && self.rest.iter().any(|later| later.writes(it))
+            CallKind::Write => own.any(|difference| {
+                has_intermediate_status(difference)
+                    && self.rest.iter().any(|later| later.writes(difference))
             }),
             _ => false,
         };
@@ -293,10 +299,15 @@ impl<'a, 'w> Suspects<'a, 'w> {
                 Shape::AcknowledgedTooEarly
             };
             // If the window goes on past the acknowledgement, that call has the larger part of it.
-            let length = self.window.positions.clone().map_or(0, |it| it.count() - 1);
+            let length = self
+                .window
+                .positions
+                .clone()
+                .map_or(0, |positions| positions.count() - 1);
             let mut inside = self.rest.iter().copied().take(length);
-            let later = inside.find(|it| {
-                it.kind == CallKind::Acknowledge && it.call.dependency == removal.call.dependency
+            let later = inside.find(|call| {
+                call.kind == CallKind::Acknowledge
+                    && call.call.dependency == removal.call.dependency
             });
             return Some((
                 shape,
@@ -306,11 +317,15 @@ impl<'a, 'w> Suspects<'a, 'w> {
             ));
         }
         let opening = self.done.last().copied();
-        let opening = opening.filter(|it| matches!(it.kind, CallKind::Write | CallKind::Lock));
+        let opening = opening.filter(|call| matches!(call.kind, CallKind::Write | CallKind::Lock));
         let process = &self.window.key.process;
         // A relay or a scheduler finds its work in the state, so its first write marks that work.
-        let is_polling = !self.flow.servers.iter().any(|it| it.as_str() == process)
-            && !self.done.iter().any(|it| it.kind.is_delivery());
+        let is_polling = !self
+            .flow
+            .servers
+            .iter()
+            .any(|server| server.as_str() == process)
+            && !self.done.iter().any(|call| call.kind.is_delivery());
         if self.window.trigger.fault.fails_call()
             && !is_retried
             && !(is_polling && opening.is_some())
@@ -336,7 +351,8 @@ impl<'a, 'w> Suspects<'a, 'w> {
     /// Returns the call that has taken the message off its queue when the window opens.
     fn removal(&self) -> Option<&'a FlowCall> {
         let mut done = self.done.iter().copied();
-        let last = done.rfind(|it| it.kind.is_delivery() || it.kind == CallKind::Acknowledge)?;
+        let last =
+            done.rfind(|call| call.kind.is_delivery() || call.kind == CallKind::Acknowledge)?;
         // A library can pop a message first, and only then record it as in flight. The window
         // then closes with its next call.
         let target = self.flow.target(&self.window.example().test);
@@ -345,7 +361,7 @@ impl<'a, 'w> Suspects<'a, 'w> {
             .iter()
             .filter(|call| call.kind == CallKind::Acknowledge);
         let is_unrecorded = (self.window.trigger.fault.kills()
-            || target.is_some_and(|it| is_next_call(self.flow, last, it)))
+            || target.is_some_and(|target| is_next_call(self.flow, last, target)))
             // A message that is acknowledged after the fault was still in its queue (`drain-deadline`).
             && !acknowledgements.any(|call| self.is_repeated(call));
         (last.kind != CallKind::Receive || is_unrecorded && self.done.last() == Some(&last))
@@ -354,9 +370,9 @@ impl<'a, 'w> Suspects<'a, 'w> {
 
     /// Returns whether one transaction could hold `opening` and the call that closes the window.
     fn are_writes_to_one_store(&self, opening: &FlowCall) -> bool {
-        let is_write = |it: &FlowCall| match it.kind {
+        let is_write = |call: &FlowCall| match call.kind {
             CallKind::Write | CallKind::Lock => true,
-            CallKind::Enqueue => self.flow.databases.contains(&it.call.dependency),
+            CallKind::Enqueue => self.flow.databases.contains(&call.call.dependency),
             _ => false,
         };
         self.closing.is_some_and(|closing| {
@@ -368,10 +384,16 @@ impl<'a, 'w> Suspects<'a, 'w> {
 
     /// Returns whether the process started its work again after the fault.
     fn is_retried(&self) -> bool {
-        let delivery = self.done.iter().copied().rfind(|it| it.kind.is_delivery());
+        let delivery = self
+            .done
+            .iter()
+            .copied()
+            .rfind(|call| call.kind.is_delivery());
         let first = self.flow.calls_of(&self.window.key.process).next();
         // An error at the first call is followed by that call only if it is retried.
-        delivery.or(first).is_some_and(|it| self.is_repeated(it))
+        delivery
+            .or(first)
+            .is_some_and(|call| self.is_repeated(call))
     }
 
     /// Returns whether the example makes `call` after its fault, and that can only be this call.
@@ -388,7 +410,7 @@ impl<'a, 'w> Suspects<'a, 'w> {
     /// Returns whether the example has `call` after its fault.
     fn is_repeated(&self, call: &FlowCall) -> bool {
         let events = self.window.example().sequence.iter();
-        let mut later = events.skip_while(|it| !matches!(it, Event::Fault { .. }));
+        let mut later = events.skip_while(|event| !matches!(event, Event::Fault { .. }));
         later.any(|event| {
             matches!(event, Event::Call { by, call: made, .. }
                 if by.role == call.process && call.call.covers(made))
@@ -422,7 +444,7 @@ mod tests {
         let diagnosis = Diagnosis::new(flow, &windows(flow, &outcomes)[0]);
         let cause = diagnosis
             .cause
-            .map(|(it, call)| format!("{} {}", it.id(), call.call));
+            .map(|(shape, call)| format!("{} {}", shape.id(), call.call));
         format!("{} ({})", cause.unwrap_or_default(), diagnosis.owner.id())
     }
 
@@ -555,7 +577,7 @@ mod tests {
 
     #[test]
     fn library_owns_an_error_of_its_own_call_around_a_job() {
-        let [start, lock] = ["start", "lock"].map(|it| format!("select courier_{it} (?)"));
+        let [start, lock] = ["start", "lock"].map(|action| format!("select courier_{action} (?)"));
         let mut calls = flow(&format!("receive, {start}, insert b, {lock}, insert a"));
         calls.libraries.push(UsedLibrary {
             name: "Courier".to_owned(),
@@ -612,7 +634,7 @@ mod tests {
     #[test]
     fn a_window_that_covers_the_acknowledgement_blames_it() {
         let calls = flow("receive, ack, insert a");
-        let outcomes = ["receive", "ack"].map(|it| failed(after(Kill, it), &[(Missing, "a")]));
+        let outcomes = ["receive", "ack"].map(|call| failed(after(Kill, call), &[(Missing, "a")]));
         let diagnosis = Diagnosis::new(&calls, &windows(&calls, &outcomes)[0]);
         assert_eq!(diagnosis.cause.unwrap().1.kind, CallKind::Acknowledge);
     }

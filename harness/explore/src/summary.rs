@@ -89,7 +89,7 @@ impl Rerun {
         let narrowed = [FaultKind::Race, FaultKind::Hang, FaultKind::PermanentError];
         if !faults
             .iter()
-            .all(|it| FaultKind::DEFAULT.contains(it) && !narrowed.contains(it))
+            .all(|fault| FaultKind::DEFAULT.contains(fault) && !narrowed.contains(fault))
         {
             let faults: Vec<&str> = faults.into_iter().map(FaultKind::name).collect();
             arguments.extend(["--fault".to_owned(), faults.join(",")]);
@@ -113,17 +113,22 @@ impl Summary<'_> {
             .coverage
             .gaps
             .iter()
-            .find(|it| matches!(it, Gap::Unstable(_) | Gap::NoWork))
+            .find(|gap| matches!(gap, Gap::Unstable(_) | Gap::NoWork))
         {
             return Some(gap.to_string());
         }
-        let is_empty = shard.is_none() && self.singles().all(|it| it.mark == Mark::Unreached);
+        let is_empty = shard.is_none()
+            && self
+                .singles()
+                .all(|outcome| outcome.mark == Mark::Unreached);
         is_empty.then(|| "no test reached its crash point".to_owned())
     }
 
     /// Returns the outcomes of the tests that inject a single fault.
     fn singles(&self) -> impl Iterator<Item = &Outcome> {
-        self.outcomes.iter().filter(|it| it.test.then.is_none())
+        self.outcomes
+            .iter()
+            .filter(|outcome| outcome.test.then.is_none())
     }
 
     /// Renders the findings, the tables and the overview of `exploration`.
@@ -163,12 +168,19 @@ impl Summary<'_> {
 
     /// Renders one table per process, with its crash points in call order.
     pub fn tables(&self, sql: SqlDetail) -> String {
-        let marks = self.singles().map(|it| (it.test.key(), it.mark));
+        let marks = self
+            .singles()
+            .map(|outcome| (outcome.test.key(), outcome.mark));
         let marks: BTreeMap<TestKey, Mark> = marks.collect();
         let owners = self.plan.tests.iter().map(TestCase::subject);
         let mut text = String::new();
         for owner in owners.collect::<indexmap::IndexSet<_>>() {
-            let tests = || self.plan.tests.iter().filter(|it| it.subject() == owner);
+            let tests = || {
+                self.plan
+                    .tests
+                    .iter()
+                    .filter(|test| test.subject() == owner)
+            };
             let faults: BTreeSet<FaultKind> = tests().map(|test| test.fault).collect();
             let mut table = Table::new();
             table.load_style(UTF8_FULL_CONDENSED);
@@ -177,7 +189,8 @@ impl Summary<'_> {
             let locations = tests().map(|test| &test.location);
             for location in locations.collect::<indexmap::IndexSet<_>>() {
                 let cells = faults.iter().map(|fault| {
-                    let cell = tests().find(|it| it.location == *location && it.fault == *fault);
+                    let cell =
+                        tests().find(|test| test.location == *location && test.fault == *fault);
                     match cell.map(|test| marks.get(&test.key())) {
                         None => "·".to_owned(),
                         Some(None) => "not tested".to_owned(),
@@ -198,7 +211,12 @@ impl Summary<'_> {
     /// For each test, lists the equivalent crash points that were merged into it.
     fn describe_merges(&self) -> String {
         let mut text = String::new();
-        for test in self.plan.tests.iter().filter(|it| !it.merged.is_empty()) {
+        for test in self
+            .plan
+            .tests
+            .iter()
+            .filter(|test| !test.merged.is_empty())
+        {
             let _ = writeln!(
                 text,
                 "{test} also covers these crash points, because nothing durable changes between \
@@ -223,19 +241,26 @@ impl Summary<'_> {
     /// Describes the findings, with the known ones last. Their `tests` are indexes into `outcomes`.
     pub fn findings(&self) -> Vec<FindingReport> {
         let findings = findings(self.plan, self.outcomes);
-        let mut reports: Vec<_> = findings.iter().map(|it| self.report(it)).collect();
-        reports.sort_by_key(|it| it.verdict == Exit::Passed);
+        let mut reports: Vec<_> = findings
+            .iter()
+            .map(|finding| self.report(finding))
+            .collect();
+        reports.sort_by_key(|report| report.verdict == Exit::Passed);
         reports
     }
 
     fn report(&self, finding: &Finding) -> FindingReport {
-        let index = |test: &TestCase| self.outcomes.iter().position(|it| it.test == *test);
+        let index = |test: &TestCase| {
+            self.outcomes
+                .iter()
+                .position(|outcome| outcome.test == *test)
+        };
         let tests: Vec<usize> = finding.tests.iter().filter_map(index).collect();
         let example = &self.outcomes[tests[0]];
         let is_known = self
             .gate
-            .map(|gate| finding.damage.iter().all(|it| gate.accepts(it)));
-        let status = is_known.map(|it| if it { Status::Known } else { Status::New });
+            .map(|gate| finding.damage.iter().all(|key| gate.accepts(key)));
+        let status = is_known.map(|is_known| if is_known { Status::Known } else { Status::New });
         let mut details = describe(finding, example);
         details.extend(singleton_hint(self.plan, &example.test));
         if let Some((gate, status)) = self.gate.zip(status) {
@@ -248,10 +273,10 @@ impl Summary<'_> {
                 Some(true) => Exit::Passed,
                 _ => finding.damage[0].kind.exit(),
             },
-            status: status.map(|it| it.to_string()),
-            shape: finding.shape.map(|it| it.id().to_owned()),
+            status: status.map(|status| status.to_string()),
+            shape: finding.shape.map(|shape| shape.id().to_owned()),
             owner: finding.owner.id().to_owned(),
-            state: finding.damage.iter().map(|it| it.state.clone()).collect(),
+            state: finding.damage.iter().map(|key| key.state.clone()).collect(),
             details,
             locations: finding.place.iter().flat_map(Place::locations).collect(),
             rerun: self.rerun.command(&example.test),
@@ -289,8 +314,8 @@ impl Summary<'_> {
             }
             let (mark, body) = if finding.verdict == Exit::Passed {
                 // The team has read a known finding before, so it must not bury the new ones.
-                let reasons = finding.details.iter().filter(|it| it.label == REASON);
-                let reasons = reasons.map(|it| format!("{REASON}:  {}\n", it.text));
+                let reasons = finding.details.iter().filter(|fact| fact.label == REASON);
+                let reasons = reasons.map(|reason| format!("{REASON}:  {}\n", reason.text));
                 (Mark::Unreached, reasons.collect::<Vec<_>>().concat())
             } else {
                 // Without a shape, the history is all that explains the finding.
@@ -306,7 +331,8 @@ impl Summary<'_> {
                 &body,
             );
         }
-        let explained: BTreeSet<&usize> = findings.iter().flat_map(|it| &it.tests).collect();
+        let explained: BTreeSet<&usize> =
+            findings.iter().flat_map(|finding| &finding.tests).collect();
         let mut groups: indexmap::IndexMap<_, Vec<&Outcome>> = indexmap::IndexMap::new();
         for (index, outcome) in self.outcomes.iter().enumerate() {
             if outcome.mark.exit() != Exit::Passed && !explained.contains(&index) {
@@ -317,7 +343,10 @@ impl Summary<'_> {
             }
         }
         for ((mark, problems), group) in groups {
-            let mut lines: Vec<String> = group.iter().map(|it| it.test.to_string()).collect();
+            let mut lines: Vec<String> = group
+                .iter()
+                .map(|outcome| outcome.test.to_string())
+                .collect();
             lines.extend(problems);
             lines.extend(explain_hints(explained_ids(group[0])));
             lines.push(format!("rerun:   {}\n", self.rerun.command(&group[0].test)));
@@ -348,15 +377,15 @@ impl Summary<'_> {
                 ),
             }));
         };
-        group("not tried", &|it| match it.mark {
-            Mark::Unreached => it.reasons.iter().map(|it| &it.text).collect(),
+        group("not tried", &|outcome| match outcome.mark {
+            Mark::Unreached => outcome.reasons.iter().map(|reason| &reason.text).collect(),
             _ => Vec::new(),
         });
-        group("note", &|it| it.notes.iter().collect());
+        group("note", &|outcome| outcome.notes.iter().collect());
         let recoveries = self
             .outcomes
             .iter()
-            .filter_map(|it| Some((it.recovery?, &it.test)));
+            .filter_map(|outcome| Some((outcome.recovery?, &outcome.test)));
         let slowest = recoveries.max_by_key(|(time, _)| *time);
         if let Some((time, test)) = slowest.filter(|(time, _)| *time >= NOTABLE_RECOVERY) {
             let time = rehearsal_core::duration::describe(time);
@@ -410,13 +439,14 @@ impl Summary<'_> {
         let points = |test: &TestCase| 1 + test.merged.len();
         let all = self.plan.points();
         let conclusive = self.singles();
-        let conclusive = conclusive.filter(|it| it.mark == Mark::Survived || it.mark.is_failure());
-        let covered: usize = conclusive.map(|it| points(&it.test)).sum();
+        let conclusive = conclusive
+            .filter(|outcome| outcome.mark == Mark::Survived || outcome.mark.is_failure());
+        let covered: usize = conclusive.map(|outcome| points(&outcome.test)).sum();
         let merged = match self.plan.tests.len() {
             tests if tests < all => format!(", merged into {}", plural(tests, "test")),
             _ => String::new(),
         };
-        let is_partial = |it: &Outcome| it.follow_up == Some(FollowUp::Skipped);
+        let is_partial = |outcome: &Outcome| outcome.follow_up == Some(FollowUp::Skipped);
         if self.plan.coverage.is_complete() && !self.outcomes.iter().any(is_partial) {
             format!(
                 "{} % ({covered} of {all} crash points{merged})",
@@ -445,7 +475,12 @@ fn describe_known_window(finding: &FindingReport) -> Option<String> {
 /// Returns the cause of a finding, its damage, its owner and the advice.
 fn describe(finding: &Finding, example: &Outcome) -> Vec<Fact> {
     let mut facts = Vec::from_iter(finding.place.as_ref().map(Place::fact));
-    facts.extend(finding.cause.as_ref().map(|it| Fact::new("cause", it)));
+    facts.extend(
+        finding
+            .cause
+            .as_ref()
+            .map(|cause| Fact::new("cause", cause)),
+    );
     let mut damage = describe_all(&finding.differences);
     let reasons = example.reasons.iter().map(ToString::to_string);
     // Missing records are only a symptom if the work is unfinished.
@@ -455,9 +490,9 @@ fn describe(finding: &Finding, example: &Outcome) -> Vec<Fact> {
     facts.push(Fact::new("result", damage.join("\n")));
     match &finding.owner {
         Owner::Application => {
-            let store = finding.differences.first().map(|it| it.store_kind);
-            let fix = finding.shape.map(|it| wording::fix(it, store));
-            facts.extend(fix.map(|it| Fact::new("fix", it)));
+            let store = finding.differences.first().map(|difference| difference.store_kind);
+            let fix = finding.shape.map(|shape| wording::fix(shape, store));
+            facts.extend(fix.map(|fix| Fact::new("fix", fix)));
         }
         Owner::Library { name, behavior, fix } => facts.extend([
             Fact::new("owner", format!("the library: {name} {behavior}")),
@@ -475,7 +510,7 @@ fn describe(finding: &Finding, example: &Outcome) -> Vec<Fact> {
         ]),
     }
     let hint = ignore_hint(&finding.differences).filter(|_| !is_unfinished);
-    facts.extend(hint.map(|it| Fact::new("hint", it)));
+    facts.extend(hint.map(|hint| Fact::new("hint", hint)));
     let ids = finding
         .shape
         .map(Shape::id)
@@ -518,7 +553,11 @@ fn singleton_hint(plan: &TestPlan, test: &TestCase) -> Option<Fact> {
 fn describe_status(finding: &Finding, gate: &GateResult, status: Status) -> Vec<Fact> {
     let mut facts = Vec::new();
     for key in &finding.damage {
-        let fact = match gate.damage.get(key).filter(|(it, _)| *it == status) {
+        let fact = match gate
+            .damage
+            .get(key)
+            .filter(|(damage_status, _)| *damage_status == status)
+        {
             Some((Status::Known, reason)) if !reason.is_empty() => Fact::new(REASON, reason),
             Some((Status::New, text)) if text.is_empty() => Fact::new("new", key.to_string()),
             Some((Status::New, text)) => Fact::new("new", format!("{key}; {text}")),
@@ -531,7 +570,7 @@ fn describe_status(finding: &Finding, gate: &GateResult, status: Status) -> Vec<
 
 /// Returns the IDs among the reasons of `outcome` that `rehearse explain` knows.
 fn explained_ids(outcome: &Outcome) -> impl Iterator<Item = &'static str> {
-    let ids = outcome.reasons.iter().map(|it| it.id);
+    let ids = outcome.reasons.iter().map(|reason| reason.id);
     ids.filter(|id| id.has_page()).map(|id| id.as_str())
 }
 

@@ -72,24 +72,27 @@ impl GeneratedNames {
     pub(crate) fn learn(&mut self, runs: [&[AnsweredCall]; 2], routine: &Routine) {
         let distinct = runs.map(|run| {
             run.iter()
-                .map(|it| &it.call.normalized)
+                .map(|answered| &answered.call.normalized)
                 .collect::<BTreeSet<_>>()
         });
         let only_in = |run: usize| -> BTreeSet<NormalizedCall> {
             let calls = distinct[run].difference(&distinct[1 - run]);
-            calls.map(|it| it.generalized()).collect()
+            calls.map(|call| call.generalized()).collect()
         };
         self.0.extend(&only_in(0) & &only_in(1));
         // An idle call must not trigger a fault that is meant for work.
-        let calls = runs.into_iter().flatten().map(|it| &it.call);
-        for idle in calls.filter(|it| routine.is_idle_call(it)) {
-            self.0.retain(|it| !it.covers(&idle.normalized));
+        let calls = runs.into_iter().flatten().map(|answered| &answered.call);
+        for idle in calls.filter(|call| routine.is_idle_call(call)) {
+            self.0.retain(|pattern| !pattern.covers(&idle.normalized));
         }
     }
 
     /// Returns the form of `call` that is the same in every run.
     fn resolve<'a>(&'a self, call: &'a NormalizedCall) -> &'a NormalizedCall {
-        self.0.iter().find(|it| it.covers(call)).unwrap_or(call)
+        self.0
+            .iter()
+            .find(|pattern| pattern.covers(call))
+            .unwrap_or(call)
     }
 }
 
@@ -103,8 +106,12 @@ impl Trace {
         messages: u32,
     ) -> Self {
         let sides = calls.iter();
-        let sides =
-            sides.flat_map(|it| [(it.call.began, None, it), (it.answered, Some(it.kind), it)]);
+        let sides = sides.flat_map(|answered| {
+            [
+                (answered.call.began, None, answered),
+                (answered.answered, Some(answered.kind), answered),
+            ]
+        });
         let mut sides: Vec<_> = sides.filter(|(at, ..)| Some(*at) > since).collect();
         sides.sort_by_key(|(at, ..)| *at);
         let mut counts = HashMap::new();
@@ -118,7 +125,8 @@ impl Trace {
             let progress = processes.entry(process).or_default();
             let idle_values = routine.idle_values(&process.role, call, reply);
             let digests = &answered.call.values;
-            let is_usual = idle_values.map(|idle| digests.iter().any(|it| idle.contains(it)));
+            let is_usual =
+                idle_values.map(|idle| digests.iter().any(|digest| idle.contains(digest)));
             let stable = generated.resolve(call);
             let nth = counts.entry((&process.role, stable, reply)).or_insert(0);
             *nth += u32::from(is_usual != Some(true));
@@ -156,10 +164,10 @@ impl Trace {
             steps.push(progress.step(point, answered, routine));
         }
         // A process can have other effects inside a transaction, so a commit needs a point before it.
-        let covers_call = |it: &&CrashPoint| {
-            it.reply.is_none() || !matches!(it.call.signature, Signature::Commit(_))
+        let covers_call = |point: &&CrashPoint| {
+            point.reply.is_none() || !matches!(point.call.signature, Signature::Commit(_))
         };
-        for point in steps.iter().map(|it| &it.point).filter(covers_call) {
+        for point in steps.iter().map(|step| &step.point).filter(covers_call) {
             idle_writes.retain(|(role, call)| *role != point.process || **call != point.call);
         }
         Self {
@@ -171,7 +179,8 @@ impl Trace {
 
     /// Keeps the points that `other` has too, and merges only what both allow to be merged.
     pub(crate) fn intersect(mut self, other: &Self) -> Self {
-        let mut others: HashMap<_, _> = other.steps.iter().map(|it| (&it.point, it)).collect();
+        let mut others: HashMap<_, _> =
+            other.steps.iter().map(|step| (&step.point, step)).collect();
         self.steps.retain_mut(|step| {
             let Some(other) = others.remove(&step.point) else {
                 self.irregular.push(step.point.clone());
@@ -182,7 +191,7 @@ impl Trace {
             // A heartbeat falls between the same two calls in both runs only by chance.
             step.follows_idle_write &= other.follows_idle_write;
             step.follows
-                .take_if(|it| other.follows.as_ref() != Some(it));
+                .take_if(|previous| other.follows.as_ref() != Some(previous));
             true
         });
         self.irregular.extend(others.into_keys().cloned());
@@ -206,9 +215,15 @@ impl Trace {
 
     /// Returns whether the runs behind this trace made every call of `other`.
     pub(crate) fn covers(&self, other: &Self) -> bool {
-        let known = || self.steps.iter().map(|it| &it.point).chain(&self.irregular);
-        let mut points = other.steps.iter().map(|it| &it.point);
-        points.all(|new| known().any(|it| it.process == new.process && it.call == new.call))
+        let known = || {
+            self.steps
+                .iter()
+                .map(|step| &step.point)
+                .chain(&self.irregular)
+        };
+        let mut points = other.steps.iter().map(|step| &step.point);
+        points
+            .all(|new| known().any(|point| point.process == new.process && point.call == new.call))
     }
 
     /// Returns the groups of equivalent points of `role`. The first point of a group is tested.
@@ -314,7 +329,9 @@ mod tests {
         let other = calls(&["ledger_2025", "ledger_2026", "events_408", "tmp_deadbeef_7"]);
         let mut generated = GeneratedNames::default();
         generated.learn([&one, &other], &Routine::default());
-        let resolved = one.iter().map(|it| generated.resolve(&it.call.normalized));
+        let resolved = one
+            .iter()
+            .map(|answered| generated.resolve(&answered.call.normalized));
         assert_eq!(
             resolved.map(ToString::to_string).collect::<Vec<_>>(),
             ["ledger_2025", "ledger_2026", "events_$", "tmp_$", "log_1"]

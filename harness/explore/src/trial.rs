@@ -259,7 +259,7 @@ impl Settled<'_> {
                 &mut comparison,
                 before,
                 wait.was_idle,
-                self.age().and_then(|it| self.workload.drift(it)),
+                self.age().and_then(|age| self.workload.drift(age)),
             );
             // A lock that outlasts the horizon is no sign of a recovery.
             comparison.expiry.take_if(|_| wait.passed == Passed::End);
@@ -268,7 +268,7 @@ impl Settled<'_> {
     }
 
     fn age(&self) -> Option<Age> {
-        self.waits.iter().map(|it| it.age).max()
+        self.waits.iter().map(|wait| wait.age).max()
     }
 
     /// Returns the age that a control run needs to explain the differences, if any.
@@ -280,7 +280,7 @@ impl Settled<'_> {
 
     fn compare_as_is(&self, state: &State) -> Comparison {
         let mut comparison = self.workload.compare(state);
-        if let Some(twice) = self.twice.map(|it| it.compare(state))
+        if let Some(twice) = self.twice.map(|expected| expected.compare(state))
             && twice.differences.is_empty()
         {
             return twice;
@@ -358,7 +358,9 @@ impl Settled<'_> {
     }
 
     fn is_idle(&self) -> bool {
-        self.unfinished.iter().all(|it| it.reasons.is_empty())
+        self.unfinished
+            .iter()
+            .all(|unfinished| unfinished.reasons.is_empty())
     }
 }
 
@@ -397,7 +399,8 @@ impl<'a> Trial<'a> {
                 };
                 let routine = self.context.routine.borrow();
                 let followed_up = observed.follow_up.as_ref().map(|(at, _)| *at);
-                let is_tested = |it: &AnsweredCall| followed_up.is_none_or(|at| it.answered < at);
+                let is_tested =
+                    |call: &AnsweredCall| followed_up.is_none_or(|at| call.answered < at);
                 let calls = &ended.calls[..ended.calls.partition_point(is_tested)];
                 let generated = &self.baseline.generated_names;
                 result.trace = Trace::new(
@@ -410,13 +413,14 @@ impl<'a> Trial<'a> {
                 self.assess(&observed, &mut result);
                 result.notes.extend(self.late_kill(&observed, calls));
                 note_incidents(&ended, self.workload.load.is_race, &mut result);
-                let work = &calls[calls.partition_point(|it| it.answered < observed.submitted)..];
+                let work =
+                    &calls[calls.partition_point(|call| call.answered < observed.submitted)..];
                 let system = (&**self.context.manifest(), &**routine);
                 result.sequence = self.flow.sequence(
                     system,
                     work,
                     &observed.hits,
-                    self.test.is_some_and(|it| it.fault == FaultKind::Race),
+                    self.test.is_some_and(|test| test.fault == FaultKind::Race),
                 );
             }
             Err(error) => result.assessment.add_error(&error, self.test),
@@ -579,10 +583,10 @@ impl<'a> Trial<'a> {
         let mut recovered = self
             .settle(deployment, slot, self.workload, &start, is_forgotten)
             .await?;
-        let recovered_at = deployment.activity(|it| it.latest());
+        let recovered_at = deployment.activity(|activity| activity.latest());
         let hits = injected.faults.iter();
         let hits: Vec<_> = hits
-            .map(|it| rehearsal.hits(*it).into_iter().next())
+            .map(|fault| rehearsal.hits(*fault).into_iter().next())
             .collect();
         let may_pass = recovered.is_idle()
             && hits.iter().all(Option::is_some)
@@ -727,9 +731,9 @@ impl<'a> Trial<'a> {
         // A race has a second message already.
         let test = self
             .test
-            .filter(|it| !it.every && it.fault != FaultKind::Race);
+            .filter(|test| !test.every && test.fault != FaultKind::Race);
         test.is_some_and(|test| {
-            self.forces_follow_up || test.parts().any(|it| !it.fault.stops_process())
+            self.forces_follow_up || test.parts().any(|part| !part.fault.stops_process())
         })
     }
 
@@ -832,7 +836,7 @@ impl<'a> Trial<'a> {
             let memory = Memory {
                 // No proxy sees a write to a file, so the calls do not show what was repeated.
                 is_forgotten: !state.has_files() && is_forgotten(),
-                are_all_restarted: deployment.activity(|it| it.are_all_restarted()),
+                are_all_restarted: deployment.activity(|activity| activity.are_all_restarted()),
                 // With several messages, the order of the times varies even without a fault.
                 may_act_on_order: workload.load.messages == 1 && deployment.routine().has_timers(),
             };
@@ -1020,7 +1024,7 @@ impl<'a> Trial<'a> {
     /// then has a reason to retry later, and a key that expires is not a lease on abandoned work.
     fn only_holds_calls(&self) -> bool {
         self.test
-            .is_some_and(|test| test.parts().all(|it| it.fault == FaultKind::Race))
+            .is_some_and(|test| test.parts().all(|part| part.fault == FaultKind::Race))
     }
 
     /// Returns whether no process can have a late effect of the fault in its memory. A process that
@@ -1030,11 +1034,13 @@ impl<'a> Trial<'a> {
             return true;
         };
         let first = injected.faults.iter().take(1);
-        let hit = first.flat_map(|it| deployment.rehearsal().hits(*it)).next();
+        let hit = first
+            .flat_map(|fault| deployment.rehearsal().hits(*fault))
+            .next();
         test.then.is_none()
             && test.fault.stops_process()
             && hit.is_some_and(|hit| {
-                deployment.activity(|it| it.is_forgotten(&hit.incarnation.role, hit.at))
+                deployment.activity(|activity| activity.is_forgotten(&hit.incarnation.role, hit.at))
             })
     }
 
@@ -1072,7 +1078,7 @@ impl<'a> Trial<'a> {
             follow_up: observed
                 .after_follow_up()
                 .filter(|settled| settled.is_finished() || !observed.was_right_at_first)
-                .map(|it| it.workload.load.messages),
+                .map(|settled| settled.workload.load.messages),
             rejection: observed.injected.rejection.as_ref(),
             uncertain_submission: observed.uncertain_submission.as_deref(),
             is_reached: result.is_reached,
@@ -1139,16 +1145,16 @@ impl<'a> Trial<'a> {
                 .add(Mark::Stuck, ReasonId::SlowRecovery, text);
         }
         let obstacle = observed.obstacle.iter();
-        result
-            .notes
-            .extend(obstacle.map(|it| format!("late work was not awaited, because {it}")));
+        result.notes.extend(
+            obstacle.map(|obstacle| format!("late work was not awaited, because {obstacle}")),
+        );
         let settled = observed.decisive();
-        let drift = settled.age().and_then(|it| settled.workload.drift(it));
+        let drift = settled.age().and_then(|age| settled.workload.drift(age));
         let addresses = drift
-            .map(|it| short_list(it.addresses()))
-            .filter(|it| !it.is_empty());
-        result.notes.extend(addresses.map(|it| {
-            format!("late changes were ignored, because time alone causes them too: {it}")
+            .map(|drift| short_list(drift.addresses()))
+            .filter(|list| !list.is_empty());
+        result.notes.extend(addresses.map(|list| {
+            format!("late changes were ignored, because time alone causes them too: {list}")
         }));
     }
 
@@ -1156,18 +1162,22 @@ impl<'a> Trial<'a> {
     /// at the crash point.
     fn late_kill(&self, observed: &Observed<'_>, calls: &[AnsweredCall]) -> Option<String> {
         let test = self.test.filter(|test| test.fault == FaultKind::Kill)?;
-        let point = test.site.crash_point().filter(|it| it.reply.is_some())?;
+        let point = test
+            .site
+            .crash_point()
+            .filter(|point| point.reply.is_some())?;
         let hit = observed.hits.first()?.as_ref()?;
         let mut own = calls
             .iter()
-            .filter(|it| it.call.incarnation == hit.incarnation);
+            .filter(|answered| answered.call.incarnation == hit.incarnation);
         let target = own
             .clone()
-            .rfind(|it| point.call.covers(&it.call.normalized));
-        let target = target.filter(|it| !it.is_awaited)?;
+            .rfind(|answered| point.call.covers(&answered.call.normalized));
+        let target = target.filter(|target| !target.is_awaited)?;
         let routine = self.context.routine.borrow();
-        let later =
-            own.find(|it| it.call.id > target.call.id && it.is_durable && routine.is_work(it))?;
+        let later = own.find(|answered| {
+            answered.call.id > target.call.id && answered.is_durable && routine.is_work(answered)
+        })?;
         Some(format!(
             "the kill came after \"{}\", because the process did not wait for a reply",
             later.call.normalized
@@ -1182,7 +1192,7 @@ impl<'a> Trial<'a> {
             work.partition(|call| fault_time.is_some_and(|at| call.answered > at));
         let before = before.into_iter().rev().take(EXCERPT_CALLS);
         let shown = before.chain(after.into_iter().take(EXCERPT_CALLS));
-        let shown: Vec<CallId> = shown.map(|it| it.call.id).collect();
+        let shown: Vec<CallId> = shown.map(|answered| answered.call.id).collect();
         let mut faults = Vec::new();
         let mut has_exited = false;
         let cited = ended.entries.iter().filter(|entry| match &entry.event {
@@ -1212,7 +1222,12 @@ fn describe_obstacle(deployment: &Deployment, waits: &[Wait]) -> Option<String> 
 
 /// Reports conflicts, and the exits that the harness did not cause. A system may recover from both.
 fn note_incidents(ended: &Ended, is_race: bool, result: &mut TrialResult) {
-    let has = |conflict| ended.calls.iter().any(|it| it.conflict == Some(conflict));
+    let has = |conflict| {
+        ended
+            .calls
+            .iter()
+            .any(|call| call.conflict == Some(conflict))
+    };
     let deadlock = (
         ReasonId::Deadlock,
         "the database aborted a statement to end a deadlock",
@@ -1240,7 +1255,7 @@ fn note_incidents(ended: &Ended, is_race: bool, result: &mut TrialResult) {
             cause: ExitCause::Unexpected,
             ..
         } => {
-            let status = code.map(|it| format!("code {it}")).or(signal.clone());
+            let status = code.map(|code| format!("code {code}")).or(signal.clone());
             Some(format!(
                 "`{}` exited by itself with {}",
                 incarnation.role, status?

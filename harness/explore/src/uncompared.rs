@@ -7,8 +7,8 @@ use crate::flow::{CallKind, Flow};
 
 /// `coverage` must already say what is compared.
 pub(crate) fn find(manifest: &Manifest, flows: &[Flow], coverage: &Coverage) -> Vec<Gap> {
-    let calls = || flows.iter().flat_map(|it| &it.calls);
-    let writes = || calls().filter(|it| it.kind != CallKind::Read);
+    let calls = || flows.iter().flat_map(|flow| &flow.calls);
+    let writes = || calls().filter(|call| call.kind != CallKind::Read);
     // No call shows which process has written a file.
     let has_files = coverage
         .effects
@@ -20,13 +20,13 @@ pub(crate) fn find(manifest: &Manifest, flows: &[Flow], coverage: &Coverage) -> 
     for (name, dependency) in &manifest.dependencies {
         let is_compared = if let Provide::Process { process } = &dependency.provide {
             services.push(process);
-            has_files || writes().any(|it| it.process == *process)
+            has_files || writes().any(|write| write.process == *process)
         } else {
             let mut stores = coverage.compared.values().flatten();
             protocol::is_built_in(dependency.protocol)
-                || stores.any(|it| it.split(['/', ':']).next() == Some(name.as_str()))
+                || stores.any(|store| store.split(['/', ':']).next() == Some(name.as_str()))
         };
-        if !is_compared && writes().any(|it| it.call.dependency == *name) {
+        if !is_compared && writes().any(|write| write.call.dependency == *name) {
             names.push(name.to_string());
         }
     }
@@ -40,16 +40,21 @@ pub(crate) fn find(manifest: &Manifest, flows: &[Flow], coverage: &Coverage) -> 
             .processes
             .iter()
             .filter(|(other, _)| *other != role);
-        let mut texts = others.flat_map(|(_, it)| {
-            it.command
+        let mut texts = others.flat_map(|(_, other)| {
+            other
+                .command
                 .words
                 .iter()
-                .chain(it.command.environment.values())
+                .chain(other.command.environment.values())
         });
         let mut spellings = vec![format!("${{process.{role}.")];
         spellings.extend(process.fixed_port.map(|port| format!(":{port}")));
-        let is_used = texts.any(|text| spellings.iter().any(|it| text.to_string().contains(it)));
-        if is_used && !has_files && calls().all(|it| it.process != *role) {
+        let is_used = texts.any(|text| {
+            spellings
+                .iter()
+                .any(|spelling| text.to_string().contains(spelling))
+        });
+        if is_used && !has_files && calls().all(|call| call.process != *role) {
             names.push(role.to_string());
         }
     }
@@ -84,7 +89,7 @@ mod tests {
         let named = |names: &[&str]| -> Vec<Gap> {
             names
                 .iter()
-                .map(|it| Gap::NotCompared((*it).to_owned()))
+                .map(|name| Gap::NotCompared((*name).to_owned()))
                 .collect()
         };
         let upload = ("worker", "files", CallKind::IdempotentRequest);

@@ -32,9 +32,13 @@ pub(crate) fn title(flow: &Flow, window: &Window<'_>) -> String {
         Some(difference) if example.mark != Mark::Stuck => {
             describe_damage(flow, window, difference)
         }
-        _ => describe_reasons(example.reasons.iter().map(|it| it.id)),
+        _ => describe_reasons(example.reasons.iter().map(|reason| reason.id)),
     };
-    let kind = example.test.kind.iter().map(|it| format!("in `{it}`, "));
+    let kind = example
+        .test
+        .kind
+        .iter()
+        .map(|kind| format!("in `{kind}`, "));
     let kind = kind.collect::<Vec<_>>().concat();
     let later = match example.follow_up {
         Some(FollowUp::Failed) => "for the next message, ",
@@ -46,7 +50,7 @@ pub(crate) fn title(flow: &Flow, window: &Window<'_>) -> String {
             .test
             .then
             .iter()
-            .map(|it| describe_fault(flow, it, "")),
+            .map(|second| describe_fault(flow, second, "")),
     );
     let every = if example.test.every {
         " on every attempt"
@@ -67,8 +71,8 @@ fn describe_damage(flow: &Flow, window: &Window<'_>, difference: &Difference) ->
         return "a request gets the wrong reply".to_owned();
     }
     if difference.store_kind == StoreKind::Requests {
-        let call = flow.calls.iter().find(|it| it.writes(difference));
-        let request = match call.map(|it| &it.call.signature) {
+        let call = flow.calls.iter().find(|call| call.writes(difference));
+        let request = match call.map(|call| &call.call.signature) {
             Some(Signature::Action { .. }) => "a mail".to_owned(),
             Some(signature) => format!("the request `{signature}`"),
             None => format!("a request to `{}`", difference.address),
@@ -104,11 +108,11 @@ fn describe_damage(flow: &Flow, window: &Window<'_>, difference: &Difference) ->
 fn describe_change(window: &Window<'_>, difference: &Difference) -> String {
     let state = &window.key.state;
     let mut changes = difference.changes.iter();
-    let change = changes.find(|it| state.ends_with(&it.path));
-    let value = change.and_then(|it| Some(it.actual.as_ref()?.to_string()));
+    let change = changes.find(|change| state.ends_with(&change.path));
+    let value = change.and_then(|change| Some(change.actual.as_ref()?.to_string()));
     match (
         window.key.kind,
-        value.filter(|it| it.len() <= MAX_VALUE_LEN),
+        value.filter(|value| value.len() <= MAX_VALUE_LEN),
     ) {
         (Mark::Lost, _) => format!("an update of `{state}` is lost"),
         (Mark::Duplicated, _) => format!("`{state}` is updated twice"),
@@ -145,7 +149,7 @@ fn describe_window(flow: &Flow, window: &Window<'_>) -> String {
     }
     let place = match window
         .bounds(flow)
-        .map(|it| it.map(|call| flow.quote(call)))
+        .map(|bound| bound.map(|call| flow.quote(call)))
     {
         [Some(opening), Some(closing)] => format!("between {opening} and {closing}"),
         [Some(opening), None] => format!("after {opening}"),
@@ -172,7 +176,7 @@ fn describe_fault(flow: &Flow, test: &TestCase, more: &str) -> String {
     let process = test.site.owner();
     let dependency = test.site.dependency();
     let location = test.location.replace('"', "`");
-    let name = flow.target(test).map(|it| flow.quote(it));
+    let name = flow.target(test).map(|target| flow.quote(target));
     let name = name.or_else(|| Some(format!("`{}`", short_name(&test.site.crash_point()?.call))));
     let call = name.clone().unwrap_or_default() + more;
     match test.fault {
@@ -192,8 +196,8 @@ fn describe_fault(flow: &Flow, test: &TestCase, more: &str) -> String {
             format!("two instances of `{process}` start together and both reach {call}")
         }
         FaultKind::Race => {
-            let other = test.against.as_ref().map(|it| format!("`{it}`"));
-            let is_job = flow.calls_of(process).any(|it| it.kind.is_delivery());
+            let other = test.against.as_ref().map(|kind| format!("`{kind}`"));
+            let is_job = flow.calls_of(process).any(|call| call.kind.is_delivery());
             let usual = if test.races_its_repeat() {
                 "a repeat of the request"
             } else if is_job {
@@ -226,10 +230,13 @@ pub(crate) fn cause(
 ) -> String {
     let call = flow.quote(blamed);
     let [_, closing] = window.bounds(flow);
-    let next = closing.map_or_else(|| "the rest of the work".to_owned(), |it| flow.quote(it));
+    let next = closing.map_or_else(
+        || "the rest of the work".to_owned(),
+        |closing| flow.quote(closing),
+    );
     let held = flow
         .target(&window.example().test)
-        .map_or_else(|| next.clone(), |it| flow.quote(it));
+        .map_or_else(|| next.clone(), |target| flow.quote(target));
     match shape {
         Shape::AcknowledgedTooEarly => {
             format!("acknowledged too early: {call} takes the message off its queue before {next}")

@@ -45,8 +45,9 @@ impl Entry {
         let failures = outcome
             .evidence
             .iter()
-            .filter(|it| it.verdict == Exit::Failed);
-        let mut failures: Vec<String> = failures.map(|it| describe(it, outcome)).collect();
+            .filter(|evidence| evidence.verdict == Exit::Failed);
+        let mut failures: Vec<String> =
+            failures.map(|failure| describe(failure, outcome)).collect();
         failures.sort();
         let totals = outcome.totals.iter();
         Self {
@@ -54,7 +55,7 @@ impl Entry {
             scenario: scenario.to_owned(),
             failures,
             totals: totals
-                .map(|it| (it.name.clone(), it.value.clone()))
+                .map(|total| (total.name.clone(), total.value.clone()))
                 .collect(),
             reason: None,
         }
@@ -69,7 +70,7 @@ impl Entry {
     fn difference(&self, actual: &Self) -> Option<String> {
         let mut accepted: Vec<&String> = self.failures.iter().collect();
         for failure in &actual.failures {
-            let Some(position) = accepted.iter().position(|it| *it == failure) else {
+            let Some(position) = accepted.iter().position(|known| *known == failure) else {
                 return Some(format!("`{failure}` is new"));
             };
             accepted.swap_remove(position);
@@ -92,7 +93,7 @@ fn describe(evidence: &Evidence, outcome: &ScenarioOutcome) -> String {
     }
     let rows = evidence.rows.iter();
     let rows: Vec<String> = rows
-        .map(|it| format!("{} is {}", it.name, it.actual))
+        .map(|row| format!("{} is {}", row.name, row.actual))
         .collect();
     let values = if evidence.timed_out {
         "timed out".to_owned()
@@ -116,7 +117,8 @@ fn describe(evidence: &Evidence, outcome: &ScenarioOutcome) -> String {
 /// verdict `failed` too, and accepting the failure must not hide the error.
 fn is_acceptable(outcome: &ScenarioOutcome) -> bool {
     let mut evidence = outcome.evidence.iter();
-    outcome.verdict == Exit::Failed && evidence.all(|it| it.verdict != Exit::HarnessError)
+    outcome.verdict == Exit::Failed
+        && evidence.all(|evidence| evidence.verdict != Exit::HarnessError)
 }
 
 impl KnownFailures {
@@ -129,7 +131,7 @@ impl KnownFailures {
     ) -> ScenarioOutcome {
         let actual = Entry::new(info, outcome);
         let mut outcome = outcome.clone();
-        let mut entries = self.scenarios.iter().filter(|it| it.is_for(&actual));
+        let mut entries = self.scenarios.iter().filter(|entry| entry.is_for(&actual));
         let Some(first) = entries.clone().next() else {
             return outcome;
         };
@@ -140,9 +142,9 @@ impl KnownFailures {
             )
         } else if !is_acceptable(&outcome) {
             return outcome;
-        } else if let Some(entry) = entries.find(|it| it.difference(&actual).is_none()) {
+        } else if let Some(entry) = entries.find(|entry| entry.difference(&actual).is_none()) {
             outcome.accept();
-            let reason = entry.reason.iter().map(|it| format!("; {it}"));
+            let reason = entry.reason.iter().map(|reason| format!("; {reason}"));
             let mut message = format!("known failure: {}", actual.failures.join("; "));
             message.extend(reason);
             ("known", message)
@@ -175,9 +177,9 @@ impl KnownFailures {
                     .evidence
                     .push(Evidence::new(Exit::Inconclusive, message));
             }
-            let outcomes = result.scenarios.iter().filter(|(_, it)| it.ran);
-            let verdicts = outcomes.map(|(_, it)| it.verdict);
-            let verdicts = verdicts.chain(result.evidence.iter().map(|it| it.verdict));
+            let outcomes = result.scenarios.iter().filter(|(_, outcome)| outcome.ran);
+            let verdicts = outcomes.map(|(_, outcome)| outcome.verdict);
+            let verdicts = verdicts.chain(result.evidence.iter().map(|evidence| evidence.verdict));
             result.exit = verdicts.fold(Exit::Passed, Exit::max);
         }
         result
@@ -187,29 +189,33 @@ impl KnownFailures {
     /// no verdict in it.
     pub fn accept(&mut self, result: &RunResult) {
         let judged = result.scenarios.iter();
-        let judged = judged.filter(|(_, it)| it.verdict == Exit::Passed || is_acceptable(it));
-        let judged: Vec<Entry> = judged.map(|(info, it)| Entry::new(info, it)).collect();
+        let judged =
+            judged.filter(|(_, outcome)| outcome.verdict == Exit::Passed || is_acceptable(outcome));
+        let judged: Vec<Entry> = judged
+            .map(|(info, outcome)| Entry::new(info, outcome))
+            .collect();
         let failed = judged
             .iter()
-            .filter(|it| !it.failures.is_empty())
+            .filter(|entry| !entry.failures.is_empty())
             .map(|actual| {
-                let mut earlier = self.scenarios.iter().filter(|it| it.is_for(actual));
+                let mut earlier = self.scenarios.iter().filter(|entry| entry.is_for(actual));
                 // An entry that still fits is kept as it is, because a user may have removed a total.
-                let same =
-                    |it: &&Entry| it.failures == actual.failures && it.difference(actual).is_none();
+                let same = |entry: &&Entry| {
+                    entry.failures == actual.failures && entry.difference(actual).is_none()
+                };
                 earlier
                     .clone()
                     .find(same)
                     .cloned()
                     .unwrap_or_else(|| Entry {
-                        reason: earlier.find_map(|it| it.reason.clone()),
+                        reason: earlier.find_map(|entry| entry.reason.clone()),
                         ..actual.clone()
                     })
             });
         let untested = self
             .scenarios
             .iter()
-            .filter(|old| !judged.iter().any(|it| it.is_for(old)));
+            .filter(|old| !judged.iter().any(|entry| entry.is_for(old)));
         let entries: BTreeSet<Entry> = failed.chain(untested.cloned()).collect();
         self.scenarios = entries.into_iter().collect();
     }
@@ -245,7 +251,7 @@ impl AcceptedFile for KnownFailures {
                 entry
                     .reason
                     .iter()
-                    .map(|it| format!("    reason: {}\n", scalar(it))),
+                    .map(|reason| format!("    reason: {}\n", scalar(reason))),
             );
         }
         text

@@ -142,7 +142,10 @@ impl Scenario {
             add(&step.text);
             let rows = step.table.iter().flat_map(|table| &table.rows);
             rows.flatten().for_each(|cell| add(cell));
-            add(step.doc_string.as_ref().map_or("", |it| &it.content));
+            add(step
+                .doc_string
+                .as_ref()
+                .map_or("", |doc_string| &doc_string.content));
         }
         hex(&digest.finalize()[..4])
     }

@@ -79,9 +79,14 @@ pub(super) fn find_default() -> Option<Vec<PathBuf>> {
         "docker-compose.yaml",
         "docker-compose.yml",
     ];
-    let find = |names: [String; 4]| names.into_iter().map(PathBuf::from).find(|it| it.is_file());
+    let find = |names: [String; 4]| {
+        names
+            .into_iter()
+            .map(PathBuf::from)
+            .find(|path| path.is_file())
+    };
     let mut files = vec![find(names.map(str::to_owned))?];
-    files.extend(find(names.map(|it| it.replace('.', ".override."))));
+    files.extend(find(names.map(|name| name.replace('.', ".override."))));
     Some(files)
 }
 
@@ -98,7 +103,7 @@ impl Compose {
         compose.variables = dotenv.into_iter().flatten().chain(env.clone()).collect();
         let profiles = compose.variables.get("COMPOSE_PROFILES").into_iter();
         compose.profiles = profiles
-            .flat_map(|it| it.split(','))
+            .flat_map(|list| list.split(','))
             .map(str::to_owned)
             .collect();
         for file in files {
@@ -160,7 +165,8 @@ impl Compose {
         };
         let mut file: Value = serde_yaml::from_str_with_options(&text, options)
             .map_err(|cause| error(format!("invalid YAML: {cause}"), FIX_HELP))?;
-        substitute_all(&mut file, &self.variables, "").map_err(|it| error(it, FIX_HELP))?;
+        substitute_all(&mut file, &self.variables, "")
+            .map_err(|message| error(message, FIX_HELP))?;
         Ok(file)
     }
 
@@ -236,9 +242,9 @@ impl Compose {
         let names = keys["environment"]
             .as_object()
             .into_iter()
-            .flat_map(|it| it.keys().cloned());
+            .flat_map(|mapping| mapping.keys().cloned());
         let items = strings(&keys["environment"]).into_iter();
-        let items = items.filter_map(|it| Some(it.split('=').next()?.to_owned()));
+        let items = items.filter_map(|assignment| Some(assignment.split('=').next()?.to_owned()));
         service.unset_variables.extend(names.chain(items));
         service
             .unset_variables
@@ -266,7 +272,8 @@ impl Compose {
     /// Reads an environment file. A fresh clone often has only an example of it.
     fn read_env_file(&mut self, path: &Path) -> Option<Variables> {
         let words = ["example", "sample", "template", "dist"];
-        let examples = words.map(|word| ['.', '-', '_'].map(|it| format!("{it}{word}")));
+        let examples =
+            words.map(|word| ['.', '-', '_'].map(|separator| format!("{separator}{word}")));
         let mut suffixes = std::iter::once(String::new()).chain(examples.concat());
         suffixes.find_map(|suffix| {
             let file = format!("{}{suffix}", path.display());
@@ -349,7 +356,9 @@ fn apply_other_keys(service: &mut Service, keys: &Value, directory: &Path) {
 }
 
 fn directory_of(file: &Path) -> &Path {
-    let parent = file.parent().filter(|it| !it.as_os_str().is_empty());
+    let parent = file
+        .parent()
+        .filter(|parent| !parent.as_os_str().is_empty());
     parent.unwrap_or(Path::new("."))
 }
 

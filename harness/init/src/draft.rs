@@ -52,11 +52,21 @@ impl<'d> EnvironmentWriter<'d> {
         if environment.is_empty() {
             return;
         }
-        if let Some(index) = self.anchored.iter().position(|it| *it == environment) {
+        if let Some(index) = self
+            .anchored
+            .iter()
+            .position(|anchored| *anchored == environment)
+        {
             let _ = writeln!(text, "    environment: *env{}", index + 1);
             return;
         }
-        if self.all.iter().filter(|it| **it == environment).count() > 1 {
+        if self
+            .all
+            .iter()
+            .filter(|other| **other == environment)
+            .count()
+            > 1
+        {
             self.anchored.push(environment);
             let _ = writeln!(text, "    environment: &env{}", self.anchored.len());
         } else {
@@ -124,7 +134,7 @@ impl Draft {
         let mut text = String::new();
         let commands = self.prepare.iter().chain(&self.processes);
         let mut environments = EnvironmentWriter {
-            all: commands.map(|it| &it.environment).collect(),
+            all: commands.map(|command| &command.environment).collect(),
             anchored: Vec::new(),
         };
         if let Submit::Command(command) = &self.submit {
@@ -162,7 +172,7 @@ impl Draft {
             let _ = writeln!(text, "  {}:", quoted(&process.name));
             process.write(&mut text, &mut environments);
         }
-        if self.processes.iter().any(|it| it.is_unproxied) {
+        if self.processes.iter().any(|process| process.is_unproxied) {
             text += "\n# Some traffic has no proxy, so the harness waits this long for it.\n";
             text += "background: { settle: 3s }\n";
         }
@@ -208,14 +218,14 @@ impl Draft {
     fn list_todos(&self, is_selected: fn(&Todo) -> bool) -> Vec<String> {
         let mut names: IndexMap<&str, Vec<String>> = IndexMap::new();
         for process in self.prepare.iter().chain(&self.processes) {
-            for todo in process.todos.iter().filter(|it| is_selected(it)) {
+            for todo in process.todos.iter().filter(|todo| is_selected(todo)) {
                 let name = format!("`{}`", process.name);
                 let names = names.entry(todo.text()).or_default();
                 names.push(name);
                 names.dedup();
             }
         }
-        let general = self.todos.iter().filter(|it| is_selected(it));
+        let general = self.todos.iter().filter(|todo| is_selected(todo));
         let specific = names.iter();
         let specific = specific.map(|(text, names)| format!("{}: {text}", names.join(", ")));
         let general = general.map(|todo| todo.text().to_owned());
@@ -234,7 +244,7 @@ impl Draft {
                 unset.join(", ")
             ));
         }
-        if self.processes.iter().all(|it| it.is_unproxied) {
+        if self.processes.iter().all(|process| process.is_unproxied) {
             gaps.push("add your application's commands under `processes`".to_owned());
             let name = "application".to_owned();
             self.processes.push(Process {
@@ -254,8 +264,11 @@ impl Draft {
 
     /// Returns the first consumer, or else the first of the application's processes.
     pub(super) fn worker(&self) -> Option<&Process> {
-        let own = self.processes.iter().filter(|it| !it.is_unproxied);
-        own.min_by_key(|it| it.consumes.is_empty())
+        let own = self
+            .processes
+            .iter()
+            .filter(|process| !process.is_unproxied);
+        own.min_by_key(|process| process.consumes.is_empty())
     }
 
     /// Returns a command that has the image and the variables of the worker.
@@ -275,13 +288,17 @@ impl Draft {
     /// Returns the index of the first dependency with this protocol.
     pub(super) fn find(&self, protocol: &str) -> Option<usize> {
         let mut dependencies = self.dependencies.iter();
-        dependencies.position(|it| it.protocol == protocol)
+        dependencies.position(|dependency| dependency.protocol == protocol)
     }
 
     /// Adds a dependency under a valid, unused name, and returns its index.
     pub(super) fn add(&mut self, name: &str, protocol: &'static str) -> usize {
         let mut name = manifest_name(name);
-        while self.dependencies.iter().any(|it| it.name == name) {
+        while self
+            .dependencies
+            .iter()
+            .any(|dependency| dependency.name == name)
+        {
             name = format!("{name}-{protocol}");
         }
         self.dependencies.push(Dependency {
@@ -315,7 +332,7 @@ impl Dependency {
     /// Returns whether `text` has a placeholder or a host name of this dependency.
     pub(super) fn occurs_in(&self, text: &str) -> bool {
         text.contains(&format!("${{{}.", self.name))
-            || self.addresses.iter().any(|it| mentions(text, it))
+            || self.addresses.iter().any(|address| mentions(text, address))
     }
 
     /// Returns a queue's name in the manifest.
@@ -357,7 +374,11 @@ impl Dependency {
             [only] => keys.push(format!("address: {}", quoted(only))),
             all => keys.push(format!("address: {}", list(all))),
         }
-        keys.extend(self.uses.iter().map(|it| format!("uses: {}", quoted(it))));
+        keys.extend(
+            self.uses
+                .iter()
+                .map(|preset| format!("uses: {}", quoted(preset))),
+        );
         if !self.queues.is_empty() || self.protocol == "sqs" && self.uses.is_none() {
             let entry = |queue: &String| {
                 let name = quoted(&self.queue_name(queue));
@@ -426,12 +447,12 @@ impl Process {
         for (key, value) in [
             (
                 "container",
-                self.image.as_ref().map(|it| mapping("image", it)),
+                self.image.as_ref().map(|image| mapping("image", image)),
             ),
-            ("instances", self.instances.map(|it| it.to_string())),
+            ("instances", self.instances.map(|count| count.to_string())),
             ("listens", listens),
             ("consumes", consumes),
-            ("ready", health.map(|it| mapping("http", it))),
+            ("ready", health.map(|path| mapping("http", path))),
             // A real application can take longer than the default while others start beside it.
             ("ready_within", Some("1m".to_owned())),
         ] {

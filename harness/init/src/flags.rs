@@ -44,7 +44,11 @@ pub(super) fn add_dependencies(draft: &mut Draft, options: &Options) -> Result<(
         }
     }
     for name in &options.external {
-        if !draft.dependencies.iter().any(|it| it.name == *name) {
+        if !draft
+            .dependencies
+            .iter()
+            .any(|dependency| dependency.name == *name)
+        {
             draft.add(name, "http");
         }
     }
@@ -57,7 +61,7 @@ fn add_unproxied(draft: &mut Draft, kind: &str, help: &str) -> Result<(), InitEr
         InitError::new(format!("unknown kind of server `{kind}`"), help)
     })?;
     let name = manifest_name(kind);
-    if draft.processes.iter().any(|it| it.name == name) {
+    if draft.processes.iter().any(|process| process.name == name) {
         return Ok(());
     }
     let gap = format!(
@@ -90,7 +94,11 @@ pub(super) fn add_processes(
         })?;
         let name = manifest_name(name);
         let args = split(command)?;
-        if let Some(known) = draft.processes.iter_mut().find(|it| it.name == name) {
+        if let Some(known) = draft
+            .processes
+            .iter_mut()
+            .find(|process| process.name == name)
+        {
             known.args = args;
             known.todos.retain(|todo| !is_command_gap(todo));
         } else {
@@ -101,13 +109,21 @@ pub(super) fn add_processes(
             });
         }
     }
-    for process in draft.processes.iter_mut().filter(|it| !it.is_unproxied) {
+    for process in draft
+        .processes
+        .iter_mut()
+        .filter(|process| !process.is_unproxied)
+    {
         process.environment.extend(environment.clone());
-        if process.texts().any(|it| has_placeholder(it)) {
+        if process.texts().any(|text| has_placeholder(text)) {
             process.listens = Some(Listens::Assigned);
         }
     }
-    for command in draft.prepare.iter_mut().filter(|it| !it.name.is_empty()) {
+    for command in draft
+        .prepare
+        .iter_mut()
+        .filter(|command| !command.name.is_empty())
+    {
         command.environment.extend(environment.clone());
     }
     Ok(())
@@ -127,7 +143,9 @@ pub(super) fn add_prepare(draft: &mut Draft, options: &Options) -> Result<(), In
         // No process is running yet.
         let of_process = ["${process.", "${port}", "${listen}", "${scratch}"];
         command.environment.retain(|name, value| {
-            let placeholder = of_process.iter().find(|it| value.contains(**it));
+            let placeholder = of_process
+                .iter()
+                .find(|placeholder| value.contains(**placeholder));
             draft.notes.extend(placeholder.map(|_| {
                 format!(
                     "`prepare` does not get `{name}`, because its placeholder has a value only \
@@ -173,7 +191,7 @@ pub(super) fn environment(options: &Options) -> Result<Environment, InitError> {
 }
 
 pub(super) fn split(command: &str) -> Result<Vec<String>, InitError> {
-    let words = split_words(command).filter(|it| !it.is_empty());
+    let words = split_words(command).filter(|words| !words.is_empty());
     words.ok_or_else(|| {
         InitError::new(
             format!("the command `{command}` is empty or has an unclosed quote"),

@@ -39,7 +39,9 @@ pub fn create(
             "use `--force` to overwrite it, or `rehearse record --write` to add missing entries",
         )));
     }
-    let root = path.parent().filter(|it| !it.as_os_str().is_empty());
+    let root = path
+        .parent()
+        .filter(|parent| !parent.as_os_str().is_empty());
     let root = root.unwrap_or(Path::new("."));
     let draft = generate(options, root, env)?;
     secrets::save(&draft.secrets, root)?;

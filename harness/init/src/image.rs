@@ -54,7 +54,9 @@ pub(super) fn from_dockerfile(build: &Build) -> Option<ImageConfig> {
         let config = stages.entry(stage).or_default();
         match instruction.to_ascii_uppercase().as_str() {
             "FROM" => {
-                let mut words = rest.split_whitespace().filter(|it| !it.starts_with("--"));
+                let mut words = rest
+                    .split_whitespace()
+                    .filter(|word| !word.starts_with("--"));
                 let base = words.next().unwrap_or_default();
                 let inherited = stages.get(base).cloned().unwrap_or_else(|| ImageConfig {
                     base: base.to_owned(),

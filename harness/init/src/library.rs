@@ -11,41 +11,50 @@ const NOT_WORKERS: &[&str] = &["beat", "flower", "inspect", "events", "schema", 
 /// Returns the library that a command starts a worker of, and the words after its name.
 pub(super) fn detect(args: &[String]) -> Option<(&'static Preset, Vec<&str>)> {
     // A script can run several commands, as in `migrate && celery worker`.
-    let commands = args.iter().flat_map(|it| it.split_inclusive([';', '\n']));
-    let words: Vec<&str> = commands.flat_map(|it| it.split([' ', '\t'])).collect();
+    let commands = args.iter().flat_map(|arg| arg.split_inclusive([';', '\n']));
+    let words: Vec<&str> = commands
+        .flat_map(|command| command.split([' ', '\t']))
+        .collect();
     let is_last = |word: &&str| word.ends_with([';', '\n']) || ["&&", "&", "||"].contains(word);
     words.split_inclusive(is_last).find_map(|command| {
-        let trim = |it: &&'_ str| {
-            it.trim_matches([';', '\n', '"', '\'', '&', '|', '\\'])
+        let trim = |word: &&'_ str| {
+            word.trim_matches([';', '\n', '"', '\'', '&', '|', '\\'])
                 .is_empty()
         };
-        let words: Vec<&str> = command.iter().filter(|it| !trim(it)).copied().collect();
+        let words: Vec<&str> = command.iter().filter(|word| !trim(word)).copied().collect();
         let words: Vec<&str> = words
             .into_iter()
-            .map(|it| it.trim_matches([';', '\n', '"', '\'']))
+            .map(|word| word.trim_matches([';', '\n', '"', '\'']))
             .collect();
         let programs: Vec<&str> = words
             .iter()
-            .map(|it| it.rsplit('/').next().unwrap_or(it))
+            .map(|word| word.rsplit('/').next().unwrap_or(word))
             .collect();
         let phrases = built_in()
             .iter()
-            .flat_map(|it| it.commands.iter().map(move |phrase| (it, phrase)));
+            .flat_map(|preset| preset.commands.iter().map(move |phrase| (preset, phrase)));
         let found = phrases.filter_map(|(preset, phrase)| {
             let phrase: Vec<&str> = phrase.split(' ').collect();
-            let at = programs.windows(phrase.len()).position(|it| it == phrase)?;
+            let at = programs
+                .windows(phrase.len())
+                .position(|window| window == phrase)?;
             Some((at + phrase.len(), preset))
         });
         let (end, preset) = found.min_by_key(|(end, _)| *end)?;
         let is_worker =
-            words.contains(&"worker") || !words.iter().any(|it| NOT_WORKERS.contains(it));
+            words.contains(&"worker") || !words.iter().any(|word| NOT_WORKERS.contains(word));
         is_worker.then(|| (preset, words[end..].to_vec()))
     })
 }
 
 /// Returns the queues that a worker's arguments name.
 fn named_queues(preset: &Preset, args: &[&str]) -> Vec<String> {
-    let has = |form: &str| preset.queue_arguments.iter().any(|it| it == form);
+    let has = |form: &str| {
+        preset
+            .queue_arguments
+            .iter()
+            .any(|argument| argument == form)
+    };
     let takes_many = |option: &str| has(&format!("{option}..."));
     let names_queues = |option: &str| has(option) || takes_many(option);
     let mut lists = Vec::new();
@@ -64,7 +73,8 @@ fn named_queues(preset: &Preset, args: &[&str]) -> Vec<String> {
         }
     }
     // Sidekiq puts a weight after the name, as in `-q mail,2`.
-    let is_name = |it: &&str| it.parse::<u32>().is_err() && !it.is_empty() && !it.contains('$');
+    let is_name =
+        |word: &&str| word.parse::<u32>().is_err() && !word.is_empty() && !word.contains('$');
     let names = lists.into_iter().flat_map(|list| list.split(','));
     names.filter(is_name).map(str::to_owned).collect()
 }
@@ -82,7 +92,7 @@ pub(super) fn assign(draft: &mut Draft, uses: Option<&str>) -> Result<(), InitEr
         workers.extend(
             likely_consumers(draft)
                 .into_iter()
-                .map(|it| (it, preset, Vec::new())),
+                .map(|index| (index, preset, Vec::new())),
         );
         if workers.is_empty()
             && let Some(broker) = find_broker(draft, preset, &Process::default())
@@ -93,7 +103,7 @@ pub(super) fn assign(draft: &mut Draft, uses: Option<&str>) -> Result<(), InitEr
     let declared: Vec<bool> = draft
         .dependencies
         .iter()
-        .map(|it| !it.queues.is_empty())
+        .map(|dependency| !dependency.queues.is_empty())
         .collect();
     let mut assigned = Vec::new();
     for (index, preset, mut queues) in workers {
@@ -123,14 +133,15 @@ pub(super) fn assign(draft: &mut Draft, uses: Option<&str>) -> Result<(), InitEr
     for (index, broker, queues) in assigned {
         let one = &draft.dependencies[broker];
         let process = &mut draft.processes[index];
-        process.consumes = if queues.is_empty() || one.queues.iter().all(|it| queues.contains(it)) {
-            vec![one.name.clone()]
-        } else {
-            queues
-                .iter()
-                .map(|it| format!("{}/{}", one.name, one.queue_name(it)))
-                .collect()
-        };
+        process.consumes =
+            if queues.is_empty() || one.queues.iter().all(|queue| queues.contains(queue)) {
+                vec![one.name.clone()]
+            } else {
+                queues
+                    .iter()
+                    .map(|queue| format!("{}/{}", one.name, one.queue_name(queue)))
+                    .collect()
+            };
     }
     remove_default_queues(draft);
     Ok(())
@@ -143,9 +154,12 @@ fn suggests_consumer(name: &str) -> bool {
 fn find_preset(name: &str) -> Result<&'static Preset, InitError> {
     let found = built_in()
         .iter()
-        .find(|it| it.name == name.replace('_', "-"));
+        .find(|preset| preset.name == name.replace('_', "-"));
     found.ok_or_else(|| {
-        let names: Vec<&str> = built_in().iter().map(|it| it.name.as_str()).collect();
+        let names: Vec<&str> = built_in()
+            .iter()
+            .map(|preset| preset.name.as_str())
+            .collect();
         InitError::new(
             format!("unknown library `{name}` in `--uses`"),
             format!("use one of: {}", names.join(", ")),
@@ -163,12 +177,12 @@ fn find_broker(draft: &Draft, preset: &Preset, worker: &Process) -> Option<usize
             .filter(|(_, value)| one.occurs_in(value));
         let names: Vec<String> = names.map(|(name, _)| name.to_lowercase()).collect();
         let is_named =
-            |word: &str| one.name.contains(word) || names.iter().any(|it| it.contains(word));
+            |word: &str| one.name.contains(word) || names.iter().any(|name| name.contains(word));
         let is_broker = ["broker", "queue", "transport"].into_iter().any(is_named);
         let is_other = one.name.contains("cache");
         let order = ["amqp", "sqs", "redis"]
             .iter()
-            .position(|it| *it == one.protocol);
+            .position(|protocol| *protocol == one.protocol);
         (
             one.queues.is_empty(),
             !is_broker,
@@ -177,11 +191,19 @@ fn find_broker(draft: &Draft, preset: &Preset, worker: &Process) -> Option<usize
             order.unwrap_or(usize::MAX),
         )
     };
-    let candidates = draft.dependencies.iter().enumerate().filter(|(_, it)| {
-        protocols.contains(&it.protocol) && it.uses.as_ref().is_none_or(|name| *name == preset.name)
-    });
+    let candidates = draft
+        .dependencies
+        .iter()
+        .enumerate()
+        .filter(|(_, dependency)| {
+            protocols.contains(&dependency.protocol)
+                && dependency
+                    .uses
+                    .as_ref()
+                    .is_none_or(|name| *name == preset.name)
+        });
     candidates
-        .min_by_key(|(_, it)| rank(it))
+        .min_by_key(|(_, dependency)| rank(dependency))
         .map(|(index, _)| index)
 }
 
@@ -191,10 +213,10 @@ fn likely_consumers(draft: &Draft) -> Vec<usize> {
         .processes
         .iter()
         .enumerate()
-        .filter(|(_, it)| !it.is_unproxied);
+        .filter(|(_, process)| !process.is_unproxied);
     let mut own: Vec<(usize, &Process)> = own.collect();
     if own.len() > 1 {
-        own.retain(|(_, it)| suggests_consumer(&it.name));
+        own.retain(|(_, process)| suggests_consumer(&process.name));
     }
     own.into_iter().map(|(index, _)| index).collect()
 }
@@ -203,8 +225,8 @@ fn likely_consumers(draft: &Draft) -> Vec<usize> {
 fn remove_default_queues(draft: &mut Draft) {
     for one in &mut draft.dependencies {
         let preset = one.uses.as_deref().and_then(|name| find_preset(name).ok());
-        let library = preset.and_then(|it| it.library_for(one.protocol));
-        if library.is_some_and(|it| one.queues.iter().eq(&it.queues)) {
+        let library = preset.and_then(|preset| preset.library_for(one.protocol));
+        if library.is_some_and(|library| one.queues.iter().eq(&library.queues)) {
             one.queues.clear();
         }
     }

@@ -16,8 +16,11 @@ pub(super) fn health_check(command: &str) -> Option<(u16, String)> {
     let found = LOCAL_URL.captures(command)?;
     let port = found
         .get(1)
-        .map_or(Some(80), |it| it.as_str().parse().ok())?;
-    let path = found.get(2).or(found.get(3)).map_or("/", |it| it.as_str());
+        .map_or(Some(80), |port| port.as_str().parse().ok())?;
+    let path = found
+        .get(2)
+        .or(found.get(3))
+        .map_or("/", |path| path.as_str());
     Some((port, path.replace('$', "$$")))
 }
 
@@ -32,7 +35,7 @@ pub(super) fn make_entry_point(draft: &mut Draft, index: usize) {
         if other != index
             && process.listens == Some(Listens::Assigned)
             && !process.is_unproxied
-            && !process.args.iter().any(|it| has_placeholder(it))
+            && !process.args.iter().any(|arg| has_placeholder(arg))
         {
             process.listens = None;
             process

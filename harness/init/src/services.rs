@@ -52,7 +52,7 @@ pub(super) fn convert(compose: &Compose, root: &Path, env: &Variables, draft: &m
     let order = dependency_order(&compose.services);
     let roles: IndexMap<&str, Role> = order
         .into_iter()
-        .map(|it| (it, role(compose, it)))
+        .map(|name| (name, role(compose, name)))
         .collect();
     let mut converter = Converter {
         compose,
@@ -63,7 +63,7 @@ pub(super) fn convert(compose: &Compose, root: &Path, env: &Variables, draft: &m
     };
     let (replaced, others): (Vec<_>, Vec<_>) = roles
         .iter()
-        .partition(|it| matches!(it.1, Role::Replaced(_)));
+        .partition(|entry| matches!(entry.1, Role::Replaced(_)));
     let mut preparations = Vec::new();
     for (name, role) in others.into_iter().chain(replaced) {
         let service = &compose.services[*name];
@@ -99,12 +99,12 @@ pub(super) fn convert(compose: &Compose, root: &Path, env: &Variables, draft: &m
             .chain(service.aliases.iter().map(String::as_str))
         {
             // A name such as `localhost` or `5432` would stand for something else.
-            let is_name = Endpoint::parse(host).is_some_and(|it| !it.is_local());
+            let is_name = Endpoint::parse(host).is_some_and(|endpoint| !endpoint.is_local());
             if is_name
                 && !dependencies
                     .iter()
-                    .flat_map(|it| &it.addresses)
-                    .any(|it| it.eq_ignore_ascii_case(host))
+                    .flat_map(|dependency| &dependency.addresses)
+                    .any(|address| address.eq_ignore_ascii_case(host))
             {
                 dependencies[index].addresses.push(host.to_owned());
             }
@@ -119,7 +119,12 @@ pub(super) fn convert(compose: &Compose, root: &Path, env: &Variables, draft: &m
 fn mark_unset_variables(service: &Service, process: &mut Process) {
     let unset = service.unset_variables.iter().map(String::as_str);
     let unset: Vec<&str> = unset
-        .filter(|it| process.environment.get(*it).is_none_or(String::is_empty))
+        .filter(|variable| {
+            process
+                .environment
+                .get(*variable)
+                .is_none_or(String::is_empty)
+        })
         .collect();
     if !unset.is_empty() {
         process.todos.push(Todo::Check(format!(
@@ -147,13 +152,13 @@ fn add_preparation(draft: &mut Draft, service: &Service, command: Process) {
     let mut databases = draft
         .dependencies
         .iter()
-        .filter(|it| matches!(it.protocol, "postgres" | "mysql"));
+        .filter(|dependency| matches!(dependency.protocol, "postgres" | "mysql"));
     if databases.any(|one| {
-        command.texts().any(|it| one.occurs_in(it))
+        command.texts().any(|text| one.occurs_in(text))
             || service
                 .depends_on
                 .keys()
-                .any(|it| one.addresses.contains(it))
+                .any(|host| one.addresses.contains(host))
     }) {
         draft.prepare.push(command);
     } else {
@@ -216,12 +221,12 @@ impl Converter<'_> {
         let mut files = BTreeSet::new();
         for path in mounts.filter_map(|(_, path)| path.as_ref()) {
             let entries = fs::read_dir(path).into_iter().flatten().flatten();
-            let paths = entries.map(|it| it.path()).chain([path.clone()]);
-            files.extend(paths.filter(|it| it.is_file()));
+            let paths = entries.map(|entry| entry.path()).chain([path.clone()]);
+            files.extend(paths.filter(|path| path.is_file()));
         }
         for file in files {
             let path = relative(self.root, &file);
-            if file.extension().is_none_or(|it| it != "sql") {
+            if file.extension().is_none_or(|extension| extension != "sql") {
                 self.draft.todos.push(Todo::Check(format!(
                     "{path} is not run; if it creates tables, add a command for it under `prepare`"
                 )));
@@ -258,7 +263,7 @@ impl Converter<'_> {
             && config
                 .entrypoint
                 .first()
-                .is_some_and(|it| it.contains('/') && !self.root.join(it).is_file())
+                .is_some_and(|program| program.contains('/') && !self.root.join(program).is_file())
         {
             config.entrypoint.clear();
         }
@@ -293,7 +298,7 @@ impl Converter<'_> {
         }
         let mut process = Process {
             name: manifest_name(name),
-            args: args.iter().map(|it| literal(it)).collect(),
+            args: args.iter().map(|argument| literal(argument)).collect(),
             environment: service
                 .environment
                 .iter()
@@ -320,7 +325,8 @@ impl Converter<'_> {
 
     /// Leaves a gap if the program exists only in the image.
     fn adapt_to_host(&self, process: &mut Process) {
-        let is_missing = |it: &&String| it.contains('/') && !self.root.join(it).is_file();
+        let is_missing =
+            |program: &&String| program.contains('/') && !self.root.join(program).is_file();
         if process.args.first().as_ref().is_some_and(is_missing) {
             let line = std::mem::take(&mut process.args).join(" ");
             process.todos.push(Todo::Gap(NO_COMMAND.to_owned()));
@@ -364,9 +370,9 @@ impl Converter<'_> {
             .compose
             .services
             .values()
-            .filter(|it| it.image.as_deref() == Some(image));
+            .filter(|other| other.image.as_deref() == Some(image));
         let build = service.build.as_ref();
-        let build = build.or_else(|| builders.find_map(|it| it.build.as_ref()));
+        let build = build.or_else(|| builders.find_map(|builder| builder.build.as_ref()));
         let known = self.images.entry(image.to_owned());
         let config =
             known.or_insert_with(|| build.and_then(from_dockerfile).or_else(|| inspect(image)));
@@ -376,7 +382,8 @@ impl Converter<'_> {
     /// Returns the image of a service, and adds the command that builds it.
     fn image(&mut self, name: &str, service: &Service) -> String {
         let mut services = self.compose.services.iter();
-        let first = services.find(|(_, it)| it.build == service.build && it.image.is_none());
+        let first =
+            services.find(|(_, other)| other.build == service.build && other.image.is_none());
         let image = service.image.clone().unwrap_or_else(|| {
             let name = first.map_or(name, |(name, _)| name);
             let project = manifest_name(&self.compose.name);
@@ -398,9 +405,14 @@ impl Converter<'_> {
         let file = build
             .dockerfile
             .iter()
-            .map(|it| relative(self.root, &build.context.join(it)));
+            .map(|dockerfile| relative(self.root, &build.context.join(dockerfile)));
         words.extend(file.map(|file| format!("--file={file}")));
-        words.extend(build.target.iter().map(|it| format!("--target={it}")));
+        words.extend(
+            build
+                .target
+                .iter()
+                .map(|target| format!("--target={target}")),
+        );
         let arguments = build.arguments.iter();
         words.extend(arguments.map(|(name, value)| format!("--build-arg={name}={value}")));
         words.push(relative(self.root, &build.context));
@@ -434,7 +446,9 @@ pub(super) fn relative(root: &Path, path: &Path) -> String {
     let (Ok(root), Ok(absolute)) = (fs::canonicalize(root), fs::canonicalize(path)) else {
         return path.display().to_string();
     };
-    let shared = root.ancestors().position(|it| absolute.starts_with(it));
+    let shared = root
+        .ancestors()
+        .position(|ancestor| absolute.starts_with(ancestor));
     let base = shared.and_then(|ups| Some((ups, root.ancestors().nth(ups)?)));
     match base.and_then(|(ups, base)| Some((ups, absolute.strip_prefix(base).ok()?))) {
         Some((0, rest)) => format!("./{}", rest.display()),
@@ -447,7 +461,7 @@ pub(super) fn relative(root: &Path, path: &Path) -> String {
 fn is_binary(path: &Path) -> bool {
     let mut magic = [0; 4];
     let read =
-        fs::File::open(path).and_then(|mut it| std::io::Read::read_exact(&mut it, &mut magic));
+        fs::File::open(path).and_then(|mut file| std::io::Read::read_exact(&mut file, &mut magic));
     read.is_ok() && magic == *b"\x7fELF"
 }
 
@@ -466,13 +480,18 @@ fn official_image(image: &str) -> String {
 fn role(compose: &Compose, name: &str) -> Role {
     let service = &compose.services[name];
     let others = || compose.services.values();
-    let command = [&service.entrypoint, &service.command].map(|it| it.clone().unwrap_or_default());
+    let command =
+        [&service.entrypoint, &service.command].map(|words| words.clone().unwrap_or_default());
     let command = command.concat();
-    let is_enabled = |it: &Service| {
-        it.profiles.is_empty() || it.profiles.iter().any(|it| compose.profiles.contains(it))
+    let is_enabled = |service: &Service| {
+        service.profiles.is_empty()
+            || service
+                .profiles
+                .iter()
+                .any(|profile| compose.profiles.contains(profile))
     };
-    let is_awaited = others().any(|it| it.depends_on.get(name) == Some(&true));
-    let is_needed = others().any(|it| is_enabled(it) && it.depends_on.contains_key(name));
+    let is_awaited = others().any(|other| other.depends_on.get(name) == Some(&true));
+    let is_needed = others().any(|other| is_enabled(other) && other.depends_on.contains_key(name));
     let is_worker = library::detect(&command).is_some();
     let is_wanted = is_needed || is_worker || name.contains("migrat");
     if !is_enabled(service) && !is_wanted && others().any(is_enabled) {
@@ -489,7 +508,7 @@ fn role(compose: &Compose, name: &str) -> Role {
     );
     let only_migrates = command
         .iter()
-        .any(|it| ONE_SHOT_COMMANDS.split(' ').any(|word| word == it));
+        .any(|argument| ONE_SHOT_COMMANDS.split(' ').any(|word| word == argument));
     if is_awaited
         || (service.ports.is_empty()
             && ((may_exit && has_word(name, ONE_SHOT_NAMES)) || only_migrates))
@@ -499,13 +518,13 @@ fn role(compose: &Compose, name: &str) -> Role {
     if is_worker {
         return Role::Process;
     }
-    if command.iter().any(|it| it == "flower") {
+    if command.iter().any(|word| word == "flower") {
         return TOOL;
     }
-    let mut values = others().flat_map(|it| it.environment.values());
+    let mut values = others().flat_map(|other| other.environment.values());
     match (
         role_by_image(name, service),
-        values.find_map(|it| server_protocol(it, name)),
+        values.find_map(|value| server_protocol(value, name)),
     ) {
         (Role::Process, Some(protocol)) => Role::Replaced(protocol),
         (Role::Dependency(protocol), None) if !is_needed && is_client(compose, name, protocol) => {
@@ -536,7 +555,7 @@ fn has_own_command(service: &Service) -> bool {
     let built = service.build.as_ref().and_then(from_dockerfile);
     service.command.is_some()
         || service.entrypoint.is_some()
-        || built.is_some_and(|it| !it.command.is_empty() || !it.entrypoint.is_empty())
+        || built.is_some_and(|config| !config.command.is_empty() || !config.entrypoint.is_empty())
 }
 
 /// Returns whether a service uses a server's image only for its tools, as a backup job does.
@@ -545,15 +564,18 @@ fn is_client(compose: &Compose, name: &str, protocol: &'static str) -> bool {
     let is_used = |name: &str| {
         let aliases = &compose.services[name].aliases;
         let mut others = compose.services.iter().filter(|(other, _)| *other != name);
-        others.any(|(_, it)| {
-            let texts = it.environment.values().chain(it.command.iter().flatten());
-            let mut words = texts.flat_map(|it| it.split([' ', '=', '/', '@', ':', ';', ',']));
-            it.depends_on.contains_key(name)
-                || words.any(|word| word == name || aliases.iter().any(|it| it == word))
+        others.any(|(_, service)| {
+            let texts = service
+                .environment
+                .values()
+                .chain(service.command.iter().flatten());
+            let mut words = texts.flat_map(|text| text.split([' ', '=', '/', '@', ':', ';', ',']));
+            service.depends_on.contains_key(name)
+                || words.any(|word| word == name || aliases.iter().any(|alias| alias == word))
         })
     };
-    let is_server = |(other, it): (&String, &Service)| {
-        role_by_image(other, it) == Role::Dependency(protocol) && is_used(other)
+    let is_server = |(other, service): (&String, &Service)| {
+        role_by_image(other, service) == Role::Dependency(protocol) && is_used(other)
     };
     has_own_command(service)
         && service.ports.is_empty()
@@ -567,8 +589,8 @@ fn role_by_image(name: &str, service: &Service) -> Role {
         .build
         .as_ref()
         .and_then(from_dockerfile)
-        .map(|it| it.base);
-    let base = base.filter(|it| !it.contains('$'));
+        .map(|config| config.base);
+    let base = base.filter(|base| !base.contains('$'));
     let image = base
         .as_deref()
         .or(service.image.as_deref())
@@ -576,7 +598,7 @@ fn role_by_image(name: &str, service: &Service) -> Role {
     let path = image.split('@').next().unwrap_or_default();
     let stem = path.rsplit('/').next().unwrap_or_default();
     let stem = stem.split(':').next().unwrap_or_default();
-    let proxied = protocol::all().find(|it| has_word(stem, &it.images().join(" ")));
+    let proxied = protocol::all().find(|protocol| has_word(stem, &protocol.images().join(" ")));
     let unproxied = unproxied_server(if path.contains("mssql") {
         "mssql"
     } else {
@@ -595,7 +617,7 @@ fn role_by_image(name: &str, service: &Service) -> Role {
     } else if service
         .volumes
         .keys()
-        .any(|it| it.starts_with(POSTGRES_DATA))
+        .any(|mount_point| mount_point.starts_with(POSTGRES_DATA))
     {
         Role::Dependency("postgres")
     } else if has_word(stem, REVERSE_PROXIES) || has_word(name, "nginx caddy traefik") {

@@ -40,7 +40,7 @@ pub(super) fn add(
                 Some(name) => Some(named_process(draft, name)?),
                 None => guess_api(draft),
             };
-            let name = index.map_or("api", |it| &draft.processes[it].name);
+            let name = index.map_or("api", |index| &draft.processes[index].name);
             let line = format!("{method} {path}");
             let headers = parse_headers(headers)?;
             draft.submit = request(name, &line, [headers.as_ref(), body.as_ref()]);
@@ -74,8 +74,11 @@ pub(super) fn add(
 /// request would not be safe, because a redirect to a login page counts as an accepted message.
 fn suggest(draft: &mut Draft) {
     let api = guess_api(draft).map(|index| &draft.processes[index]);
-    let api = api.filter(|it| it.listens.is_some());
-    let has_library = draft.dependencies.iter().any(|it| it.uses.is_some());
+    let api = api.filter(|process| process.listens.is_some());
+    let has_library = draft
+        .dependencies
+        .iter()
+        .any(|dependency| dependency.uses.is_some());
     let queues = queues(draft);
     let edit;
     (draft.submit, edit) = match (api, queues.first()) {
@@ -110,8 +113,12 @@ pub(super) fn command(draft: &Draft, args: Vec<String>) -> Submit {
 }
 
 fn named_process(draft: &Draft, name: &str) -> Result<usize, InitError> {
-    let names: Vec<&str> = draft.processes.iter().map(|it| it.name.as_str()).collect();
-    let found = names.iter().position(|it| *it == manifest_name(name));
+    let names: Vec<&str> = draft
+        .processes
+        .iter()
+        .map(|process| process.name.as_str())
+        .collect();
+    let found = names.iter().position(|known| *known == manifest_name(name));
     found.ok_or_else(|| {
         InitError::new(
             format!("unknown process `{name}` in `--submit`"),
@@ -123,7 +130,9 @@ fn named_process(draft: &Draft, name: &str) -> Result<usize, InitError> {
 /// Returns the process that most likely serves the API.
 fn guess_api(draft: &mut Draft) -> Option<usize> {
     let rank = |process: &Process| {
-        let word = API_WORDS.iter().position(|it| process.name.contains(it));
+        let word = API_WORDS
+            .iter()
+            .position(|word| process.name.contains(word));
         let is_consumer = !process.consumes.is_empty() || process.name.contains("worker");
         (
             is_consumer,
@@ -132,8 +141,10 @@ fn guess_api(draft: &mut Draft) -> Option<usize> {
         )
     };
     let candidates = draft.processes.iter().enumerate();
-    let candidates = candidates.filter(|(_, it)| !it.is_unproxied);
-    let mut ranked: Vec<_> = candidates.map(|(index, it)| (rank(it), index)).collect();
+    let candidates = candidates.filter(|(_, process)| !process.is_unproxied);
+    let mut ranked: Vec<_> = candidates
+        .map(|(index, process)| (rank(process), index))
+        .collect();
     ranked.sort_unstable();
     if let [(first, index), (second, _), ..] = ranked.as_slice()
         && first == second
@@ -149,12 +160,13 @@ fn guess_api(draft: &mut Draft) -> Option<usize> {
 /// Returns the queue as `dependency/queue`. Declares it if only one dependency can have it.
 fn find_queue(draft: &mut Draft, name: &str) -> Result<String, InitError> {
     let known = queues(draft);
-    let has_name = |it: &&String| *it == name || it.ends_with(&format!("/{name}"));
+    let has_name = |queue: &&String| *queue == name || queue.ends_with(&format!("/{name}"));
     if let Some(queue) = known.iter().find(has_name) {
         return Ok(queue.clone());
     }
     let brokers = draft.dependencies.iter_mut();
-    let mut brokers = brokers.filter(|it| ["sqs", "redis", "amqp"].contains(&it.protocol));
+    let mut brokers =
+        brokers.filter(|dependency| ["sqs", "redis", "amqp"].contains(&dependency.protocol));
     if let (Some(broker), None, true) = (brokers.next(), brokers.next(), known.is_empty()) {
         broker.queues.insert(name.to_owned());
         return Ok(format!("{}/{}", broker.name, broker.queue_name(name)));
@@ -186,7 +198,7 @@ fn parse_headers(headers: &[String]) -> Result<Option<Value>, InitError> {
 
 fn request(process: &str, request: &str, [headers, body]: [Option<&Value>; 2]) -> Submit {
     let parts = [("headers", headers), ("body", body)];
-    let parts = parts.map(|(key, it)| Some(format!(", {key}: {}", to_flow_yaml(it?))));
+    let parts = parts.map(|(key, value)| Some(format!(", {key}: {}", to_flow_yaml(value?))));
     let parts: String = parts.into_iter().flatten().collect();
     let request = quoted(request);
     Submit::Inline(format!(

@@ -31,7 +31,7 @@ pub(crate) fn problems(text: &str, library: Option<&Library>) -> Vec<Problem> {
         (Ok(_), None) => Vec::new(),
         (Ok(feature), Some(library)) => {
             let plan = Plan::new(&feature.scenarios, library, 0);
-            plan.err().map(|it| it.problems).unwrap_or_default()
+            plan.err().map(|error| error.problems).unwrap_or_default()
         }
     }
 }
@@ -40,18 +40,18 @@ pub(crate) fn problems(text: &str, library: Option<&Library>) -> Vec<Problem> {
 ///
 /// The file is not parsed, because it is often invalid while a step is being written.
 fn step_at(text: &str, offset: usize) -> Option<(StepText, usize)> {
-    let start = text[..offset].rfind('\n').map_or(0, |it| it + 1);
+    let start = text[..offset].rfind('\n').map_or(0, |newline| newline + 1);
     let line = text[start..].lines().next()?;
     let (keyword, rest) = line.trim_start().split_once(' ')?;
     let kind_of = |word| {
         let mut kinds = [StepKind::Given, StepKind::When, StepKind::Then].into_iter();
-        kinds.find(|it| it.to_string() == word)
+        kinds.find(|kind| kind.to_string() == word)
     };
     let kind = if matches!(keyword, "And" | "But" | "*") {
         let mut earlier = text[..start]
             .lines()
             .rev()
-            .filter_map(|it| it.split_whitespace().next());
+            .filter_map(|line| line.split_whitespace().next());
         earlier.find_map(kind_of).unwrap_or(StepKind::Given)
     } else {
         kind_of(keyword)?
@@ -68,13 +68,20 @@ pub(crate) fn completions(text: &str, offset: usize, library: &Library) -> Vec<C
     let Some((written, start)) = step_at(text, offset).filter(|(_, start)| *start <= offset) else {
         return Vec::new();
     };
-    let steps = || library.steps().iter().filter(|it| it.allows(written.kind));
+    let steps = || {
+        library
+            .steps()
+            .iter()
+            .filter(|step| step.allows(written.kind))
+    };
     let (before, current) = text[start..offset]
         .rsplit_once(' ')
         .unwrap_or(("", &text[start..offset]));
     let typed: Vec<&str> = before.split_whitespace().collect();
-    let expressions = steps().flat_map(|it| it.aliases.iter().chain([&it.expression]));
-    let kinds: BTreeSet<&str> = expressions.flat_map(|it| next_kinds(it, &typed)).collect();
+    let expressions = steps().flat_map(|step| step.aliases.iter().chain([&step.expression]));
+    let kinds: BTreeSet<&str> = expressions
+        .flat_map(|expression| next_kinds(expression, &typed))
+        .collect();
     let mut completions = Vec::new();
     for (kind, names) in library.names().filter(|(kind, _)| kinds.contains(kind)) {
         completions.extend(names.iter().map(|name| {
@@ -103,10 +110,10 @@ fn next_kinds<'e>(expression: &'e str, typed: &[&str]) -> Vec<&'e str> {
                 (1..=typed.len()).for_each(|length| walk(rest, &typed[length..], kinds));
             }
             ([Word::Literal(forms), rest @ ..], [word, typed @ ..]) => {
-                let is_form = |it: &&str| {
-                    [it.replace("(s)", ""), it.replace("(s)", "s")]
+                let is_form = |form: &&str| {
+                    [form.replace("(s)", ""), form.replace("(s)", "s")]
                         .iter()
-                        .any(|it| it == word)
+                        .any(|spelling| spelling == word)
                 };
                 if forms.iter().any(is_form) {
                     walk(rest, typed, kinds);
@@ -117,7 +124,7 @@ fn next_kinds<'e>(expression: &'e str, typed: &[&str]) -> Vec<&'e str> {
     }
     let words: Vec<Word<'_>> = words_of_expression(expression).collect();
     // An expression without a fixed word so far, such as `{count} {total}`, would fit any text.
-    let has_fixed_word = |it: &Word<'_>| matches!(it, Word::Literal(forms) if typed.iter().any(|it| forms.contains(it)));
+    let has_fixed_word = |word: &Word<'_>| matches!(word, Word::Literal(forms) if typed.iter().any(|typed_word| forms.contains(typed_word)));
     let mut kinds = Vec::new();
     if typed.is_empty() || words.iter().any(has_fixed_word) {
         walk(&words, typed, &mut kinds);
@@ -144,7 +151,7 @@ fn step_completion(
                 count += 1;
                 let names = library
                     .names()
-                    .find(|(it, _)| *it == kind)
+                    .find(|(other_kind, _)| *other_kind == kind)
                     .map(|(_, names)| names);
                 let choices = match names {
                     None => format!(":{kind}"),
@@ -154,7 +161,7 @@ fn step_completion(
                         "|{}|",
                         names
                             .iter()
-                            .map(|it| escape(it))
+                            .map(|name| escape(name))
                             .collect::<Vec<_>>()
                             .join(",")
                     ),

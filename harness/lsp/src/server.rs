@@ -49,7 +49,7 @@ pub fn serve(
             Message::Notification(it) => server.update(&it),
             Message::Response(_) => Vec::new(),
         };
-        replies.iter().try_for_each(|it| it.write(output))?;
+        replies.iter().try_for_each(|reply| reply.write(output))?;
     }
     Ok(())
 }
@@ -111,11 +111,14 @@ impl Server {
             );
         }
         // A change to a manifest can affect every feature file.
-        let affected = self.open.keys().filter(|it| *it == uri || !is_feature(uri));
+        let affected = self
+            .open
+            .keys()
+            .filter(|open_uri| *open_uri == uri || !is_feature(uri));
         let affected: Vec<String> = affected.cloned().collect();
         affected
             .iter()
-            .map(|it| publish(it, &self.diagnostics(it)))
+            .map(|affected_uri| publish(affected_uri, &self.diagnostics(affected_uri)))
             .collect()
     }
 
@@ -125,10 +128,10 @@ impl Server {
         if !is_feature(uri) {
             // An editor sends all YAML files, so leave those alone that are not a manifest.
             let is_manifest =
-                |it: &PathBuf| it.ends_with(MANIFEST) || self.manifest.as_ref() == Some(it);
+                |path: &PathBuf| path.ends_with(MANIFEST) || self.manifest.as_ref() == Some(path);
             let parsed = path_of(uri)
                 .filter(is_manifest)
-                .map(|it| Manifest::parse(&it, &text));
+                .map(|path| Manifest::parse(&path, &text));
             let error = parsed.and_then(Result::err);
             let problems = error
                 .iter()
@@ -149,13 +152,17 @@ impl Server {
         let problems = problems.iter().map(|problem| {
             let help = problem
                 .help()
-                .map(|it| format!("\n{it}"))
+                .map(|help| format!("\n{help}"))
                 .unwrap_or_default();
             diagnostic(&problem.span, ERROR, format!("{problem}{help}"))
         });
-        let unchecked = library
-            .err()
-            .map(|it| diagnostic(&(0..0), WARNING, format!("the steps are not checked: {it}")));
+        let unchecked = library.err().map(|error| {
+            diagnostic(
+                &(0..0),
+                WARNING,
+                format!("the steps are not checked: {error}"),
+            )
+        });
         problems.chain(unchecked).collect()
     }
 
@@ -165,14 +172,14 @@ impl Server {
         let nearest = || {
             path_of(uri)?
                 .ancestors()
-                .map(|it| it.join(MANIFEST))
-                .find(|it| it.is_file())
+                .map(|directory| directory.join(MANIFEST))
+                .find(|path| path.is_file())
         };
         let path = self.manifest.clone().or_else(nearest);
         let path = path.ok_or_else(|| format!("no parent directory has a `{MANIFEST}`"))?;
         let text = self
             .read(&path)
-            .map_err(|it| format!("cannot read `{}`: {it}", path.display()))?;
+            .map_err(|error| format!("cannot read `{}`: {error}", path.display()))?;
         if let Some((_, library)) = self
             .libraries
             .get(&path)
@@ -180,9 +187,9 @@ impl Server {
         {
             return Ok(Arc::clone(library));
         }
-        let manifest = Manifest::parse(&path, &text).map_err(|it| it.to_string())?;
+        let manifest = Manifest::parse(&path, &text).map_err(|error| error.to_string())?;
         let library = built_in_library(&Arc::new(manifest)).compile();
-        let library = Arc::new(library.map_err(|it| it.to_string())?);
+        let library = Arc::new(library.map_err(|error| error.to_string())?);
         self.libraries.insert(path, (text, Arc::clone(&library)));
         Ok(library)
     }
@@ -192,7 +199,7 @@ impl Server {
         let open = self
             .open
             .iter()
-            .find(|(uri, _)| path_of(uri).is_some_and(|it| it == path));
+            .find(|(uri, _)| path_of(uri).is_some_and(|open_path| open_path == path));
         open.map_or_else(
             || std::fs::read_to_string(path),
             |(_, text)| Ok(text.clone()),
@@ -207,7 +214,7 @@ impl Server {
     ) -> Option<(String, Arc<Library>, usize)> {
         let uri = params["textDocument"]["uri"]
             .as_str()
-            .filter(|it| is_feature(it))?;
+            .filter(|uri| is_feature(uri))?;
         let text = self.open.get(uri)?.clone();
         let offset = serde_json::from_value::<Position>(position.clone())
             .ok()?
@@ -218,13 +225,13 @@ impl Server {
     fn complete(&mut self, params: &Value) -> Option<Value> {
         let (text, library, offset) = self.locate(params, &params["position"])?;
         let completions = feature::completions(&text, offset, &library).into_iter();
-        let items = completions.enumerate().map(|(index, it)| {
+        let items = completions.enumerate().map(|(index, completion)| {
             json!({
-                "label": it.label,
+                "label": completion.label,
                 "sortText": format!("{index:04}"),
-                "documentation": it.doc,
-                "insertTextFormat": if it.snippet.is_some() { SNIPPET } else { PLAIN_TEXT },
-                "textEdit": { "range": range(&text, &it.span), "newText": it.snippet.as_ref().unwrap_or(&it.label) },
+                "documentation": completion.doc,
+                "insertTextFormat": if completion.snippet.is_some() { SNIPPET } else { PLAIN_TEXT },
+                "textEdit": { "range": range(&text, &completion.span), "newText": completion.snippet.as_ref().unwrap_or(&completion.label) },
             })
         });
         Some(items.collect())
@@ -264,7 +271,9 @@ fn publish(uri: &str, diagnostics: &[Value]) -> Message {
 }
 
 fn is_feature(uri: &str) -> bool {
-    Path::new(uri).extension().is_some_and(|it| it == "feature")
+    Path::new(uri)
+        .extension()
+        .is_some_and(|extension| extension == "feature")
 }
 
 fn path_of(uri: &str) -> Option<PathBuf> {

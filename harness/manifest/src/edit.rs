@@ -217,7 +217,7 @@ impl Editor {
             // An alias would lead to a value that other keys share.
             let between = self
                 .text
-                .get(node.key.map(|it| it.offset + it.length)?..node.span.offset)?;
+                .get(node.key.map(|key| key.offset + key.length)?..node.span.offset)?;
             (matches!(node.value, Value::Flag(..)) && between.trim() == ":").then_some(node.span)
         });
         let span = span.ok_or_else(|| EditError {

@@ -129,7 +129,10 @@ fn for_shard(mutants: Vec<Mutant>, shard: Shard) -> Vec<Mutant> {
         first.unwrap_or(index) % shard.of == shard.number - 1
     };
     let numbered = mutants.into_iter().enumerate();
-    numbered.filter(is_in_shard).map(|(_, it)| it).collect()
+    numbered
+        .filter(is_in_shard)
+        .map(|(_, mutant)| mutant)
+        .collect()
 }
 
 /// Generates the mutants of these kinds, except protocol mutants.
@@ -187,7 +190,7 @@ mod tests {
         .map(mutant);
         let targets_in = |number| -> Vec<usize> {
             let for_shard = for_shard(all.to_vec(), Shard { number, of: 2 });
-            for_shard.iter().map(|it| it.targeted[0]).collect()
+            for_shard.iter().map(|mutant| mutant.targeted[0]).collect()
         };
         assert_eq!((targets_in(1), targets_in(2)), (vec![4, 4, 9], vec![9, 7]));
     }

@@ -35,7 +35,8 @@ impl Coverage {
     /// Returns the coverage of the merged results of several shards.
     pub fn of_shards(results: &Results) -> Self {
         let is_complete = |kind: &MutantKind| {
-            results.incomplete.is_empty() && results.mutants.iter().any(|it| it.kind == *kind)
+            results.incomplete.is_empty()
+                && results.mutants.iter().any(|mutant| mutant.kind == *kind)
         };
         Self {
             complete_kinds: MutantKind::ALL.into_iter().filter(is_complete).collect(),
@@ -72,7 +73,9 @@ fn to_accepted(results: &Results) -> AcceptedMutants {
         }),
     };
     let mutants = results.mutants.iter();
-    mutants.map(|it| (it.key(), entry(it))).collect()
+    mutants
+        .map(|mutant| (mutant.key(), entry(mutant)))
+        .collect()
 }
 
 /// Merges `current` into `list`. `complete_kinds` lists the kinds that were just tested in full.

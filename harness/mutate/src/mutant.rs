@@ -95,7 +95,10 @@ impl Mutant {
     /// Returns whether `self` and `other` can be enabled in the same run without overriding each
     /// other.
     pub(crate) fn is_compatible_with(&self, other: &Self) -> bool {
-        let overlap = self.changes.iter().any(|it| other.changes.contains(it));
+        let overlap = self
+            .changes
+            .iter()
+            .any(|change| other.changes.contains(change));
         self.kind == other.kind && self.build_change == other.build_change && !overlap
     }
 

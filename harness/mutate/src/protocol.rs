@@ -32,7 +32,9 @@ Feature: Protocol mutants
 /// Returns the scenario in [`DISCOVERY_FEATURE`].
 pub(crate) fn discovery_scenario() -> Arc<Scenario> {
     let feature = read(&FeatureText::new("protocol.feature", DISCOVERY_FEATURE));
-    let scenario = feature.ok().and_then(|it| it.scenarios.into_iter().next());
+    let scenario = feature
+        .ok()
+        .and_then(|feature| feature.scenarios.into_iter().next());
     scenario.expect("the built-in feature has a scenario")
 }
 
@@ -212,8 +214,9 @@ pub(crate) fn confirmed_faults(history: Option<&Path>) -> Vec<bool> {
         Event::Armed { fault, .. } => Some(fault),
         _ => None,
     });
-    let is_confirmed =
-        |armed| events().any(|it| matches!(it, Event::Confirmed { fault, .. } if fault == armed));
+    let is_confirmed = |armed| {
+        events().any(|event| matches!(event, Event::Confirmed { fault, .. } if fault == armed))
+    };
     armed.map(is_confirmed).collect()
 }
 

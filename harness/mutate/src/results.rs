@@ -121,7 +121,9 @@ impl Results {
             merged.mutants.extend(shard.mutants);
             merged.not_applicable.extend(shard.not_applicable);
         }
-        merged.mutants.sort_by_key(|it| (it.kind, it.name.clone()));
+        merged
+            .mutants
+            .sort_by_key(|mutant| (mutant.kind, mutant.name.clone()));
         Ok(merged)
     }
 }

@@ -37,7 +37,9 @@ pub(crate) fn test_all(
     let targeted = mutants.iter().flat_map(|mutant| &mutant.targeted);
     let passing = state.runner.passing(&targeted.copied().collect())?;
     for (index, mutant) in mutants.iter().enumerate() {
-        let fastest_first = passing.iter().filter(|it| mutant.targeted.contains(it));
+        let fastest_first = passing
+            .iter()
+            .filter(|scenario| mutant.targeted.contains(scenario));
         state.schedule.add(index, fastest_first.copied());
     }
     state.run_all()?;
@@ -192,10 +194,10 @@ impl Rounds<'_, '_> {
         let changes = || batch.mutants.iter().map(|index| &self.mutants[*index]);
         let indexes: Vec<String> = batch.mutants.iter().map(usize::to_string).collect();
         let kind = self.mutants[batch.mutants[0]].kind;
-        let given: Vec<String> = changes().flat_map(|it| it.given.clone()).collect();
+        let given: Vec<String> = changes().flat_map(|mutant| mutant.given.clone()).collect();
         self.runner.scenarios[batch.scenario].with_modified_steps(
             &format!("{kind}{}", indexes.join("+")),
-            |step, _| changes().all(|it| !it.removed_steps.contains(&step)),
+            |step, _| changes().all(|mutant| !mutant.removed_steps.contains(&step)),
             &given,
         )
     }

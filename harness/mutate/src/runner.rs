@@ -77,7 +77,9 @@ impl Runner<'_> {
     /// Returns the scenarios in `wanted` that pass without mutations, fastest first. Results are
     /// cached, so each scenario runs only once.
     pub(crate) fn passing(&mut self, wanted: &BTreeSet<usize>) -> Result<Vec<usize>, MutateError> {
-        let unknown = wanted.iter().filter(|it| !self.baseline.contains_key(it));
+        let unknown = wanted
+            .iter()
+            .filter(|scenario| !self.baseline.contains_key(scenario));
         let unknown: Vec<usize> = unknown.copied().collect();
         if !unknown.is_empty() {
             self.run_baseline(&unknown)?;

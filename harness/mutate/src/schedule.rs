@@ -127,7 +127,7 @@ mod tests {
     }
 
     fn members(round: &[Batch]) -> Vec<&[usize]> {
-        round.iter().map(|it| it.mutants.as_slice()).collect()
+        round.iter().map(|batch| batch.mutants.as_slice()).collect()
     }
 
     #[test]
@@ -167,7 +167,11 @@ mod tests {
         schedule.split(&together[0]);
         let halves = schedule.next_round(|_| true);
         assert_eq!(members(&halves), [&[0, 1][..], &[2]]);
-        assert!(halves.iter().all(|it| it.scenario == together[0].scenario));
+        assert!(
+            halves
+                .iter()
+                .all(|half| half.scenario == together[0].scenario)
+        );
         schedule.split(&halves[0]);
         assert_eq!(members(&schedule.next_round(|index| index == 1)), [[1]]);
     }

@@ -89,9 +89,9 @@ impl Client {
                 .push(&packet::read(&mut self.0).await?.0)
                 .map_err(io::Error::from)?;
         }
-        response
-            .error
-            .map_or(Ok(response.outcomes), |it| Err(QueryError::Server(it)))
+        response.error.map_or(Ok(response.outcomes), |error| {
+            Err(QueryError::Server(error))
+        })
     }
 }
 
@@ -204,7 +204,7 @@ pub(crate) fn to_json<'a>(
         .map(|(column, value)| {
             (
                 column.name_str().into_owned(),
-                value.map_or(Value::Null, |it| convert(column, it)),
+                value.map_or(Value::Null, |bytes| convert(column, bytes)),
             )
         })
         .collect()
@@ -212,5 +212,6 @@ pub(crate) fn to_json<'a>(
 
 /// Frameworks keep text in binary columns too, and its IDs have to stay visible.
 fn is_readable(bytes: &[u8]) -> bool {
-    str::from_utf8(bytes).is_ok_and(|it| it.chars().all(|c| !c.is_control() || c.is_whitespace()))
+    str::from_utf8(bytes)
+        .is_ok_and(|text| text.chars().all(|c| !c.is_control() || c.is_whitespace()))
 }

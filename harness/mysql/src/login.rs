@@ -72,7 +72,7 @@ impl Challenge {
         // The server asks again if the user needs another plugin.
         let plugin = greeting
             .auth_plugin_name_ref()
-            .filter(|it| *it == SHA2_PLUGIN);
+            .filter(|name| *name == SHA2_PLUGIN);
         Ok(Self {
             plugin: plugin.unwrap_or(NATIVE_PLUGIN).to_vec(),
             nonce: greeting.nonce(),
@@ -107,7 +107,7 @@ pub(crate) async fn log_in(
     (session_flags, collation): (Flags, u8),
     proxy: Option<&ProxyContext>,
 ) -> io::Result<Vec<u8>> {
-    let secure = proxy.filter(|it| it.tls.remote.is_some());
+    let secure = proxy.filter(|proxy| proxy.tls.remote.is_some());
     let mut flags = session_flags & SESSION_FLAGS | LOGIN_FLAGS;
     flags.set(Flags::CLIENT_CONNECT_WITH_DB, login.database.is_some());
     flags.set(Flags::CLIENT_SSL, secure.is_some());
@@ -127,7 +127,12 @@ pub(crate) async fn log_in(
     }
     answer.extend(login.user.bytes().chain([0]));
     answer.put_u8_str(&challenge.answer(&login.password)?);
-    answer.extend(login.database.iter().flat_map(|it| it.bytes().chain([0])));
+    answer.extend(
+        login
+            .database
+            .iter()
+            .flat_map(|database| database.bytes().chain([0])),
+    );
     answer.extend(challenge.plugin.iter().chain(&[0]));
     let password = || login.password.bytes().chain([0]);
     loop {
@@ -143,7 +148,7 @@ pub(crate) async fn log_in(
         answer = match &*reply {
             [OK | ERROR, ..] => return Ok(reply),
             [EOF, switch @ ..] => {
-                let mut parts = switch.splitn(2, |it| *it == 0).map(Vec::from);
+                let mut parts = switch.splitn(2, |byte| *byte == 0).map(Vec::from);
                 (challenge.plugin, challenge.nonce) =
                     parts.next().zip(parts.next()).unwrap_or_default();
                 challenge.nonce.truncate(20);

@@ -114,7 +114,7 @@ impl Response {
                     Expected::Columns(
                         ParseBuf(payload)
                             .checked_eat_lenenc_int()
-                            .filter(|it| *it > 0)?,
+                            .filter(|count| *count > 0)?,
                     )
                 };
                 self.outcomes.push(outcome);

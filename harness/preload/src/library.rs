@@ -80,7 +80,7 @@ impl Library {
     pub fn preload(&self, variables: &mut Variables) {
         let libraries = variables.entry("LD_PRELOAD".into()).or_default();
         let file = self.file();
-        if !std::env::split_paths(libraries).any(|it| it == file) {
+        if !std::env::split_paths(libraries).any(|library| library == file) {
             append(libraries, ":", file.as_os_str());
         }
     }

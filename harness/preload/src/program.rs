@@ -36,7 +36,9 @@ pub fn inspect(path: &Path) -> Option<Unaffected> {
         (program.read_exact_at(&mut names, number(header + 0x18, 8)?)).ok()?;
         Some(String::from_utf8_lossy(&names).into_owned())
     };
-    if section_names().is_some_and(|it| it.contains(".go.buildinfo") || it.contains(".gopclntab")) {
+    if section_names()
+        .is_some_and(|names| names.contains(".go.buildinfo") || names.contains(".gopclntab"))
+    {
         return Some(Unaffected::Go);
     }
     // `e_phoff`, `e_phentsize` and `e_phnum`.
@@ -44,7 +46,7 @@ pub fn inspect(path: &Path) -> Option<Unaffected> {
     let size = number(0x36, 2)?;
     let count = number(0x38, 2)?;
     let mut types = (0..count).map(|index| number(start.checked_add(index * size)?, 4));
-    (!types.any(|it| it == Some(PT_INTERP))).then_some(Unaffected::Static)
+    (!types.any(|segment_type| segment_type == Some(PT_INTERP))).then_some(Unaffected::Static)
 }
 
 #[cfg(test)]

@@ -158,7 +158,7 @@ impl Writes {
         let mut writes = Self::default();
         // A line without its newline is still being written.
         let lines = text.split_inclusive('\n');
-        for (ports, write) in lines.filter_map(|it| parse_write(it.strip_suffix('\n')?)) {
+        for (ports, write) in lines.filter_map(|line| parse_write(line.strip_suffix('\n')?)) {
             writes.0.entry(ports).or_default().push(write);
         }
         writes
@@ -167,13 +167,16 @@ impl Writes {
     /// Returns the stack of each write that may have sent the byte at `position`.
     pub fn stacks_at(&self, position: &Position) -> Vec<Stack> {
         let has_byte = |write: &&Write| match (write.is_decrypted, position.decrypted) {
-            (true, offset) => offset.is_some_and(|it| write.bytes.contains(&it)),
+            (true, offset) => offset.is_some_and(|offset| write.bytes.contains(&offset)),
             (false, _) => {
                 write.bytes.start.max(position.wire.start) < write.bytes.end.min(position.wire.end)
             }
         };
         let writes = self.0.get(&position.ports).into_iter().flatten();
-        writes.filter(has_byte).map(|it| it.stack.clone()).collect()
+        writes
+            .filter(has_byte)
+            .map(|write| write.stack.clone())
+            .collect()
     }
 }
 
@@ -217,7 +220,7 @@ fn parse_stack(text: &str) -> Stack {
             });
     }
     // The frames outside the loop, such as `asyncio.run(main())`, are under every call.
-    let is_loop = |frame: &Frame| EVENT_LOOP.iter().any(|it| frame.file.ends_with(it));
+    let is_loop = |frame: &Frame| EVENT_LOOP.iter().any(|suffix| frame.file.ends_with(suffix));
     if let Some(at) = stack.frames.iter().position(is_loop) {
         stack.frames.truncate(at);
         stack.origin.get_or_insert_default();
@@ -232,7 +235,7 @@ fn parse_java_frame(text: &str) -> Option<Frame> {
     let (class, function) = method.rsplit('/').next()?.rsplit_once('.')?;
     let package = class
         .rsplit_once('.')
-        .map(|(it, _)| it.replace('.', "/") + "/");
+        .map(|(package, _)| package.replace('.', "/") + "/");
     Some(Frame {
         file: package.unwrap_or_default() + file,
         line: line.parse().ok()?,
@@ -247,7 +250,7 @@ mod tests {
     fn places(frames: &[Frame]) -> Vec<String> {
         frames
             .iter()
-            .map(|it| format!("{}:{} {}", it.file, it.line, it.function))
+            .map(|frame| format!("{}:{} {}", frame.file, frame.line, frame.function))
             .collect()
     }
 
@@ -290,7 +293,10 @@ mod tests {
                 wire,
                 decrypted,
             });
-            stacks.iter().map(|it| it.callback).collect::<Vec<_>>()
+            stacks
+                .iter()
+                .map(|stack| stack.callback)
+                .collect::<Vec<_>>()
         };
         assert_eq!(callbacks((1, 2), 9..10, None), [1]);
         assert_eq!(callbacks((1, 2), 10..11, None), [2]);

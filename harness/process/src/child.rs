@@ -618,7 +618,9 @@ fn interpreter(script: &Path) -> Option<String> {
     io::BufRead::read_until(&mut script, b'\n', &mut line).ok()?;
     let line = String::from_utf8_lossy(line.strip_prefix(b"#!")?);
     // Do not split at `\r`, because the kernel treats it as part of the interpreter's name.
-    let name = line.split([' ', '\t', '\n']).find(|it| !it.is_empty())?;
+    let name = line
+        .split([' ', '\t', '\n'])
+        .find(|word| !word.is_empty())?;
     Some(name.replace('\r', "\\r"))
 }
 

@@ -33,7 +33,7 @@ impl DriverKind {
     pub const CONTAINERS: Self = Self {
         name: driver::CONTAINERS,
         needs_engine: true,
-        open: |it| container::open(it.engine, it.settings, it.progress),
+        open: |context| container::open(context.engine, context.settings, context.progress),
     };
 
     const KNOWN: &[Self] = &[Self::PROCESSES, Self::CONTAINERS];

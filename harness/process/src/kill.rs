@@ -28,7 +28,9 @@ pub(crate) fn kill_all(
     loop {
         before_scan();
         let mut alive = procfs::pids();
-        alive.retain(|pid| is_target(*pid) && procfs::stat(*pid).is_some_and(|it| !it.is_dead()));
+        alive.retain(|pid| {
+            is_target(*pid) && procfs::stat(*pid).is_some_and(|stat| !stat.is_dead())
+        });
         if alive.is_empty() || started.elapsed() > timeout {
             return;
         }

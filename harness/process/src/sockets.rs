@@ -114,8 +114,9 @@ fn find_open(client: Endpoints) -> Option<Socket> {
     let mut sockets = rows
         .filter(|row| row.contains(&port))
         .filter_map(|row| socket(&row));
-    sockets.find(|it| {
-        it.inode != 0 && (canonical(it.endpoints.0), canonical(it.endpoints.1)) == client
+    sockets.find(|socket| {
+        socket.inode != 0
+            && (canonical(socket.endpoints.0), canonical(socket.endpoints.1)) == client
     })
 }
 

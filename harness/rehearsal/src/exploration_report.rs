@@ -37,7 +37,7 @@ pub fn to_results(
     evidence: Vec<Evidence>,
     duration: Duration,
 ) -> RecordedResults {
-    let verdicts = evidence.iter().map(|it| it.verdict);
+    let verdicts = evidence.iter().map(|evidence| evidence.verdict);
     let mut result = RunResult {
         exit: verdicts.fold(Exit::Passed, Exit::max),
         evidence,
@@ -52,13 +52,17 @@ pub fn to_results(
         return RecordedResults::new(run.clone(), result, Vec::new());
     };
     let lines = summary.gate.into_iter().flat_map(|gate| &gate.lines);
-    let (unchecked, lines): (Vec<_>, Vec<_>) = lines.partition(|(it, _)| *it == Status::Unchecked);
+    let (unchecked, lines): (Vec<_>, Vec<_>) =
+        lines.partition(|(status, _)| *status == Status::Unchecked);
     for (_, text) in unchecked {
         let evidence = Evidence::new(Exit::Failed, format!("{}: {text}", Status::Unchecked));
         result.evidence.push(evidence.with_finding(UNCHECKED));
     }
-    let verdicts = summary.outcomes.iter().map(|it| summary.verdict_of(it));
-    let verdicts = verdicts.chain(result.evidence.iter().map(|it| it.verdict));
+    let verdicts = summary
+        .outcomes
+        .iter()
+        .map(|outcome| summary.verdict_of(outcome));
+    let verdicts = verdicts.chain(result.evidence.iter().map(|evidence| evidence.verdict));
     result.exit = verdicts.fold(Exit::Passed, Exit::max);
     if let Some(shortfall) = summary
         .shortfall(shard)
@@ -78,8 +82,12 @@ pub fn to_results(
         .map(|(status, text)| Fact::new(&status.to_string(), text));
     result.coverage = Some(lines.chain(facts).collect());
     let outcomes = || summary.outcomes.iter();
-    let by_key: HashMap<TestKey, &Outcome> = outcomes().map(|it| (it.test.key(), it)).collect();
-    let pairs = outcomes().map(|it| &it.test).filter(|it| it.then.is_some());
+    let by_key: HashMap<TestKey, &Outcome> = outcomes()
+        .map(|outcome| (outcome.test.key(), outcome))
+        .collect();
+    let pairs = outcomes()
+        .map(|outcome| &outcome.test)
+        .filter(|test| test.then.is_some());
     let mut rerun = Vec::new();
     let mut indexes = HashMap::new();
     for test in summary.plan.for_shard(shard).into_iter().chain(pairs) {
@@ -99,8 +107,8 @@ pub fn to_results(
             }),
         };
         let outcome = by_key.get(&test.key()).copied();
-        let outcome = outcome.map_or_else(ScenarioOutcome::skipped, |it| {
-            to_scenario_outcome(it, summary)
+        let outcome = outcome.map_or_else(ScenarioOutcome::skipped, |outcome| {
+            to_scenario_outcome(outcome, summary)
         });
         indexes.insert(test.key(), rerun.len());
         result.scenarios.push((Arc::new(info), Arc::new(outcome)));
@@ -112,7 +120,7 @@ pub fn to_results(
         let keys = finding
             .tests
             .iter()
-            .map(|it| summary.outcomes[*it].test.key());
+            .map(|index| summary.outcomes[*index].test.key());
         finding.tests = keys.filter_map(|key| indexes.get(&key).copied()).collect();
     }
     RecordedResults::new(run.clone(), result, rerun)
@@ -121,7 +129,7 @@ pub fn to_results(
 fn to_scenario_outcome(outcome: &Outcome, summary: &Summary<'_>) -> ScenarioOutcome {
     let verdict = outcome.mark.exit();
     let find = |is_kind: fn(&ReasonId) -> bool| {
-        let id = outcome.reasons.iter().map(|it| it.id).find(is_kind);
+        let id = outcome.reasons.iter().map(|reason| reason.id).find(is_kind);
         id.map(|id| id.as_str().to_owned())
     };
     let evidence = (verdict != Exit::Passed).then(|| Evidence {

@@ -16,22 +16,30 @@ pub(crate) fn missing(manifest: &Manifest, path: &OsStr) -> Vec<String> {
     let processes = manifest
         .processes
         .iter()
-        .filter(|(_, it)| is_local(&it.container.settings.image))
-        .map(|(role, it)| (format!("processes.{role}"), &it.command));
+        .filter(|(_, process)| is_local(&process.container.settings.image))
+        .map(|(role, process)| (format!("processes.{role}"), &process.command));
     let operator = manifest
         .operator
         .iter()
-        .map(|(name, it)| (format!("operator.{name}"), &it.command));
-    let prepare = manifest.prepare.iter().map(|it| ("prepare".to_owned(), it));
-    let submits = manifest.messages.submits().filter_map(|it| it.command());
+        .map(|(name, operator_command)| (format!("operator.{name}"), &operator_command.command));
+    let prepare = manifest
+        .prepare
+        .iter()
+        .map(|command| ("prepare".to_owned(), command));
+    let submits = manifest
+        .messages
+        .submits()
+        .filter_map(|submit| submit.command());
     let messages = submits
         .chain(&manifest.messages.setup)
-        .map(|it| ("messages".to_owned(), it));
+        .map(|command| ("messages".to_owned(), command));
     let built = processes.chain(operator).chain(prepare).chain(messages);
     // A build can create any file, so only its first program has to exist already.
     let commands: Vec<_> = match manifest.build.first() {
         Some(first) => vec![("build".to_owned(), first)],
-        None => built.filter(|(_, it)| is_local(&it.image)).collect(),
+        None => built
+            .filter(|(_, command)| is_local(&command.image))
+            .collect(),
     };
     let describe = |(key, command): (String, &Command)| {
         let file = missing_file(command, &manifest.root, path)?;
@@ -49,11 +57,11 @@ fn missing_file(command: &Command, root: &Path, path: &OsStr) -> Option<String> 
     } else {
         let mut directories = std::env::split_paths(path);
         command.environment.contains_key("PATH")
-            || directories.any(|it| root.join(it).join(&program).is_file())
+            || directories.any(|directory| root.join(directory).join(&program).is_file())
     };
     let is_missing_script = |name: &String| {
         let extension = Path::new(name).extension();
-        extension.is_some_and(|it| SCRIPTS.iter().any(|script| it == *script))
+        extension.is_some_and(|extension| SCRIPTS.iter().any(|script| extension == *script))
             && !root.join(name).exists()
     };
     if exists {
@@ -75,7 +83,7 @@ mod tests {
             let command = Command {
                 words: line
                     .split(' ')
-                    .map(|it| Template::parse(it).unwrap())
+                    .map(|word| Template::parse(word).unwrap())
                     .collect(),
                 environment: [].into(),
                 inputs: None,

@@ -111,7 +111,7 @@ impl Suite {
             self.machine
                 .variables
                 .get(OsStr::new(name))
-                .filter(|it| !it.is_empty())
+                .filter(|value| !value.is_empty())
         };
         let driver =
             variable(DRIVER_VARIABLE).map_or(OsStr::new(self.manifest.driver), OsString::as_os_str);
@@ -166,7 +166,12 @@ impl Suite {
             driver: None,
         };
         // No process starts, so containers are needed only for a `prepare` command in an image.
-        let driver = if self.manifest.prepare.iter().any(|it| it.image.is_some()) {
+        let driver = if self
+            .manifest
+            .prepare
+            .iter()
+            .any(|command| command.image.is_some())
+        {
             DriverKind::from_manifest(self.manifest.driver)
         } else {
             DriverKind::PROCESSES
@@ -192,7 +197,7 @@ impl Suite {
         let is_set = |name| {
             variables
                 .get(OsStr::new(name))
-                .is_some_and(|it| !it.is_empty())
+                .is_some_and(|value| !value.is_empty())
         };
         let options = EnvironmentOptions {
             driver: Some(driver),

@@ -84,9 +84,9 @@ impl FindingReport {
     /// Returns every text that can come from the system under test.
     pub fn texts_mut(&mut self) -> impl Iterator<Item = &mut String> {
         let diagrams = [&mut self.with_fault, &mut self.without_fault].into_iter();
-        let events = diagrams.flat_map(|it| &mut it.events);
-        let details = self.details.iter_mut().map(|it| &mut it.text);
-        let texts = events.map(|it| &mut it.text).chain(details);
+        let events = diagrams.flat_map(|diagram| &mut diagram.events);
+        let details = self.details.iter_mut().map(|detail| &mut detail.text);
+        let texts = events.map(|event| &mut event.text).chain(details);
         texts.chain(&mut self.state).chain([&mut self.title])
     }
 }

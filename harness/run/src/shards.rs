@@ -127,13 +127,17 @@ impl ShardFile {
     pub fn with_sources(self, manifest: &Path) -> Self {
         let mut paths = vec![manifest.to_owned()];
         if let Ok(manifest) = Manifest::load(manifest) {
-            let processes = manifest.processes.values().map(|it| &it.command);
-            let words = processes.chain(&manifest.prepare).flat_map(|it| &it.words);
+            let processes = manifest.processes.values().map(|process| &process.command);
+            let words = processes
+                .chain(&manifest.prepare)
+                .flat_map(|command| &command.words);
             let words = words.filter_map(|word| word.render(&|_| None).ok());
             paths.extend(words.map(|word| manifest.root.join(word)));
         }
         let files = paths.iter().filter(|path| path.is_file());
-        let texts: Vec<String> = files.filter_map(|it| fs::read_to_string(it).ok()).collect();
+        let texts: Vec<String> = files
+            .filter_map(|path| fs::read_to_string(path).ok())
+            .collect();
         Self {
             sources: Some(digest(&texts)),
             commit: find_commit(manifest),
@@ -186,7 +190,8 @@ impl ShardFile {
     pub fn finish(directory: &Path) -> Result<(), FileError> {
         let mut file: Self = read_json(&directory.join(FILE))?;
         let results = RESULT_FILES.into_iter();
-        let results = results.filter_map(|it| Some((it.to_owned(), digest_file(directory, it)?)));
+        let results =
+            results.filter_map(|name| Some((name.to_owned(), digest_file(directory, name)?)));
         file.results = Some(results.collect());
         file.write(directory)
     }
@@ -219,7 +224,9 @@ impl ShardFile {
                 "the scenarios, crash points or mutants",
             ),
         ];
-        same.into_iter().find(|(same, _)| !same).map(|(_, it)| it)
+        same.into_iter()
+            .find(|(same, _)| !same)
+            .map(|(_, difference)| difference)
     }
 }
 
@@ -290,7 +297,7 @@ impl Shards {
         // A shard that was killed early leaves no directory. It is reported as missing.
         let has_gap = files
             .first()
-            .is_some_and(|(_, it)| files.len() < it.shard.of);
+            .is_some_and(|(_, file)| files.len() < file.shard.of);
         if let Some(error) = absent.filter(|_| !has_gap) {
             return Err(error.into());
         }
@@ -328,7 +335,8 @@ impl Shards {
 
     /// Returns how the project of `manifest` differs from the one that the shards tested.
     pub fn difference_from(&self, manifest: &Path) -> Option<&'static str> {
-        let is_same_system = Manifest::load(manifest).is_ok_and(|it| it.name == self.system());
+        let is_same_system =
+            Manifest::load(manifest).is_ok_and(|loaded| loaded.name == self.system());
         let current = is_same_system.then(|| self.first.clone().with_sources(manifest))?;
         self.first.difference(&current)
     }
@@ -371,7 +379,8 @@ pub fn copy_files(
     from: &Path,
     to: &Path,
 ) -> Result<Option<PathBuf>, FileError> {
-    let Some((name, file)) = history.and_then(|it| it.parent()?.file_name().zip(it.file_name()))
+    let Some((name, file)) =
+        history.and_then(|path| path.parent()?.file_name().zip(path.file_name()))
     else {
         return Ok(None);
     };

@@ -50,7 +50,7 @@ const SETTINGS: [&str; 7] = [
 
 fn is_setting(name: &str) -> bool {
     let is_excluded = name.ends_with("-customer-key") || name.ends_with("-directive");
-    SETTINGS.iter().any(|it| name.starts_with(it)) && !is_excluded
+    SETTINGS.iter().any(|prefix| name.starts_with(prefix)) && !is_excluded
 }
 
 /// An HTTP status and the code of an error.
@@ -114,7 +114,9 @@ impl Request {
     fn checksums(&self) -> BTreeMap<String, String> {
         let is_value = |name: &str| {
             name.strip_prefix("x-amz-checksum-")
-                .is_some_and(|it| it.starts_with("crc") || it.starts_with("sha"))
+                .is_some_and(|algorithm| {
+                    algorithm.starts_with("crc") || algorithm.starts_with("sha")
+                })
         };
         self.headers
             .clone()
@@ -145,12 +147,10 @@ impl Request {
         let mut tags = self
             .header(name)?
             .split(',')
-            .map(|it| it.trim().trim_matches('"'));
-        Some(
-            object.is_some_and(|object| {
-                tags.any(|it| it == "*" || it == object.etag.trim_matches('"'))
-            }),
-        )
+            .map(|tag| tag.trim().trim_matches('"'));
+        Some(object.is_some_and(|object| {
+            tags.any(|tag| tag == "*" || tag == object.etag.trim_matches('"'))
+        }))
     }
 
     fn check_conditions(&self, current: Option<&Arc<Object>>) -> Result<(), Failure> {
@@ -213,7 +213,7 @@ impl Service {
                 let buckets = store
                     .buckets
                     .keys()
-                    .map(|it| element("Bucket", [leaf("Name", it), created.clone()]));
+                    .map(|name| element("Bucket", [leaf("Name", name), created.clone()]));
                 return Ok(Response::xml(
                     "ListAllMyBucketsResult",
                     [element("Buckets", buckets)],
@@ -252,7 +252,7 @@ impl Service {
                 let deleted = keys
                     .iter()
                     .filter(|_| !is_quiet)
-                    .map(|it| element("Deleted", [leaf("Key", it)]));
+                    .map(|key| element("Deleted", [leaf("Key", key)]));
                 Ok(Response::xml("DeleteResult", deleted))
             }
             "PutObject" => {
@@ -386,14 +386,14 @@ impl Service {
         } = &mut *store;
         let upload = uploads
             .get_mut(id)
-            .filter(|it| it.bucket == *bucket && it.key == *key)
+            .filter(|upload| upload.bucket == *bucket && upload.key == *key)
             .ok_or(NO_UPLOAD)?;
         let number = || {
             operation
                 .argument("partNumber")
                 .parse()
                 .ok()
-                .filter(|it| (1..=MAX_PARTS).contains(it))
+                .filter(|number| (1..=MAX_PARTS).contains(number))
                 .ok_or(INVALID)
         };
         match (*action, source) {
@@ -413,7 +413,7 @@ impl Service {
                 let rest = upload
                     .result
                     .iter()
-                    .map(|it| leaf("ETag", it))
+                    .map(|etag| leaf("ETag", etag))
                     .chain([leaf("Location", operation.path())]);
                 Ok(Response::xml(
                     "CompleteMultipartUploadResult",
@@ -449,7 +449,7 @@ impl Service {
     fn join_parts(&self, upload: &Upload, body: &str) -> Result<(Arc<Content>, String), Failure> {
         let numbers: Vec<u32> = xml::texts(body, "PartNumber")
             .iter()
-            .filter_map(|it| it.parse().ok())
+            .filter_map(|number| number.parse().ok())
             .collect();
         let etags = xml::texts(body, "ETag");
         let last = *numbers
@@ -465,7 +465,7 @@ impl Service {
             let part = upload
                 .parts
                 .get(number)
-                .filter(|it| hex(&it.md5) == etag.trim_matches('"'));
+                .filter(|part| hex(&part.md5) == etag.trim_matches('"'));
             let part = part.ok_or(Failure(400, "InvalidPart"))?;
             if part.len < MIN_PART_LEN && *number != last {
                 return Err(Failure(400, "EntityTooSmall"));
@@ -481,13 +481,13 @@ impl Service {
 }
 
 fn list_parts(id: &str, upload: &Upload, target: [String; 2]) -> Response {
-    let parts = upload.parts.iter().map(|(number, it)| {
+    let parts = upload.parts.iter().map(|(number, part)| {
         element(
             "Part",
             [
                 leaf("PartNumber", number),
-                leaf("ETag", it.etag()),
-                leaf("Size", it.len),
+                leaf("ETag", part.etag()),
+                leaf("Size", part.len),
             ],
         )
     });
@@ -501,24 +501,24 @@ fn list_parts(id: &str, upload: &Upload, target: [String; 2]) -> Response {
 
 fn list_uploads(store: &Store, operation: &Operation) -> Response {
     let bucket = &operation.bucket;
-    let is_listed = |it: &Upload| {
-        it.result.is_none()
-            && it.bucket == *bucket
-            && it.key.starts_with(operation.argument("prefix"))
+    let is_listed = |upload: &Upload| {
+        upload.result.is_none()
+            && upload.bucket == *bucket
+            && upload.key.starts_with(operation.argument("prefix"))
     };
     let mut uploads: Vec<_> = store
         .uploads
         .iter()
-        .filter(|(_, it)| is_listed(it))
+        .filter(|(_, upload)| is_listed(upload))
         .collect();
-    uploads.sort_by_key(|(_, it)| &it.key);
-    let uploads = uploads.iter().map(|(id, it)| {
+    uploads.sort_by_key(|(_, upload)| &upload.key);
+    let uploads = uploads.iter().map(|(id, upload)| {
         element(
             "Upload",
             [
-                leaf("Key", &it.key),
+                leaf("Key", &upload.key),
                 leaf("UploadId", id),
-                leaf("Initiated", iso_time(it.started)),
+                leaf("Initiated", iso_time(upload.started)),
             ],
         )
     });
@@ -551,7 +551,7 @@ fn find_source(store: &Store, request: &Request) -> Result<Arc<Object>, Failure>
     let object = store
         .buckets
         .get(bucket)
-        .and_then(|it| it.get(key))
+        .and_then(|objects| objects.get(key))
         .ok_or(NO_KEY)?;
     let matches = |name| request.matches(name, Some(object));
     if matches("x-amz-copy-source-if-match") == Some(false)
@@ -583,10 +583,10 @@ fn get_object(object: &Arc<Object>, request: &Request) -> Result<Response, Failu
         ("last-modified", modified),
         ("accept-ranges", "bytes".to_owned()),
     ];
-    own.extend(range.as_ref().map(|it| {
+    own.extend(range.as_ref().map(|range| {
         (
             "content-range",
-            format!("bytes {}-{}/{len}", it.start, it.end - 1),
+            format!("bytes {}-{}/{len}", range.start, range.end - 1),
         )
     }));
     headers.extend(
@@ -611,7 +611,8 @@ fn get_object(object: &Arc<Object>, request: &Request) -> Result<Response, Failu
 
 /// Reads a header such as `bytes=0-9`. As in HTTP, one that is not understood means the whole object.
 fn read_range(header: Option<&str>, len: u64) -> Result<Option<Range<u64>>, Failure> {
-    let Some((first, last)) = header.and_then(|it| it.strip_prefix("bytes=")?.split_once('-'))
+    let Some((first, last)) =
+        header.and_then(|header| header.strip_prefix("bytes=")?.split_once('-'))
     else {
         return Ok(None);
     };
@@ -640,7 +641,8 @@ fn list_objects(bucket: &Bucket, operation: &Operation) -> Result<Response, Fail
         "" => MAX_KEYS,
         written => written.parse::<usize>().map_err(|_| INVALID)?.min(MAX_KEYS),
     };
-    let markers = ["marker", "start-after", "continuation-token"].map(|it| operation.argument(it));
+    let markers =
+        ["marker", "start-after", "continuation-token"].map(|name| operation.argument(name));
     let after = markers.into_iter().max().unwrap_or_default();
     // Each entry is a key, or the common prefix of several. The flag tells the two apart.
     let entries = bucket.keys().filter_map(|key| {
@@ -648,13 +650,16 @@ fn list_objects(bucket: &Bucket, operation: &Operation) -> Result<Response, Fail
             .strip_prefix(prefix)?
             .find(delimiter)
             .filter(|_| !delimiter.is_empty());
-        Some(end.map_or((&**key, false), |it| {
-            (&key[..prefix.len() + it + delimiter.len()], true)
+        Some(end.map_or((&**key, false), |end| {
+            (&key[..prefix.len() + end + delimiter.len()], true)
         }))
     });
     let entries: BTreeSet<(&str, bool)> = entries.filter(|(name, _)| *name > after).collect();
     let page: Vec<_> = entries.iter().take(limit).collect();
-    let next = page.last().filter(|_| entries.len() > limit).map(|it| it.0);
+    let next = page
+        .last()
+        .filter(|_| entries.len() > limit)
+        .map(|entry| entry.0);
     let mut children = vec![
         leaf("Name", &operation.bucket),
         leaf("Prefix", prefix),
@@ -662,14 +667,14 @@ fn list_objects(bucket: &Bucket, operation: &Operation) -> Result<Response, Fail
         leaf("KeyCount", page.len()),
         leaf("IsTruncated", next.is_some()),
     ];
-    children.extend(next.map(|it| {
+    children.extend(next.map(|marker| {
         leaf(
             if operation.action == "ListObjects" {
                 "NextMarker"
             } else {
                 "NextContinuationToken"
             },
-            it,
+            marker,
         )
     }));
     children.extend((!delimiter.is_empty()).then(|| leaf("Delimiter", delimiter)));
@@ -694,7 +699,7 @@ fn list_objects(bucket: &Bucket, operation: &Operation) -> Result<Response, Fail
 /// Formats whole seconds with three decimal places, as AWS does and some clients require.
 fn iso_time(time: SystemTime) -> String {
     let time = OffsetDateTime::from(time).replace_nanosecond(0).ok();
-    time.and_then(|it| it.format(&Rfc3339).ok())
+    time.and_then(|time| time.format(&Rfc3339).ok())
         .unwrap_or_default()
         .replace('Z', ".000Z")
 }

@@ -23,7 +23,7 @@ pub(crate) struct Decoder {
 impl Decoder {
     /// Takes the value of the header `x-amz-content-sha256`.
     pub(crate) fn new(content_hash: Option<&str>) -> Self {
-        let is_chunked = content_hash.is_some_and(|it| it.starts_with("STREAMING-"));
+        let is_chunked = content_hash.is_some_and(|hash| hash.starts_with("STREAMING-"));
         Self {
             expected: if is_chunked {
                 Expected::Size

@@ -45,11 +45,14 @@ impl Operation {
         };
         let pairs = query
             .split('&')
-            .filter(|it| !it.is_empty())
-            .map(|it| it.split_once('=').unwrap_or((it, "")));
+            .filter(|pair| !pair.is_empty())
+            .map(|pair| pair.split_once('=').unwrap_or((pair, "")));
         let pairs = pairs.map(|(name, value)| (decode(name), decode(&value.replace('+', " "))));
-        let (arguments, others): (BTreeMap<_, _>, BTreeMap<_, _>) =
-            pairs.partition(|(name, _)| ARGUMENTS.split_whitespace().any(|it| it == name));
+        let (arguments, others): (BTreeMap<_, _>, BTreeMap<_, _>) = pairs.partition(|(name, _)| {
+            ARGUMENTS
+                .split_whitespace()
+                .any(|argument| argument == name)
+        });
         let is_feature = |(name, value): &(&String, &String)| {
             value.is_empty() || *name == "versionId" && *value != "null"
         };
@@ -111,27 +114,27 @@ impl Operation {
     pub(crate) fn is_write(&self) -> bool {
         ["Put", "Copy", "Delete", "Create", "Complete", "Abort"]
             .iter()
-            .any(|it| self.action.starts_with(it))
+            .any(|verb| self.action.starts_with(verb))
     }
 }
 
 /// Returns the bucket in a host such as `invoices.s3.eu-west-1.amazonaws.com`.
 fn bucket_in_host<'h>(host: &'h str, buckets: &[String]) -> Option<&'h str> {
-    let host = host.rsplit_once(':').map_or(host, |it| it.0);
+    let host = host.rsplit_once(':').map_or(host, |parts| parts.0);
     let known = [".s3.", ".s3-", ".localhost"]
         .iter()
-        .find_map(|it| Some(host.rsplit_once(it)?.0));
+        .find_map(|marker| Some(host.rsplit_once(marker)?.0));
     known.or(host
         .split_once('.')
-        .map(|it| it.0)
-        .filter(|first| buckets.iter().any(|it| it == first)))
+        .map(|parts| parts.0)
+        .filter(|first| buckets.iter().any(|bucket| bucket == first)))
 }
 
 fn capitalize(word: &str) -> String {
     let mut letters = word.chars();
     letters
         .next()
-        .map(|it| it.to_ascii_uppercase())
+        .map(|letter| letter.to_ascii_uppercase())
         .into_iter()
         .chain(letters)
         .collect()

@@ -122,7 +122,7 @@ impl Provider for S3Provider {
             )
             .await
         };
-        Box::pin(async { Ok(Arc::new(starting.await.map_err(|it| context.error(it))?) as _) })
+        Box::pin(async { Ok(Arc::new(starting.await.map_err(|error| context.error(error))?) as _) })
     }
 
     fn lease<'a>(
@@ -173,7 +173,7 @@ impl Lease for Buckets {
                     .await
                     .map_err(io::Error::from)
                     .flatten()
-                    .map_err(|it| it.to_string())?,
+                    .map_err(|error| error.to_string())?,
             ])
         })
     }

@@ -91,7 +91,7 @@ impl Dialect for S3Dialect {
         let headers = message.headers.to_strings().into_iter();
         let others = headers
             .filter(|(name, _)| name.starts_with("x-amz-meta-") || name == "x-amz-copy-source");
-        let other_texts = others.map(|it| it.1).collect();
+        let other_texts = others.map(|header| header.1).collect();
         let invocation_id = header("amz-sdk-invocation-id").map(str::to_owned);
         Ok(Request::new(S3Request {
             operation,
@@ -128,7 +128,7 @@ impl Correlate for S3Request {
     fn ids(&self, _: &Manifest, _: &DependencyName) -> Vec<IdCandidate> {
         self.searchable_texts()
             .iter()
-            .filter_map(|it| IdCandidate::searched(it))
+            .filter_map(|text| IdCandidate::searched(text))
             .collect()
     }
 
@@ -136,13 +136,13 @@ impl Correlate for S3Request {
         let Operation { action, bucket, .. } = &self.operation;
         Signature::Action {
             action: (*action).to_owned(),
-            queue: Some(bucket.clone()).filter(|it| !it.is_empty()),
+            queue: Some(bucket.clone()).filter(|bucket| !bucket.is_empty()),
         }
     }
 
     fn matches(&self, _: CallContext<'_>, pattern: &Pattern) -> bool {
         matches!(pattern, Pattern::Object { action, key } if action == self.operation.action
-            && key.as_ref().is_none_or(|it| it.matches(&self.operation.path()).is_some()))
+            && key.as_ref().is_none_or(|key| key.matches(&self.operation.path()).is_some()))
     }
 
     fn stage_subjects(&self, context: CallContext<'_>, _: &Stage) -> Vec<Subject> {
@@ -212,7 +212,7 @@ impl ProtocolRequest for S3Request {
             .into_iter()
             .chain(self.other_texts.iter().map(String::as_str));
         names
-            .map(|it| it.to_owned().into())
+            .map(|name| name.to_owned().into())
             .chain([self.body.clone()])
             .collect()
     }
@@ -234,7 +234,7 @@ impl ProtocolRequest for S3Request {
     }
 
     fn check_repeatable(&self) -> Result<(), &'static str> {
-        S3.check_duplication(None).map_err(|it| it.reason)
+        S3.check_duplication(None).map_err(|error| error.reason)
     }
 }
 
@@ -258,6 +258,6 @@ impl ProtocolResponse for S3Reply {
         self.is_success()
             && request
                 .get::<S3Request>()
-                .is_some_and(|it| it.operation.is_write())
+                .is_some_and(|request| request.operation.is_write())
     }
 }

@@ -93,14 +93,17 @@ async fn handle(
             .decode(&bytes)
             .ok_or(INCOMPLETE)?
             .into_iter()
-            .try_for_each(|it| content.write_all(it))?;
+            .try_for_each(|chunk| content.write_all(chunk))?;
     }
     let trailers = decoder.finish().ok_or(INCOMPLETE)?;
     let body = content.finish()?;
-    if header("x-amz-decoded-content-length").is_some_and(|it| it.parse() != Ok(body.len)) {
+    if header("x-amz-decoded-content-length").is_some_and(|length| length.parse() != Ok(body.len)) {
         return Err(INCOMPLETE);
     }
-    let target = head.uri.path_and_query().map_or("/", |it| it.as_str());
+    let target = head
+        .uri
+        .path_and_query()
+        .map_or("/", |target| target.as_str());
     let operation = Operation::parse(head.method.as_str(), target, header, buckets)
         .map_err(|_| Failure(501, "NotImplemented"))?;
     headers.extend(trailers);

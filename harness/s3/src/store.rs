@@ -149,8 +149,8 @@ impl Store {
                 other
                     .buckets
                     .get(name)
-                    .and_then(|it| it.get(key))
-                    .is_some_and(|it| Arc::ptr_eq(it, object))
+                    .and_then(|objects| objects.get(key))
+                    .is_some_and(|counterpart| Arc::ptr_eq(counterpart, object))
             };
             let objects = bucket
                 .iter()
@@ -163,7 +163,7 @@ impl Store {
     pub(crate) fn changes_since(&self, start: &Self, name: String) -> io::Result<state::Store> {
         let records = |one: &Self, other: &Self| -> io::Result<Vec<Record>> {
             one.surplus(other)
-                .map(|(path, it)| it.record(path))
+                .map(|(path, object)| object.record(path))
                 .collect()
         };
         let mut added = records(self, start)?;
@@ -172,11 +172,15 @@ impl Store {
         removed.retain(|old| {
             added
                 .iter()
-                .position(|it| it == old)
+                .position(|new| new == old)
                 .map(|at| added.remove(at))
                 .is_none()
         });
-        for Upload { bucket, key, .. } in self.uploads.values().filter(|it| it.result.is_none()) {
+        for Upload { bucket, key, .. } in self
+            .uploads
+            .values()
+            .filter(|upload| upload.result.is_none())
+        {
             added.push(Record::new([
                 ("path", UPLOADS.into()),
                 ("object", format!("{bucket}/{key}").into()),

@@ -30,7 +30,12 @@ impl Fixture {
 
     fn send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Result<Response, Failure> {
         let (method, target) = line.split_once(' ').unwrap();
-        let header = |name| headers.iter().find(|it| it.0 == name).map(|it| it.1);
+        let header = |name| {
+            headers
+                .iter()
+                .find(|header| header.0 == name)
+                .map(|header| header.1)
+        };
         let operation =
             Operation::parse(method, target, header, &[]).map_err(|_| Failure(501, ""))?;
         assert!(ACTIONS.contains(&operation.action));
@@ -56,7 +61,7 @@ impl Fixture {
         store
             .records
             .iter()
-            .map(|it| it.fields["path"].as_str().unwrap().to_owned())
+            .map(|record| record.fields["path"].as_str().unwrap().to_owned())
             .collect()
     }
 }
@@ -103,7 +108,10 @@ fn a_request_names_its_action_bucket_and_key() {
             &["known".to_owned()],
         );
         assert_eq!(
-            parsed.map_or_else(|it| it, |it| format!("{} {}", it.action, it.path())),
+            parsed.map_or_else(
+                |error| error,
+                |operation| format!("{} {}", operation.action, operation.path())
+            ),
             expected
         );
     }
@@ -116,7 +124,7 @@ fn chunks_are_decoded_however_they_arrive_and_a_short_body_is_incomplete() {
         let mut decoder = Decoder::new(Some("STREAMING-X"));
         let data: Vec<u8> = body
             .chunks(size)
-            .flat_map(|it| decoder.decode(it).unwrap().concat())
+            .flat_map(|chunk| decoder.decode(chunk).unwrap().concat())
             .collect();
         assert_eq!(
             (&data[..], decoder.finish().unwrap().len()),
@@ -163,7 +171,7 @@ fn a_failed_condition_writes_nothing_and_a_key_is_not_a_path() {
     let put = |name, value| {
         s3.send("PUT /b/../../k", &[(name, value)], "a")
             .err()
-            .map(|it| it.0)
+            .map(|failure| failure.0)
     };
     assert_eq!(
         [
@@ -181,7 +189,7 @@ fn a_failed_condition_writes_nothing_and_a_key_is_not_a_path() {
 /// `PROPTEST_CASES` overrides the number of inputs.
 #[test]
 fn no_input_panics() {
-    let count = std::env::var("PROPTEST_CASES").map_or(5_000, |it| it.parse().unwrap());
+    let count = std::env::var("PROPTEST_CASES").map_or(5_000, |cases| cases.parse().unwrap());
     let parts: Vec<&str> = "/|b|é|%|%ff|?|&|=|-|0|1|ffffffffffffffff|18446744073709551615|\r\n|;|:|*|uploads|uploadId=|partNumber=|delete|max-keys=|prefix=|delimiter=|bytes=|<Key>|</Key>|&amp|.s3.".split('|').collect();
     let mut random = StdRng::seed_from_u64(1);
     let mut s3 = Fixture::new();

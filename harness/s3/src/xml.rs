@@ -34,7 +34,7 @@ pub(crate) fn texts(xml: &str, name: &str) -> Vec<String> {
     let contents = xml
         .split(&start)
         .skip(1)
-        .filter_map(|it| it.split_once(&end));
+        .filter_map(|rest| rest.split_once(&end));
     contents
         .filter_map(|(text, _)| Some(unescape(text).ok()?.into_owned()))
         .collect()

@@ -123,7 +123,11 @@ impl ProtocolRequest for SqlRequest {
 
     fn committed_results(&self) -> usize {
         let earlier = self.commits.then(|| self.transaction.in_order());
-        earlier.iter().flatten().filter(|it| !it.is_empty).count()
+        earlier
+            .iter()
+            .flatten()
+            .filter(|statement| !statement.is_empty)
+            .count()
     }
 
     fn matches_filter(&self, filter: &str) -> bool {
@@ -139,7 +143,8 @@ impl ProtocolRequest for SqlRequest {
 
     /// A rollback does not undo the change of a sequence.
     fn may_change_state(&self) -> bool {
-        let mut tokens = (self.statements.iter()).flat_map(|it| Lexer::new(it.sql.original()));
+        let mut tokens =
+            (self.statements.iter()).flat_map(|statement| Lexer::new(statement.sql.original()));
         tokens.any(|(token, _)| token.is("nextval") || token.is("setval"))
     }
 

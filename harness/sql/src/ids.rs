@@ -51,7 +51,7 @@ impl<'m> IdSelector<'m> {
         let config = declared.and_then(|declared| declared.config.get::<SqlConfig>());
         let queues = config.into_iter().flat_map(|config| &config.queues);
         let queues = queues
-            .filter(|(_, it)| crate::table::is_mentioned_in(it, statement))
+            .filter(|(_, queue)| crate::table::is_mentioned_in(queue, statement))
             .collect();
         Self { values, queues }
     }
@@ -67,7 +67,7 @@ impl<'m> IdSelector<'m> {
             }
             Values::Distinctive => row
                 .values()
-                .filter(|it| is_distinctive(it))
+                .filter(|value| is_distinctive(value))
                 .cloned()
                 .collect(),
         };
@@ -90,7 +90,7 @@ impl<'m> IdSelector<'m> {
         };
         let texts = values.iter().filter(is_searched);
         let texts: Vec<_> = texts
-            .filter_map(|it| IdCandidate::searched(it.as_bytes()))
+            .filter_map(|text| IdCandidate::searched(text.as_bytes()))
             .collect();
         [IdCandidate::from_values(values), texts].concat()
     }
@@ -110,7 +110,7 @@ impl<'m> IdSelector<'m> {
     ) -> Vec<String> {
         let values = row.iter().map(|(_, value)| value);
         let mut ids: Vec<String> = values
-            .filter(|it| is_distinctive(it) || requested.contains(it))
+            .filter(|value| is_distinctive(value) || requested.contains(value))
             .cloned()
             .collect();
         for (name, queue) in &self.queues {

@@ -86,7 +86,7 @@ fn complete_rows(statement: &Statement) -> Vec<Option<Vec<Bind>>> {
         };
         return tuples
             .iter()
-            .map(|it| it.iter().map(value).collect())
+            .map(|tuple| tuple.iter().map(value).collect())
             .collect();
     }
     if !statement.sql.expands_arrays() {
@@ -115,7 +115,7 @@ fn tuples(statement: &Statement, values: &[Vec<Cell>]) -> Vec<InputRow> {
     };
     let first = &values[0];
     let columns: FxHashSet<usize> = parameters(first).collect();
-    let in_tuples: FxHashSet<usize> = values.iter().flat_map(|it| parameters(it)).collect();
+    let in_tuples: FxHashSet<usize> = values.iter().flat_map(|tuple| parameters(tuple)).collect();
     let bind_values = |position| Some((position, texts(bind(statement, position)?)));
     let outside = (1..=statement.binds.len()).filter(|position| !in_tuples.contains(position));
     let outside: Vec<(usize, Vec<String>)> = outside.filter_map(bind_values).collect();

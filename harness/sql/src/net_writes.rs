@@ -19,8 +19,12 @@ pub(super) fn discount_removed_rows(executed: &mut [Execution]) {
         match &*kind {
             StatementKind::Insert(table) => inserts.entry(table).or_default().fresh.push(statement),
             StatementKind::Truncate(tables) | StatementKind::Drop(tables) => {
-                let emptied = tables.iter().filter_map(|it| inserts.remove(it.as_str()));
-                for inserted in emptied.flat_map(|it| it.fresh.into_iter().chain(it.uncertain)) {
+                let emptied = tables
+                    .iter()
+                    .filter_map(|table| inserts.remove(table.as_str()));
+                for inserted in
+                    emptied.flat_map(|removed| removed.fresh.into_iter().chain(removed.uncertain))
+                {
                     inserted.row_count = Some(0);
                 }
             }
@@ -98,7 +102,10 @@ mod tests {
             })
             .collect();
         discount_removed_rows(&mut executed);
-        executed.iter().map(|it| it.statement.row_count).collect()
+        executed
+            .iter()
+            .map(|execution| execution.statement.row_count)
+            .collect()
     }
 
     const INSERT: (&str, &[&str], u64) = ("insert into a values ($1, $2)", &["7", "x"], 1);

@@ -27,7 +27,9 @@ pub(super) fn values(statement: &Statement, column: &str) -> Vec<String> {
         if token.is("insert") {
             found.extend(inserted(rest, column));
         } else if let Some(source) = operand(&tokens[at..], column) {
-            let is_bound = source.iter().any(|it| matches!(it, Token::Parameter(_)));
+            let is_bound = source
+                .iter()
+                .any(|token| matches!(token, Token::Parameter(_)));
             // In a statement such as `update t set pin = v.pin from (values ...) v`, the value does
             // not follow the `=`. It could be anywhere in the statement.
             let is_indirect = updates_from_rows && !source.is_empty() && !is_bound;
@@ -60,11 +62,11 @@ fn operand<'t, 'a>(tokens: &'t [Token<'a>], column: &str) -> Option<&'t [Token<'
         [name, rest @ ..] if is_name(*name, column) => Some(expression(rest)),
         [open, ..] if open.is_symbol("(") => {
             let mut rest = tokens;
-            let is_column = |item: &&[Token<'_>]| item.iter().any(|it| is_name(*it, column));
+            let is_column = |item: &&[Token<'_>]| item.iter().any(|token| is_name(*token, column));
             let position = list(&mut rest)?.iter().position(is_column)?;
             let (operator, mut rest) = rest.split_first()?;
             let whole = expression(rest);
-            let is_row = operator.is_symbol("=") && !whole.iter().any(|it| it.is("select"));
+            let is_row = operator.is_symbol("=") && !whole.iter().any(|token| token.is("select"));
             let items = list(&mut rest).filter(|_| is_row);
             let item = items.and_then(|items| items.get(position).copied());
             (operator.is_symbol("=") || operator.is("in")).then(|| item.unwrap_or(whole))
@@ -78,7 +80,9 @@ fn operand<'t, 'a>(tokens: &'t [Token<'a>], column: &str) -> Option<&'t [Token<'
 }
 
 fn is_name(token: Token<'_>, name: &str) -> bool {
-    token.name().is_some_and(|it| it.eq_ignore_ascii_case(name))
+    token
+        .name()
+        .is_some_and(|identifier| identifier.eq_ignore_ascii_case(name))
 }
 
 /// Returns the tokens up to the next comma, closing parenthesis or keyword from `CLAUSES`. Tokens
@@ -119,10 +123,10 @@ fn inserted<'t, 'a>(tokens: &'t [Token<'a>], column: &str) -> Vec<&'t Token<'a>>
         let is_source = |token: &Token<'_>| token.is("values") || token.is("select");
         let open = tokens
             .iter()
-            .position(|it| it.is_symbol("(") || is_source(it));
+            .position(|token| token.is_symbol("(") || is_source(token));
         let mut rest = &tokens[open?..];
         let names = list(&mut rest)?;
-        let is_column = |item: &&[Token<'_>]| item.iter().any(|it| is_name(*it, column));
+        let is_column = |item: &&[Token<'_>]| item.iter().any(|token| is_name(*token, column));
         let mut found = Vec::new();
         let Some(position) = names.iter().position(is_column) else {
             return Some(found);
@@ -130,7 +134,7 @@ fn inserted<'t, 'a>(tokens: &'t [Token<'a>], column: &str) -> Vec<&'t Token<'a>>
         rest.first()?.is("values").then_some(())?;
         while rest
             .first()
-            .is_some_and(|it| it.is("values") || it.is_symbol(","))
+            .is_some_and(|token| token.is("values") || token.is_symbol(","))
         {
             rest = &rest[1..];
             found.extend(*list(&mut rest)?.get(position)?);

@@ -339,7 +339,7 @@ fn subjects_for_statement(
             if returned.len() == 1 && rows.len() == 1 {
                 ids.extend(requested.iter().cloned());
             }
-            let value = |column: &str| Some(row.iter().find(|(it, _)| it == column)?.1.clone());
+            let value = |column: &str| Some(row.iter().find(|(name, _)| name == column)?.1.clone());
             let mut captured = statement_captures.clone();
             captured.extend(captured_columns(stage, value));
             Subject {

@@ -166,8 +166,10 @@ fn bodies(shared: &Shared, parameters: &str) -> Result<Bodies, AdminError> {
     Ok(shared.broker.read(|state, _| {
         let queues = state
             .queues_after(prefix)
-            .take_while(|it| it.name.starts_with(prefix));
-        queues.map(|it| (it.name.clone(), it.bodies())).collect()
+            .take_while(|queue| queue.name.starts_with(prefix));
+        queues
+            .map(|queue| (queue.name.clone(), queue.bodies()))
+            .collect()
     }))
 }
 

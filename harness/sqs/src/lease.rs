@@ -407,7 +407,10 @@ impl Lease for LeasedQueues {
     fn state<'a>(&'a self, name: &'a DependencyName) -> BoxFuture<'a, Result<Vec<Store>, String>> {
         Box::pin(async move {
             let store = |(server_name, bodies): (String, Vec<_>)| {
-                let declared = self.queues.iter().find(|(_, it)| it.name == server_name);
+                let declared = self
+                    .queues
+                    .iter()
+                    .find(|(_, queue)| queue.name == server_name);
                 let queue = declared.map(|(queue, _)| queue.clone());
                 let queue = queue.or_else(|| self.names.system_name(&server_name));
                 Store::queue(format!("{name}/{}", queue.unwrap_or(server_name)), bodies)
@@ -632,7 +635,7 @@ fn queue_counts(attributes: &HashMap<QueueAttributeName, String>) -> QueueCounts
     let count = |name| {
         attributes
             .get(&name)
-            .and_then(|it| it.parse().ok())
+            .and_then(|value| value.parse().ok())
             .unwrap_or(0)
     };
     QueueCounts {

@@ -141,7 +141,7 @@ pub fn redis() -> bool {
 
 /// Returns the first of `paths` that is missing, after it has reported the test as skipped.
 pub fn missing_store<'a>(paths: &[&'a std::path::Path]) -> Option<&'a std::path::Path> {
-    let missing = paths.iter().copied().find(|it| !it.exists())?;
+    let missing = paths.iter().copied().find(|path| !path.exists())?;
     Requirement::Stores.report_missing(format!("{} is missing", missing.display()));
     Some(missing)
 }

@@ -40,7 +40,13 @@ mod tests {
         let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/migrations");
         let read = Migrator::new(std::path::Path::new(folder)).await.unwrap();
         let summarize = |migrator: &Migrator| -> Vec<_> {
-            let each = |it: &Migration| (it.version, it.description.clone(), it.checksum.clone());
+            let each = |migration: &Migration| {
+                (
+                    migration.version,
+                    migration.description.clone(),
+                    migration.checksum.clone(),
+                )
+            };
             migrator.iter().map(each).collect()
         };
         assert_eq!(summarize(&migrator()), summarize(&read));

@@ -201,7 +201,7 @@ fn find_program(path: Option<&OsStr>, name: &'static str) -> Result<PathBuf, Bro
     let from_path = path
         .into_iter()
         .flat_map(std::env::split_paths)
-        .filter(|it| !wrappers.contains(it));
+        .filter(|directory| !wrappers.contains(directory));
     let directories = from_path
         .chain([PACKAGE_DIRECTORY.into()])
         .chain(wrappers.clone());

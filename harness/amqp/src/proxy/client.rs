@@ -109,8 +109,9 @@ impl AmqpClient {
         client.write(PROTOCOL_HEADER).await?;
         client.read(|id| id == id::START).await?;
         let plain = format!("\0{}\0{}", credentials.user, credentials.password);
-        let login = |it: Writer| {
-            it.table(&[])
+        let login = |fields: Writer| {
+            fields
+                .table(&[])
                 .name("PLAIN")
                 .long(plain.as_bytes())
                 .name("en_US")
@@ -118,7 +119,9 @@ impl AmqpClient {
         let Method::Tune { frame_max, .. } = client.request(0, id::START_OK, login).await? else {
             return Err(io::Error::from(io::ErrorKind::InvalidData).into());
         };
-        let tuned = frame::method(0, id::TUNE_OK, |it| it.u16(CHANNEL).u32(frame_max).u16(0));
+        let tuned = frame::method(0, id::TUNE_OK, |fields| {
+            fields.u16(CHANNEL).u32(frame_max).u16(0)
+        });
         client.write(&[tuned, frame::open(vhost)].concat()).await?;
         client
             .read(|id| method::is_reply_to(id::CONNECTION_OPEN, id))
@@ -181,9 +184,9 @@ impl AmqpClient {
 
     async fn channel(&mut self) -> Result<u16, BrokerError> {
         if !self.is_channel_open {
-            self.request(CHANNEL, id::CHANNEL_OPEN, |it| it.u8(0))
+            self.request(CHANNEL, id::CHANNEL_OPEN, |fields| fields.u8(0))
                 .await?;
-            self.request(CHANNEL, id::CONFIRM_SELECT, |it| it.u8(0))
+            self.request(CHANNEL, id::CONFIRM_SELECT, |fields| fields.u8(0))
                 .await?;
             self.is_channel_open = true;
         }
@@ -196,7 +199,7 @@ impl AmqpClient {
         arguments: &[(&str, &str)],
     ) -> Result<(), BrokerError> {
         let channel = self.channel().await?;
-        let durable = |it: Writer| it.u16(0).name(queue).u8(0b10).table(arguments);
+        let durable = |fields: Writer| fields.u16(0).name(queue).u8(0b10).table(arguments);
         self.request(channel, id::QUEUE_DECLARE, durable)
             .await
             .map(drop)
@@ -206,7 +209,7 @@ impl AmqpClient {
     /// queue does not exist or is exclusive to another connection.
     pub(super) async fn ready_count(&mut self, queue: &str) -> Result<usize, BrokerError> {
         let channel = self.channel().await?;
-        let passive = |it: Writer| it.u16(0).name(queue).u8(0b1).table(&[]);
+        let passive = |fields: Writer| fields.u16(0).name(queue).u8(0b1).table(&[]);
         match self.request(channel, id::QUEUE_DECLARE, passive).await {
             Ok(Method::Declared {
                 ready: ready_count, ..
@@ -224,8 +227,8 @@ impl AmqpClient {
         message: &AmqpMessage,
     ) -> Result<(), BrokerError> {
         let channel = self.channel().await?;
-        let mandatory = frame::method(channel, id::PUBLISH, |it| {
-            it.u16(0).name("").name(queue).u8(1)
+        let mandatory = frame::method(channel, id::PUBLISH, |fields| {
+            fields.u16(0).name("").name(queue).u8(1)
         });
         self.write(&[mandatory, frame::content(channel, message)].concat())
             .await?;

@@ -260,7 +260,8 @@ impl AmqpConnection {
                 self.to_client.len() < MAX_QUEUED_COMMANDS && unwritten < MAX_BUFFERED_BYTES;
             let reads_broker =
                 self.broker.is_connected() && (has_room || self.is_awaiting_broker());
-            let held = [&self.held_call, &self.held_delivery].map(|it| Some(it.as_ref()?.call.id));
+            let held =
+                [&self.held_call, &self.held_delivery].map(|held| Some(held.as_ref()?.call.id));
             let BufferedSocket { stream, buffer, .. } = &mut self.client.socket;
             tokio::select! {
                 biased;
@@ -300,7 +301,9 @@ impl AmqpConnection {
             for (tag, source) in &channel.consumers {
                 if self.view.queues().manifest_name(&source.queue).is_some() {
                     // The flag is `no-wait`, so neither side replies.
-                    frames.push(frame::method(*number, id::CANCEL, |it| it.name(tag).u8(1)));
+                    frames.push(frame::method(*number, id::CANCEL, |fields| {
+                        fields.name(tag).u8(1)
+                    }));
                 }
             }
         }
@@ -373,7 +376,10 @@ impl AmqpConnection {
         let (Some(timeout), Some(clock)) = (self.heartbeat, self.view.time.clock()) else {
             return;
         };
-        let is_consumer = self.channels.values().any(|it| !it.consumers.is_empty());
+        let is_consumer = self
+            .channels
+            .values()
+            .any(|channel| !channel.consumers.is_empty());
         let silence = self.skipped.saturating_sub(before);
         if !silence.is_zero() {
             self.output.extend_from_slice(HEARTBEAT);
@@ -415,7 +421,7 @@ impl AmqpConnection {
     /// of every caller and copied on each iteration of the loop in `run`.
     fn forward<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<(), CloseReason>> {
         let to_result = |(_, interrupted): (_, Option<Interrupted>)| {
-            interrupted.map_or(Ok(()), |it| Err(it.into()))
+            interrupted.map_or(Ok(()), |interrupted| Err(interrupted.into()))
         };
         self.write_to_broker(bytes).map(to_result).boxed()
     }
@@ -463,7 +469,10 @@ impl AmqpConnection {
     }
 
     fn awaited_channel(&self) -> Option<u16> {
-        let current = self.current.as_ref().filter(|it| it.awaited.is_some());
+        let current = self
+            .current
+            .as_ref()
+            .filter(|current| current.awaited.is_some());
         current.map(|current| current.command.channel)
     }
 
@@ -688,8 +697,9 @@ impl AmqpConnection {
             None => (Extent::Nothing, None),
             Some(true) => self.write_to_broker(&command.bytes).await,
             Some(false) => {
-                let barrier =
-                    frame::method(command.channel, id::CANCEL, |it| it.name(BARRIER_TAG).u8(0));
+                let barrier = frame::method(command.channel, id::CANCEL, |fields| {
+                    fields.name(BARRIER_TAG).u8(0)
+                });
                 self.write_to_broker(&[&command.bytes[..], &barrier].concat())
                     .await
             }
@@ -727,7 +737,7 @@ impl AmqpConnection {
         if self
             .current
             .as_mut()
-            .and_then(|it| it.awaited.take())
+            .and_then(|current| current.awaited.take())
             .is_some()
         {
             let reason = reason.to_owned();
@@ -754,7 +764,11 @@ impl AmqpConnection {
     /// If `reply_frame` is the broker's reply to the current call, completes that call. Returns
     /// `true` if the frame needs no further handling.
     fn consume_reply(&mut self, reply_frame: &AmqpCommand) -> bool {
-        let Some(current) = self.current.as_mut().filter(|it| it.awaited.is_some()) else {
+        let Some(current) = self
+            .current
+            .as_mut()
+            .filter(|current| current.awaited.is_some())
+        else {
             return false;
         };
         let sent = &current.command;
@@ -975,7 +989,7 @@ impl AmqpConnection {
         };
         let receipts = removed
             .into_iter()
-            .flat_map(|it| it.unacknowledged.into_values());
+            .flat_map(|channel| channel.unacknowledged.into_values());
         let mut queues = self.view.queues();
         receipts
             .flatten()
@@ -1145,7 +1159,7 @@ impl AmqpConnection {
         let mut unacknowledged = self
             .channels
             .values()
-            .flat_map(|it| it.unacknowledged.values());
+            .flat_map(|channel| channel.unacknowledged.values());
         let has_in_flight = unacknowledged.any(Option::is_some);
         // The history must show which messages the process had in flight when it exited. Wait until
         // the exit is recorded before letting the broker requeue those messages.

@@ -57,7 +57,7 @@ impl Correlate for AmqpRequest {
             // name matches any call that receives from a queue or subscribes to one.
             Pattern::Action { action, queue } if action == "ReceiveMessage" => self
                 .receive_queue()
-                .is_some_and(|name| queue.as_ref().is_none_or(|it| it == name)),
+                .is_some_and(|name| queue.as_ref().is_none_or(|queue| queue == name)),
             Pattern::Action { action, queue } => {
                 self.matching_operations(action, queue.as_deref()).count() > 0
             }
@@ -172,7 +172,7 @@ fn ids(manifest: &Manifest, dependency: &DependencyName, item: Option<&Item>) ->
 fn ids_in_item(manifest: &Manifest, dependency: &DependencyName, item: &Item) -> Vec<IdCandidate> {
     match manifest.messages.correlate.get(dependency) {
         None => values(item)
-            .filter_map(|it| IdCandidate::searched(it))
+            .filter_map(|value| IdCandidate::searched(value))
             .collect(),
         Some(CorrelationRule::AnyValue) => {
             values(item).map(|text| IdCandidate::text(text)).collect()

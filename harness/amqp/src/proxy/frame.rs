@@ -162,7 +162,7 @@ impl CommandParser {
             }
             _ => return Err(MalformedAmqp::Order),
         }
-        let Some(content) = content.take_if(|it| it.body.len() >= it.size) else {
+        let Some(content) = content.take_if(|content| content.body.len() >= content.size) else {
             return Ok(None);
         };
         let mut command = open.remove().command;
@@ -216,8 +216,9 @@ pub(super) fn with_login(start_ok: &Bytes, user: &str, password: &str) -> Option
     let length = fields.take(4).and(fields.u32())?;
     let properties = fields.take(length.try_into().ok()?)?;
     let plain = format!("\0{user}\0{password}");
-    Some(method(0, id::START_OK, |it| {
-        it.long(&properties)
+    Some(method(0, id::START_OK, |writer| {
+        writer
+            .long(&properties)
             .name("PLAIN")
             .long(plain.as_bytes())
             .name("en_US")

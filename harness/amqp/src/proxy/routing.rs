@@ -131,7 +131,10 @@ impl Topology {
     /// Describes the bindings of `queue`.
     pub(super) fn bindings_of(&self, queue: &str) -> impl Iterator<Item = String> {
         let target = BindingTarget::Queue(queue.to_owned());
-        let bindings = self.bindings.iter().filter(move |it| it.target == target);
+        let bindings = self
+            .bindings
+            .iter()
+            .filter(move |binding| binding.target == target);
         bindings.map(|binding| {
             let mut words = vec![format!("exchange={} key={}", binding.exchange, binding.key)];
             let arguments = binding.arguments.iter();
@@ -180,7 +183,7 @@ impl Topology {
             for binding in self
                 .bindings
                 .iter()
-                .filter(|it| it.exchange == exchange && is_match(it))
+                .filter(|binding| binding.exchange == exchange && is_match(binding))
             {
                 alternate = None;
                 match &binding.target {

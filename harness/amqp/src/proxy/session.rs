@@ -94,7 +94,7 @@ impl Channel {
                     queues: route
                         .queues
                         .iter()
-                        .filter_map(|it| queues.manifest_name(it))
+                        .filter_map(|queue| queues.manifest_name(queue))
                         .collect(),
                     item: Some(message.item("", "")),
                     receipt: None,

@@ -81,7 +81,7 @@ impl BrokerView {
             .connections
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        connections.retain(|it| !it.is_closed());
+        connections.retain(|connection| !connection.is_closed());
         connections.push(sender);
         receiver
     }
@@ -171,7 +171,7 @@ impl QueueTracker {
             .topology
             .queues
             .get(queue)
-            .is_some_and(|it| !it.temporary)
+            .is_some_and(|declared| !declared.temporary)
         {
             let has_dead_letter_exchange = self
                 .topology
@@ -229,7 +229,8 @@ impl QueueTracker {
             };
             totals.expiring > 0 || totals.waiting > 0 && has_ttl()
         };
-        let is_overdue = |it: &Unacknowledged| self.time.now() - it.delivered >= CONSUMER_TIMEOUT;
+        let is_overdue =
+            |delivery: &Unacknowledged| self.time.now() - delivery.delivered >= CONSUMER_TIMEOUT;
         if self.has_untracked_delay || self.listed.iter().any(may_expire) {
             Some("the delay or TTL of a message")
         } else {
@@ -456,7 +457,11 @@ impl QueueTracker {
     /// Returns the broker's names of the queues in the manifest, and of all other queues except for
     /// exclusive and auto-delete ones.
     pub(super) fn lasting_queues(&self) -> BTreeSet<String> {
-        let declared = self.topology.queues.iter().filter(|(_, it)| !it.temporary);
+        let declared = self
+            .topology
+            .queues
+            .iter()
+            .filter(|(_, queue)| !queue.temporary);
         let listed = self.listed.values().map(|queue| &queue.name);
         declared
             .map(|(name, _)| name)

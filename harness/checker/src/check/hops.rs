@@ -128,8 +128,9 @@ impl<'e> Hops<'e> {
                     .deleted
                     .get(id)
                     .is_none_or(|at| *at > deletion.started_at)
-                && receives
-                    .any(|it| it.at < first.at && role(Some(&it.receiver)) == Some(&deleter.role))
+                && receives.any(|receive| {
+                    receive.at < first.at && role(Some(&receive.receiver)) == Some(&deleter.role)
+                })
         };
         first.at > deletion.started_at
             && first.call != deletion.call

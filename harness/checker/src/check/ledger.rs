@@ -325,7 +325,9 @@ impl Ledger {
         };
         queued.uncertain = true;
         let latest = self.deliveries.by_message_id(id).next_back();
-        latest.is_some_and(|it| it.receipt != *receipt && it.at < deletion.started_at)
+        latest.is_some_and(|delivery| {
+            delivery.receipt != *receipt && delivery.at < deletion.started_at
+        })
     }
 
     fn on_deleted(&mut self, message: Option<&MessageName>, deletion: Deletion) {
@@ -479,7 +481,7 @@ impl Ledger {
         };
         let views = self
             .subscriber_accounts()
-            .filter(|it| it.is_unsettled() && is_selected(it));
+            .filter(|view| view.is_unsettled() && is_selected(view));
         let mut messages: Vec<_> = views.map(|view| view.message).collect();
         messages.dedup();
         messages

@@ -93,26 +93,26 @@ mod tests {
     #[test]
     fn rule_index_lists_every_rule() {
         let page = include_str!("../../../../docs/rules/index.md");
-        let rows = page.lines().filter_map(|it| it.strip_prefix("| [`"));
+        let rows = page.lines().filter_map(|line| line.strip_prefix("| [`"));
         let listed: Vec<_> = rows.map(|row| row.split_once('`').unwrap().0).collect();
-        let rules: Vec<_> = Rule::ALL.iter().map(|it| it.id()).collect();
+        let rules: Vec<_> = Rule::ALL.iter().map(|rule| rule.id()).collect();
         assert_eq!(listed, rules);
     }
 
     #[test]
     fn diagnostics_page_lists_every_finding() {
         let page = include_str!("../../../../docs/rules/diagnostics.md");
-        let headings = page.lines().filter_map(|it| it.strip_prefix("## "));
-        let listed: Vec<_> = headings.map(|it| it.trim_matches('`')).collect();
-        let findings: Vec<_> = FindingKind::ALL.iter().map(|it| it.id()).collect();
+        let headings = page.lines().filter_map(|line| line.strip_prefix("## "));
+        let listed: Vec<_> = headings.map(|heading| heading.trim_matches('`')).collect();
+        let findings: Vec<_> = FindingKind::ALL.iter().map(|kind| kind.id()).collect();
         assert_eq!(listed, findings);
     }
 
     #[test]
     fn ids_are_unique() {
-        let rules = Rule::ALL.iter().map(|it| it.id());
+        let rules = Rule::ALL.iter().map(|rule| rule.id());
         let mut seen = std::collections::BTreeSet::new();
-        for id in rules.chain(FindingKind::ALL.iter().map(|it| it.id())) {
+        for id in rules.chain(FindingKind::ALL.iter().map(|kind| kind.id())) {
             assert!(seen.insert(id), "{id}");
         }
     }

@@ -37,7 +37,10 @@ impl Verdict {
             inconclusive,
             ..
         } = result;
-        if violations.iter().any(|it| result.blames_system(it)) {
+        if violations
+            .iter()
+            .any(|violation| result.blames_system(violation))
+        {
             Self::Failed
         } else if !errors.is_empty() {
             Self::Error
@@ -120,7 +123,7 @@ impl CheckResult {
     /// Returns the first request that a stub answered with 404, because it has no route for it.
     pub fn unmatched_request(&self) -> Option<&Finding> {
         let mut errors = self.errors.iter();
-        errors.find(|it| it.kind == FindingKind::UnmatchedRequest)
+        errors.find(|error| error.kind == FindingKind::UnmatchedRequest)
     }
 
     /// Returns whether a violation makes the verdict `Failed`. After a reply that the real service
@@ -132,7 +135,7 @@ impl CheckResult {
     /// Returns whether the harness refused something that a real server might have accepted.
     pub fn has_refusal(&self) -> bool {
         let mut errors = self.errors.iter();
-        errors.any(|it| it.kind == FindingKind::RefusedConnection)
+        errors.any(|error| error.kind == FindingKind::RefusedConnection)
     }
 }
 
@@ -188,7 +191,7 @@ pub fn check_with_ledger(evidence: Evidence<'_>, ledger: &Ledger) -> CheckResult
         FindingKind::RefusedConnection,
         FindingKind::UnmatchedRequest,
     ];
-    errors.sort_by_key(|it| causes.map(|kind| it.kind != kind));
+    errors.sort_by_key(|error| causes.map(|kind| error.kind != kind));
     let mut result = CheckResult {
         verdict: Verdict::Passed,
         violations,

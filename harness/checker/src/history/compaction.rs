@@ -422,7 +422,7 @@ mod tests {
         let reports_rule = |history: &HistoryBuilder| {
             let result = history.check();
             let mut found = result.violations.iter().chain(&result.warnings);
-            found.any(|it| it.rule == rule)
+            found.any(|violation| violation.rule == rule)
         };
         assert!(reports_rule(&full) && reports_rule(&compacted));
     }

@@ -64,7 +64,7 @@ impl RetentionTracker {
             } => {
                 let deliveries = self.deliveries.entry(message.clone()).or_default();
                 if deliveries.len() < MAX_DELIVERIES
-                    && deliveries.iter().all(|it| it.seq != entry.seq)
+                    && deliveries.iter().all(|delivery| delivery.seq != entry.seq)
                 {
                     deliveries.push(Delivery {
                         seq: entry.seq,
@@ -97,14 +97,17 @@ impl RetentionTracker {
         let is_redelivery = |(index, delivery): (usize, &Delivery)| {
             deliveries[..index]
                 .iter()
-                .any(|it| it.queue == delivery.queue)
+                .any(|earlier| earlier.queue == delivery.queue)
         };
         if self.has_multi_job_messages
             || deliveries.len() == MAX_DELIVERIES
             || deliveries.iter().enumerate().any(is_redelivery)
         {
             Retention::Redelivered
-        } else if deliveries.iter().any(|it| it.message_id.is_some()) {
+        } else if deliveries
+            .iter()
+            .any(|delivery| delivery.message_id.is_some())
+        {
             Retention::InFlight
         } else {
             Retention::None

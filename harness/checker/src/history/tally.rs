@@ -282,7 +282,12 @@ mod tests {
                 .reached("tried", second)
         };
         let counts = |tally: &Tally| {
-            [&one, &other].map(|it| (tally.hit_count(it, &stage), tally.last_hit(it, &stage)))
+            [&one, &other].map(|message| {
+                (
+                    tally.hit_count(message, &stage),
+                    tally.last_hit(message, &stage),
+                )
+            })
         };
         let mut tally = tally_of(&history("M1", "M1"));
         for (renamed, seq) in [(history("M1", "M2"), 3), (history("M2", "M2"), 2)] {

@@ -229,8 +229,11 @@ impl History {
     /// Writes an entry to the file and keeps it in memory.
     fn write(&self, inner: &mut Inner, event: Event, omitted: OmittedFields) -> u64 {
         inner.count += 1;
-        let elapsed =
-            self.started_at.elapsed() + self.skipped.get().map_or(Duration::ZERO, |it| it());
+        let elapsed = self.started_at.elapsed()
+            + self
+                .skipped
+                .get()
+                .map_or(Duration::ZERO, |skipped| skipped());
         let at_us = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
         let mut entry = Entry {
             seq: inner.count,

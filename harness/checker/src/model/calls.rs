@@ -49,7 +49,7 @@ impl OpenCalls {
                 ..
             } if *handling != Handling::Pending => {
                 let connection = self.calls.remove(call).map(|(connection, _)| connection);
-                let open = connection.and_then(|it| self.transactions.get_mut(&it));
+                let open = connection.and_then(|connection| self.transactions.get_mut(&connection));
                 // An injected error aborts the transaction, so its uncommitted writes are
                 // discarded.
                 if let (Some((_, open)), Handling::Answered) = (open, handling) {

@@ -211,7 +211,7 @@ impl Deliveries {
             }
             Event::Revoked { receipts } => receipts
                 .iter()
-                .for_each(|it| self.mark_visibility_changed(it)),
+                .for_each(|receipt| self.mark_visibility_changed(receipt)),
             Event::LeftSuspended { incarnation } => {
                 self.left_suspended.insert(incarnation.clone());
                 for receipt in self.by_owner.get(incarnation).clone() {
@@ -251,7 +251,7 @@ impl Deliveries {
             return;
         };
         let latest = self.by_message_id(message_id).next_back();
-        if let Some(earlier) = latest.map(|it| it.receipt.clone()) {
+        if let Some(earlier) = latest.map(|record| record.receipt.clone()) {
             self.end_delivery(&earlier, entry.seq, EndCause::Redelivered);
         }
         if let Some((delivery, deliverable)) = Delivery::from_event(&entry.event) {
@@ -360,7 +360,7 @@ impl Deliveries {
     /// Returns the message that a receipt belongs to, even if the delivery has ended.
     pub fn lookup(&self, receipt: &str) -> Option<KnownDelivery> {
         let mut records = self.by_receipt(receipt);
-        let record = records.rfind(|it| it.receiver.incarnation().is_some())?;
+        let record = records.rfind(|record| record.receiver.incarnation().is_some())?;
         Some(KnownDelivery {
             message_id: record.message_id.clone(),
             message: record.message.clone(),
@@ -370,7 +370,7 @@ impl Deliveries {
     /// Records that the delivery in history entry number `entry` belongs to `message`.
     fn attribute(&mut self, entry: u64, message: &MessageName) {
         let record = self.position(entry).map(|at| &mut self.records[at]);
-        let Some(record) = record.filter(|it| it.message.is_none()) else {
+        let Some(record) = record.filter(|record| record.message.is_none()) else {
             return;
         };
         record.message = Some(message.clone());
@@ -463,14 +463,16 @@ impl Deliveries {
     pub fn count_of(&self, message: &MessageName) -> usize {
         let records = self.records.iter();
         records
-            .filter(|it| it.message.as_ref() == Some(message))
+            .filter(|record| record.message.as_ref() == Some(message))
             .count()
     }
 
     /// Returns the processes that exited by themselves, although nothing expected them to.
     pub fn unexpected_exits(&self) -> impl Iterator<Item = &Incarnation> {
         let exits = self.exits.iter();
-        exits.filter_map(|(it, (_, cause))| (*cause == ExitCause::Unexpected).then_some(it))
+        exits.filter_map(|(process, (_, cause))| {
+            (*cause == ExitCause::Unexpected).then_some(process)
+        })
     }
 
     /// Returns all deliveries in history order.
@@ -484,7 +486,9 @@ impl Deliveries {
     }
 
     fn position(&self, seq: u64) -> Option<usize> {
-        self.records.binary_search_by_key(&seq, |it| it.at).ok()
+        self.records
+            .binary_search_by_key(&seq, |record| record.at)
+            .ok()
     }
 
     /// Returns the deliveries of a queue message, oldest first.
@@ -521,12 +525,12 @@ impl Deliveries {
     /// reuse a receipt for another message, so the message ID is checked again.
     fn unsettled(&self, message_id: &str) -> Option<&Delivery> {
         self.get(&self.latest_to_process(message_id)?.receipt)
-            .filter(|it| it.message_id == message_id)
+            .filter(|delivery| delivery.message_id == message_id)
     }
 
     fn latest_to_process(&self, message_id: &str) -> Option<&DeliveryRecord> {
         self.by_message_id(message_id)
-            .rfind(|it| it.receiver.incarnation().is_some())
+            .rfind(|record| record.receiver.incarnation().is_some())
     }
 
     /// Returns whether any queue message was delivered more than once.
@@ -571,7 +575,7 @@ impl Deliveries {
     ) -> impl Iterator<Item = &DeliveryRecord> {
         let positions = self.records_by_process.get(owner).into_iter().flatten();
         let received = positions.map(|position| &self.records[*position]);
-        let earlier_records = received.take_while(move |it| it.at < seq);
+        let earlier_records = received.take_while(move |record| record.at < seq);
         earlier_records.filter(move |record| {
             let is_own_delete = |end: &DeliveryEnd| {
                 (record.at..seq).contains(&end.at)
@@ -588,9 +592,11 @@ impl Deliveries {
         let ends = self
             .ends(&record.receipt)
             .filter(|end| !matches!(end.cause, EndCause::Redelivered | EndCause::Orphaned));
-        let reuses = self.by_receipt(&record.receipt).map(|it| it.at);
+        let reuses = self.by_receipt(&record.receipt).map(|reuse| reuse.at);
         let owner = record.receiver.incarnation();
-        let exit = owner.and_then(|it| self.exits.get(it)).map(|(at, _)| *at);
+        let exit = owner
+            .and_then(|owner| self.exits.get(owner))
+            .map(|(at, _)| *at);
         let end_seqs = ends.map(|end| end.at).chain(reuses).chain(exit);
         end_seqs.filter(|at| *at > record.at).min()
     }
@@ -677,7 +683,9 @@ mod tests {
     fn remaining(event: Event) -> String {
         let table = table([delivered("r1", "m", 1), event]);
         let owner = packer(1);
-        let in_flight = table.in_flight("m").is_some_and(|it| it.receipt == "r1");
+        let in_flight = table
+            .in_flight("m")
+            .is_some_and(|delivery| delivery.receipt == "r1");
         assert_eq!(table.in_flight_count(&owner), usize::from(in_flight));
         let answers = [
             ("in-flight", in_flight),
@@ -687,7 +695,10 @@ mod tests {
             ("drawn", table.held_until(&table.records[0]).is_none()),
             ("holder", table.holder_at_shutdown("m") == Some(&owner)),
         ];
-        let names = answers.into_iter().filter(|it| it.1).map(|it| it.0);
+        let names = answers
+            .into_iter()
+            .filter(|answer| answer.1)
+            .map(|answer| answer.0);
         names.collect::<Vec<_>>().join(" ")
     }
 

@@ -253,7 +253,7 @@ impl Model {
     pub fn kills(&self, message: &MessageName, role: &RoleName) -> bool {
         self.kills
             .get(message)
-            .is_some_and(|it| it == role.as_str())
+            .is_some_and(|victim| victim == role.as_str())
     }
 
     pub fn is_expected_to_exit(&self, incarnation: &Incarnation) -> bool {
@@ -299,7 +299,7 @@ impl Model {
         lines.extend(calls.into_iter().map(describe_wait));
         let writers = self.calls.writers();
         lines.extend(writers.map(|caller| format!("{caller} had uncommitted writes")));
-        let pending = self.faults.iter().filter(|(_, it)| it.pending > 0);
+        let pending = self.faults.iter().filter(|(_, counts)| counts.pending > 0);
         lines.extend(
             pending.map(|(fault, _)| format!("{fault} was triggered but not yet confirmed")),
         );

@@ -488,7 +488,7 @@ fn describe_call(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
         } => {
             // The summary of a long SQL statement is truncated and often lacks the table name, so
             // show the normalized statement instead.
-            let summary: &str = match normalized.as_ref().map(|it| &it.signature) {
+            let summary: &str = match normalized.as_ref().map(|normalized| &normalized.signature) {
                 Some(Signature::Statements(statements)) if summary.ends_with('…') => statements,
                 _ => summary,
             };

@@ -165,7 +165,9 @@ pub(super) fn dependency_lane(
 
 impl SpanBuilder<'_, '_> {
     fn positions_of(&self, messages: &[MessageName]) -> Vec<usize> {
-        let positions = messages.iter().filter_map(|it| self.positions.get(it));
+        let positions = messages
+            .iter()
+            .filter_map(|message| self.positions.get(message));
         positions.copied().collect()
     }
 
@@ -268,7 +270,7 @@ impl SpanBuilder<'_, '_> {
                 ..
             } => {
                 let delivery = self.deliveries.latest_before(message_id, entry.seq);
-                let queue = delivery.map_or("", |it| &it.queue);
+                let queue = delivery.map_or("", |delivery| &delivery.queue);
                 self.begin_waiting(entry, message_id, queue, message.as_ref());
             }
             _ => {}
@@ -296,7 +298,7 @@ impl SpanBuilder<'_, '_> {
         let ended = match self.deliveries.held_until(delivery) {
             Some(seq) => (
                 seq,
-                entries[entries.partition_point(|it| it.seq < seq)].at_us,
+                entries[entries.partition_point(|entry| entry.seq < seq)].at_us,
             ),
             None => (0, entries.last().map_or(0, |last| last.at_us)),
         };

@@ -50,7 +50,8 @@ pub(crate) async fn measure(program: &Path, load: Load, proxied: bool) -> Option
     let created = create.body(r#"{"QueueName":"jobs"}"#).send().await;
     created.unwrap().error_for_status().unwrap();
 
-    let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|it| it.local_addr());
+    let free =
+        TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
     let api = free.unwrap();
     let environment = [
         ("DATABASE_URL", routed),

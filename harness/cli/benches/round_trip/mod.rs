@@ -70,7 +70,11 @@ impl Routes {
 
     pub(crate) fn all(&self) -> Vec<(&'static str, SocketAddr)> {
         let mut all = vec![("direct", self.direct), ("relay", self.relay)];
-        all.extend(self.toxiproxy.iter().map(|it| ("toxiproxy", it.address)));
+        all.extend(
+            self.toxiproxy
+                .iter()
+                .map(|toxiproxy| ("toxiproxy", toxiproxy.address)),
+        );
         all.push(("proxy", self.proxy.address()));
         all
     }

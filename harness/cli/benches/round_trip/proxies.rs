@@ -80,7 +80,8 @@ pub(super) struct Toxiproxy {
 impl Toxiproxy {
     /// Starts Toxiproxy. Returns `None` if it is not installed.
     pub(super) fn start(upstream: SocketAddr) -> Option<Self> {
-        let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|it| it.local_addr());
+        let free =
+            TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
         let address = free.expect("failed to bind a port");
         let proxy = serde_json::json!([{ "name": "bench", "listen": address, "upstream": upstream, "enabled": true }]);
         let config = tempfile::NamedTempFile::new().expect("failed to create a temporary file");

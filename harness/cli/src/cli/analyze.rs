@@ -113,9 +113,12 @@ fn describe_result(entries: &[Entry], check_result: &CheckResult, unfinished: &[
             let _ = writeln!(text, "  {line}");
         }
     }
-    let rules = check_result.violations.iter().map(|it| it.rule.id());
+    let rules = check_result
+        .violations
+        .iter()
+        .map(|violation| violation.rule.id());
     let findings = check_result.errors.iter().chain(&check_result.inconclusive);
-    for hint in explain_hints(rules.chain(findings.map(|it| it.kind.id()))) {
+    for hint in explain_hints(rules.chain(findings.map(|finding| finding.kind.id()))) {
         let _ = writeln!(text, "  {hint}");
     }
     let verdict = match check_result.verdict {

@@ -87,7 +87,10 @@ fn write_files(directory: &Path) -> Result<(), CommandError> {
 fn describe_fix(worker: &Path, command: &str) -> String {
     let lines = (1..).zip(WORKER_TEXT.lines());
     let mut excerpt = String::new();
-    for (number, line) in lines.skip_while(|it| !it.1.contains(EARLY_DELETE)).take(2) {
+    for (number, line) in lines
+        .skip_while(|numbered| !numbered.1.contains(EARLY_DELETE))
+        .take(2)
+    {
         let _ = writeln!(excerpt, "  {number} | {}", line.trim());
     }
     format!(

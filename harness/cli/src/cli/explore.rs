@@ -85,7 +85,10 @@ pub(super) fn explore(
     let requests = arguments.report.requests(&system.reports())?;
     check_for_exploration(&requests)?;
     let gate = arguments.gate.open(&system.manifest)?;
-    let earlier = arguments.resume.as_ref().map(|it| system.run_directory(it));
+    let earlier = arguments
+        .resume
+        .as_ref()
+        .map(|run| system.run_directory(run));
     let scope = match &earlier {
         Some(run) => arguments.scope.merge_with_saved(run)?,
         None => arguments.scope.clone(),
@@ -94,7 +97,7 @@ pub(super) fn explore(
     let request = build_request(arguments, &scope, suite.manifest(), &info)?;
     let done = start(&request, &scope, &info.system, earlier.as_deref(), system)?;
     // A live line would be mixed into a report that goes to the same terminal.
-    let is_live = console.live && requests.iter().all(|it| it.path.is_some());
+    let is_live = console.live && requests.iter().all(|report| report.path.is_some());
     let (mut options, stream) = route(requests, system, console);
     options.keep = request.keep;
     let started = Instant::now();
@@ -278,7 +281,7 @@ fn check(files: &AcceptedFiles<AcceptedFindings>, run: &GatedRun<'_>) -> Option<
         .accepted
         .as_ref()
         .filter(|_| !run.plan.tests.is_empty());
-    accepted.map(|it| it.check(run))
+    accepted.map(|accepted| accepted.check(run))
 }
 
 /// Returns the command that resumes an interrupted run.
@@ -316,12 +319,21 @@ impl Conclusion<'_> {
         // A test with a harness error may have been the only one to show a finding.
         let is_complete = self.evidence.is_empty()
             && self.summary.shortfall(self.shard).is_none()
-            && self.run.outcomes.iter().all(|it| it.mark != Mark::Error);
+            && self
+                .run
+                .outcomes
+                .iter()
+                .all(|outcome| outcome.mark != Mark::Error);
         let tests = Some((&self.summary, self.shard));
         let results = to_results(info, manifest, tests, self.evidence, self.duration);
         let exit = results.result.exit;
         let written = write_reports(&results, options, console);
-        files.save(exit, is_complete, |it| it.accept(&self.run), console)?;
+        files.save(
+            exit,
+            is_complete,
+            |accepted| accepted.accept(&self.run),
+            console,
+        )?;
         let exit = exit.max(written);
         print_verdict(
             &results.result,
@@ -343,21 +355,29 @@ fn print_verdict(
     console: &mut Console,
 ) {
     let mut text = "\n".to_owned();
-    for evidence in result.evidence.iter().filter(|it| is_derived(it)) {
+    for evidence in result
+        .evidence
+        .iter()
+        .filter(|evidence| is_derived(evidence))
+    {
         let _ = writeln!(text, "{}", evidence.message);
     }
     let mut counts = vec![plural(result.findings.len(), "finding")];
     if let Some(gate) = gate {
-        for (status, line) in gate.lines.iter().filter(|(it, _)| *it != Status::Unchecked) {
+        for (status, line) in gate
+            .lines
+            .iter()
+            .filter(|(status, _)| *status != Status::Unchecked)
+        {
             let _ = writeln!(text, "{status}: {line}");
         }
         let known = result
             .findings
             .iter()
-            .filter(|it| it.verdict == Exit::Passed)
+            .filter(|finding| finding.verdict == Exit::Passed)
             .count();
         let [unchecked, fixed] =
-            [Status::Unchecked, Status::Fixed].map(|it| gate.with_status(it).count());
+            [Status::Unchecked, Status::Fixed].map(|status| gate.with_status(status).count());
         let new = result.findings.len() - known;
         counts = vec![format!("{new} new, {known} known, {fixed} fixed")];
         counts.extend((unchecked > 0).then(|| format!("{unchecked} {}", Status::Unchecked)));

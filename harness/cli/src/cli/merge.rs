@@ -70,7 +70,7 @@ pub(super) fn merge(
     let mut problems = Vec::new();
     for evidence in recorded
         .iter()
-        .flat_map(|it| &it.result.evidence)
+        .flat_map(|shard| &shard.result.evidence)
         .chain(&gaps)
     {
         if evidence.verdict != Exit::Interrupted
@@ -122,8 +122,13 @@ fn merge_runs(
         exit: verdicts.fold(Exit::Passed, Exit::max),
         evidence: problems,
         scenarios: Vec::new(),
-        duration: results().map(|it| it.duration).max().unwrap_or_default(),
-        warnings: results().flat_map(|it| it.warnings.clone()).collect(),
+        duration: results()
+            .map(|result| result.duration)
+            .max()
+            .unwrap_or_default(),
+        warnings: results()
+            .flat_map(|result| result.warnings.clone())
+            .collect(),
         directory: run.directory.clone(),
         coverage: None,
         findings: Vec::new(),
@@ -157,9 +162,9 @@ fn merge_runs(
     let checked = gate
         .accepted
         .as_ref()
-        .map_or_else(|| result.clone(), |it| it.check(&result));
+        .map_or_else(|| result.clone(), |accepted| accepted.check(&result));
     let mut text = String::new();
-    for (info, outcome) in checked.scenarios.iter().filter(|(_, it)| it.ran) {
+    for (info, outcome) in checked.scenarios.iter().filter(|(_, outcome)| outcome.ran) {
         let status = match outcome.verdict {
             Exit::Passed if outcome.known.is_empty() => continue,
             Exit::Passed => "known".to_owned(),

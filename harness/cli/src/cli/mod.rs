@@ -292,9 +292,10 @@ fn with_environment<T>(
         }
         _ => {}
     };
-    let (result, failure) = with_shared(suite, run, interrupt, &mut print_progress, |it| {
-        work(it, &mut console.borrow_mut())
-    });
+    let (result, failure) =
+        with_shared(suite, run, interrupt, &mut print_progress, |environment| {
+            work(environment, &mut console.borrow_mut())
+        });
     match (result.transpose()?, failure) {
         (None, _) if interrupt.is_raised() => Ok(None),
         (_, Some(failure)) => Err(CommandError::from_evidence(failure)),

@@ -125,7 +125,12 @@ fn apply_gate(
         }
         None => Summary { results }.exit(),
     };
-    files.save(exit, true, |it| coverage.accept(it, results), console)?;
+    files.save(
+        exit,
+        true,
+        |accepted| coverage.accept(accepted, results),
+        console,
+    )?;
     let verdict = console.painter().verdict(exit, &exit.to_string());
     console.print_styled(&format!("verdict: {verdict}\n"));
     Ok(exit)
@@ -307,7 +312,9 @@ fn describe_progress(progress: &Progress<'_>) -> String {
             )
         }
         Progress::BaselineFailed { scenario, outcome } => {
-            let cause = outcome.cause().and_then(|it| it.message.lines().next());
+            let cause = outcome
+                .cause()
+                .and_then(|evidence| evidence.message.lines().next());
             format!(
                 "{}  skipping {} because it does not pass without mutations: {}\n",
                 outcome.verdict,

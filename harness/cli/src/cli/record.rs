@@ -90,7 +90,7 @@ pub(super) fn record(
         problems = runs
             .iter()
             .map(|run| &run.problems)
-            .find(|it| !it.is_empty());
+            .find(|problems| !problems.is_empty());
         if recording.added().is_empty() && recording.rejected().is_empty() {
             output += "found nothing to add to the manifest\n";
         }
@@ -137,7 +137,7 @@ pub(super) fn record(
 fn describe_additions(lines: &[String]) -> String {
     let mut keys: Vec<&str> = lines
         .iter()
-        .filter_map(|it| it.split(": ").next())
+        .filter_map(|line| line.split(": ").next())
         .collect();
     keys.dedup();
     if keys.is_empty() {

@@ -39,7 +39,7 @@ pub(super) fn scenario(
     let chosen = choose_findings(arguments)?;
     let scenarios = chosen
         .iter()
-        .map(|it| finding_as_scenario(it, suite.manifest()));
+        .map(|finding| finding_as_scenario(finding, suite.manifest()));
     let text = format!(
         "Feature: Findings of explore\n\n{}",
         scenarios.collect::<Vec<_>>().join("\n")
@@ -87,9 +87,9 @@ fn choose_findings(arguments: &ScenarioArguments) -> Result<Vec<Finding>, Comman
         ))
     })?;
     let mut all = findings(&results.plan, &results.outcomes);
-    all.retain(|it| !it.is_inconclusive());
+    all.retain(|finding| !finding.is_inconclusive());
     let is_chosen = |finding: &Finding| match &arguments.point {
-        Some(id) => finding.tests.iter().any(|it| it.id() == *id),
+        Some(id) => finding.tests.iter().any(|test| test.id() == *id),
         // A change to the application cannot remove the others.
         None => finding.owner == Owner::Application,
     };
@@ -99,7 +99,7 @@ fn choose_findings(arguments: &ScenarioArguments) -> Result<Vec<Finding>, Comman
     }
     let ids = others
         .iter()
-        .map(|it| format!("\n--point {}: {}", it.tests[0].id(), it.title));
+        .map(|finding| format!("\n--point {}: {}", finding.tests[0].id(), finding.title));
     Err(CommandError::invalid(match ids.collect::<String>() {
         ids if ids.is_empty() => miette!("`{}` has no findings", run.display()),
         ids => miette!(

@@ -61,8 +61,11 @@ pub(super) fn steps(
     let steps: Vec<&Step<_>> = if words.is_empty() {
         library.steps().iter().collect()
     } else {
-        let indexes: IndexSet<usize> = found.iter().map(|it| it.step).collect();
-        indexes.into_iter().map(|it| &library.steps()[it]).collect()
+        let indexes: IndexSet<usize> = found.iter().map(|suggestion| suggestion.step).collect();
+        indexes
+            .into_iter()
+            .map(|index| &library.steps()[index])
+            .collect()
     };
     let text = if arguments.json {
         let entries: Vec<Entry<'_>> = steps.into_iter().map(entry).collect();
@@ -72,8 +75,15 @@ pub(super) fn steps(
         let mut text = if words.is_empty() {
             list(&steps)
         } else {
-            let doc = |it: &Suggestion| &library.steps()[it.step].doc;
-            let describe = |it: &Suggestion| format!("{} {}\n    {}\n", it.kind, it.text, doc(it));
+            let doc = |suggestion: &Suggestion| &library.steps()[suggestion.step].doc;
+            let describe = |suggestion: &Suggestion| {
+                format!(
+                    "{} {}\n    {}\n",
+                    suggestion.kind,
+                    suggestion.text,
+                    doc(suggestion)
+                )
+            };
             found.iter().map(describe).collect()
         };
         let mut has_match = !steps.is_empty();
@@ -167,8 +177,8 @@ fn entry<W>(step: &Step<W>) -> Entry<'_> {
 
 /// Returns the valid steps that come closest to `words`, as the hints for an undefined step do.
 fn search<W>(library: &CompiledLibrary<W>, words: &str) -> Vec<Suggestion> {
-    library.search(None, words, None, |it| {
-        library.accepts(&StepText::new(it.kind, it.text.clone()))
+    library.search(None, words, None, |suggestion| {
+        library.accepts(&StepText::new(suggestion.kind, suggestion.text.clone()))
     })
 }
 

@@ -35,7 +35,10 @@ fn scenarios_have_expected_verdicts() {
         ),
     ];
     for (name, verdict, evidence) in &not_passed {
-        let scenario = scenarios.iter().find(|it| it["name"] == *name).expect(name);
+        let scenario = scenarios
+            .iter()
+            .find(|scenario| scenario["name"] == *name)
+            .expect(name);
         assert_eq!(scenario["verdict"], *verdict, "{scenario}");
         assert_evidence(scenario, evidence);
     }

@@ -38,14 +38,14 @@ fn assert_holds(test: &str) {
         && (!test.ends_with("rabbitmq") || needs::rabbitmq())
         && (!test.ends_with("containers") || needs::docker());
     if test.starts_with("mysql_") {
-        with_each_mysql(test, |_, it| it.to_owned());
+        with_each_mysql(test, |_, expect| expect.to_owned());
     } else if test == "s3_servers" {
         let programs = ["minio", "weed"].map(installed);
         if needs::missing_store(&[&programs[0], &programs[1]]).is_none() {
-            run_case(test, &programs, |_, it| it.to_owned());
+            run_case(test, &programs, |_, expect| expect.to_owned());
         }
     } else if has_servers {
-        run_case(test, &[], |_, it| it.to_owned());
+        run_case(test, &[], |_, expect| expect.to_owned());
     }
 }
 
@@ -91,7 +91,7 @@ fn run_case(test: &str, programs: &[PathBuf], adapt: fn(&Path, &str) -> String) 
 /// Replaces PostgreSQL with MySQL, and keeps only the commands that look for races.
 fn port_races(case: &Path, expect: &str) -> String {
     fs::rename(case.join("store_mysql.py"), case.join("store.py")).unwrap();
-    for manifest in ["broken.yaml", "fixed.yaml"].map(|it| case.join(it)) {
+    for manifest in ["broken.yaml", "fixed.yaml"].map(|name| case.join(name)) {
         let text = fs::read_to_string(&manifest).unwrap();
         fs::write(
             manifest,
@@ -99,7 +99,7 @@ fn port_races(case: &Path, expect: &str) -> String {
         )
         .unwrap();
     }
-    let is_race = |it: &&str| it.contains("--fault race") && !it.contains("lag-");
+    let is_race = |command: &&str| command.contains("--fault race") && !command.contains("lag-");
     expect
         .lines()
         .filter(is_race)
@@ -196,7 +196,7 @@ macro_rules! cases {
         #[test]
         fn every_directory_has_a_test() {
             let entries = fs::read_dir(CASES.source()).unwrap().map(Result::unwrap);
-            for entry in entries.filter(|it| it.path().is_dir() && it.file_name() != SHARED) {
+            for entry in entries.filter(|entry| entry.path().is_dir() && entry.file_name() != SHARED) {
                 let name = entry.file_name().into_string().unwrap().replace('-', "_");
                 assert!([$(stringify!($name)),*].contains(&&*name), "{name}");
             }

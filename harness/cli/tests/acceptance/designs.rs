@@ -148,7 +148,7 @@ fn assert_verdicts(option: &str) {
         };
         let threads = [work; PARALLEL_DESIGNS].map(|work| scope.spawn(work));
         let results = threads.into_iter();
-        results.flat_map(|it| it.join().unwrap()).collect()
+        results.flat_map(|thread| thread.join().unwrap()).collect()
     });
     assert!(wrong.is_empty(), "wrong verdicts:\n{}", wrong.join("\n"));
 }
@@ -161,7 +161,7 @@ fn suggests_ignoring_attempt_log() {
     let printed = design.expect_exit(1, "--fault kill");
     let lines: Vec<&str> = printed.lines().map(str::trim).collect();
     let hint = ["explore:", "ignore: [attempt_log]"];
-    assert!(lines.windows(2).any(|it| it == hint), "{printed}");
+    assert!(lines.windows(2).any(|pair| pair == hint), "{printed}");
 }
 
 #[test]
@@ -223,7 +223,7 @@ fn thorough_run_finds_crash_during_startup() {
     for (_, test) in failures(&design.directory) {
         assert!(test.ends_with(" at startup"), "{printed}");
     }
-    let phase = |it: &serde_json::Value| it["test"]["site"]["call"]["phase"] == "idle";
+    let phase = |outcome: &serde_json::Value| outcome["test"]["site"]["call"]["phase"] == "idle";
     assert!(outcomes(&design.directory).iter().any(phase), "{printed}");
     design.expect_exit(0, "--fault kill");
 }

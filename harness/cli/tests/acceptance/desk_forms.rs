@@ -159,7 +159,9 @@ fn assert_verdicts(forms: &[&str], confirmation: Confirmation, expected: &str) -
     let (summary, printed) = run(forms, confirmation)?;
     for form in forms {
         let mut scenarios = summary["scenarios"].as_array().unwrap().iter();
-        let scenario = scenarios.find(|it| it["name"] == *form).expect(form);
+        let scenario = scenarios
+            .find(|scenario| scenario["name"] == *form)
+            .expect(form);
         assert_eq!(scenario["verdict"], expected, "{form}\n{printed}");
     }
     Some(summary)
@@ -211,5 +213,8 @@ fn observation_confirms_each_terminal_state() {
     let names = ["M1", "`invoiced`", "`invoice`"];
     let mismatch = json!({ "rule": "terminal-state-mismatch", "mentions": names });
     let mut scenarios = summary["scenarios"].as_array().unwrap().iter();
-    assert!(scenarios.any(|it| has_evidence(it, &mismatch)), "{summary}");
+    assert!(
+        scenarios.any(|scenario| has_evidence(scenario, &mismatch)),
+        "{summary}"
+    );
 }

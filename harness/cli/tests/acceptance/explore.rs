@@ -100,13 +100,16 @@ fn assert_finds_bugs(fixture: &str, expected: &[(&str, &str)]) {
     let printed = output_text(&output);
     assert_eq!(output.status.code(), Some(1), "{printed}");
     let failures = failures(&system.project());
-    let found: Vec<(&str, &str)> = failures.iter().map(|it| (&*it.0, &*it.1)).collect();
+    let found: Vec<(&str, &str)> = failures
+        .iter()
+        .map(|failure| (&*failure.0, &*failure.1))
+        .collect();
     assert_eq!(found, expected, "{printed}");
     let findings = latest_json(&system.project(), "summary.json")["findings"].take();
     let findings = findings.as_array().unwrap();
     assert_eq!(findings.len(), expected.len(), "{printed}");
     assert!(
-        findings.iter().all(|it| it["shape"].is_string()),
+        findings.iter().all(|finding| finding["shape"].is_string()),
         "{printed}"
     );
     assert!(printed.contains("/report.txt"), "{printed}");
@@ -187,7 +190,7 @@ fn missing_read_is_replaced_by_an_equivalent_point() {
     system.edit("worker.py", "if number", &write);
     let printed = system.expect(0, &["explore", "--fault", "kill"]);
     let outcomes = outcomes(&system.project());
-    let retried = outcomes.iter().find(|it| it["attempts"] == 2);
+    let retried = outcomes.iter().find(|outcome| outcome["attempts"] == 2);
     assert_eq!(retried.expect(&printed)["mark"], "survived");
 }
 
@@ -282,7 +285,7 @@ fn writes_the_reports_of_run() {
     assert_eq!(tests.len(), outcomes(&system.project()).len());
     let failed: Vec<_> = tests
         .iter()
-        .filter(|it| it["verdict"] == "failed")
+        .filter(|test| test["verdict"] == "failed")
         .collect();
     assert_eq!(failed.len(), failures(&system.project()).len());
     assert_eq!(failed[0]["label"], "lost");
@@ -366,9 +369,9 @@ fn inspect_prints_usable_addresses() {
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let shown = lines.by_ref().map(Result::unwrap);
-    let shown: Vec<String> = shown.take_while(|it| !it.contains("Ctrl-C")).collect();
+    let shown: Vec<String> = shown.take_while(|line| !line.contains("Ctrl-C")).collect();
     let addresses = ["database.url: ", "queue.url: ", "queue.orders.url: "].map(|name| {
-        let address = shown.iter().find_map(|it| it.trim().strip_prefix(name));
+        let address = shown.iter().find_map(|line| line.trim().strip_prefix(name));
         address.unwrap_or_default()
     });
     let query = || {
@@ -507,8 +510,14 @@ fn smtp_stub_finds_repeated_mail() {
     assert!(printed.contains("duplicate-write"), "{printed}");
     let printed = system.expect(1, &["explore", "--fault", "kill"]);
     let failures = failures(&system.project());
-    assert!(failures.iter().all(|it| it.0 == "duplicated"), "{printed}");
-    assert!(failures.iter().any(|it| it.1.contains("MAIL")), "{printed}");
+    assert!(
+        failures.iter().all(|failure| failure.0 == "duplicated"),
+        "{printed}"
+    );
+    assert!(
+        failures.iter().any(|failure| failure.1.contains("MAIL")),
+        "{printed}"
+    );
 }
 
 #[test]
@@ -570,7 +579,7 @@ sys.exit(before == 0 and count("starts") > 1)
     assert!(
         outcomes(&system.project())
             .iter()
-            .any(|it| it["mark"] == "inconclusive")
+            .any(|outcome| outcome["mark"] == "inconclusive")
     );
 }
 
@@ -651,7 +660,9 @@ fn prepare_cache_is_used_only_while_valid() {
 
     let cache = system.root.path().join("cache/rehearse/prepared");
     let entries = || {
-        let paths = fs::read_dir(&cache).unwrap().map(|it| it.unwrap().path());
+        let paths = fs::read_dir(&cache)
+            .unwrap()
+            .map(|entry| entry.unwrap().path());
         paths.filter(|path| path.is_dir()).collect::<Vec<_>>()
     };
     fs::remove_dir_all(entries()[0].join("data/pg_xact")).unwrap();

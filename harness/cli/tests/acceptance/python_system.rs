@@ -117,7 +117,10 @@ fn explore_without_stages_finds_set_aside_orders() {
     let marks: Vec<&str> = failures.iter().map(|(mark, _)| mark.as_str()).collect();
     assert_eq!(marks, ["lost", "lost"], "{printed}");
     for call in ["insert into parcels", "POST /parcels"] {
-        assert!(failures.iter().any(|it| it.1.contains(call)), "{printed}");
+        assert!(
+            failures.iter().any(|failure| failure.1.contains(call)),
+            "{printed}"
+        );
     }
     assert!(has_full_coverage(&printed), "{printed}");
     let rerun = rerun_arguments(&printed);

@@ -103,7 +103,7 @@ impl Project {
             assert!(!text.contains(forbidden), "{forbidden:?} in {text:?}");
         }
         let mut lines = text.lines();
-        assert!(!lines.any(|it| it.trim().starts_with("::")), "{text}");
+        assert!(!lines.any(|line| line.trim().starts_with("::")), "{text}");
         let mut contents = vec![(PathBuf::from("the output"), text)];
         read_all(&self.path("reports"), &mut contents);
         let texts = contents.iter().map(|(_, content)| content);
@@ -310,7 +310,10 @@ fn assert_no_canary_leaks(project: &Project, path: &OsStr, driver: &str) {
     let summary = fs::read(project.path("reports/latest/summary.json")).unwrap();
     let summary: Value = serde_json::from_slice(&summary).unwrap();
     let scenarios = summary["scenarios"].as_array().unwrap();
-    let verdicts: Vec<_> = scenarios.iter().map(|it| &it["verdict"]).collect();
+    let verdicts: Vec<_> = scenarios
+        .iter()
+        .map(|scenario| &scenario["verdict"])
+        .collect();
     assert_eq!(
         verdicts,
         ["passed", "failed", "failed"],

@@ -71,9 +71,16 @@ impl Project {
             Ok(text) => serde_json::from_slice::<Value>(&text).unwrap()["scenarios"].take(),
             Err(_) => self.results(reports).into(),
         };
-        let verdict = |it: &Value| json!([it["name"], it["verdict"], it["label"], it["mark"]]);
+        let verdict = |entry: &Value| {
+            json!([
+                entry["name"],
+                entry["verdict"],
+                entry["label"],
+                entry["mark"]
+            ])
+        };
         let entries = entries.as_array().unwrap().iter();
-        let mut verdicts: Vec<String> = entries.map(|it| verdict(it).to_string()).collect();
+        let mut verdicts: Vec<String> = entries.map(|entry| verdict(entry).to_string()).collect();
         verdicts.sort();
         verdicts
     }
@@ -108,9 +115,13 @@ fn assert_resumes(command: &str, variant: &str, code: i32) {
     project.rehearse(&other_shard, &[2]);
     project.rehearse(&format!("{second} --resume b/latest"), &[0, code]);
     // An equal duration shows that the result was reused.
-    let duration = |it: &Value| json!([it["duration"], it["runs"]]);
+    let duration = |result: &Value| json!([result["duration"], result["runs"]]);
     let resumed = project.results("b");
-    assert!(resumed.iter().any(|it| duration(it) == duration(&saved)));
+    assert!(
+        resumed
+            .iter()
+            .any(|result| duration(result) == duration(&saved))
+    );
     project.rehearse(&format!("{merge} --accept saved.json"), &[code]);
     assert_eq!(project.verdicts("reports"), project.verdicts("whole"));
     // A missing shard is not a regression, but it is not a pass either.

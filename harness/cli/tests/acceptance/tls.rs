@@ -193,7 +193,9 @@ fn connection_failures_are_harness_errors() {
     .map(|(original, replacement, start)| {
         let printed = fail(original, replacement);
         let line = printed.lines().find(|line| line.contains(from_cause));
-        let (_, text) = line.and_then(|it| it.split_once(start)).expect(&printed);
+        let (_, text) = line
+            .and_then(|line| line.split_once(start))
+            .expect(&printed);
         format!("{original}: {text}")
     });
     assert_wording("tls_connection_failures", &errors.join("\n"));

@@ -34,7 +34,10 @@ fn resolve_path(word: &str) -> Option<Vec<PathBuf>> {
             .collect()
     };
     let is_path = word.contains('/') || !word.contains(' ');
-    let found: Vec<_> = modules.iter().flat_map(|it| module_files(it)).collect();
+    let found: Vec<_> = modules
+        .iter()
+        .flat_map(|module| module_files(module))
+        .collect();
     (is_path && !found.is_empty()).then_some(found)
 }
 

@@ -115,7 +115,10 @@ fn cli_page_is_up_to_date() {
     let mut root = root_command();
     root.build();
     let mut page = "| Command | Description |\n|---|---|\n".to_owned();
-    for command in root.get_subcommands().filter(|it| !it.is_hide_set()) {
+    for command in root
+        .get_subcommands()
+        .filter(|command| !command.is_hide_set())
+    {
         let name = command.get_name();
         let about = sentence(&command.get_about().unwrap().to_string());
         writeln!(page, "| [`{name}`](#rehearse-{name}) | {about} |").unwrap();
@@ -314,11 +317,13 @@ fn json_page_describes_every_field() {
         ("mutate", "", MUTANTS, "MutantRun"),
     ] {
         let mut sections = page.split("\n## ").skip(1);
-        let section = sections.find(|it| it.lines().next().unwrap().contains(heading));
+        let section = sections.find(|section| section.lines().next().unwrap().contains(heading));
         let section = section.unwrap();
         for field in members(file, &format!("struct {name}")) {
             let renamed = rename.captures(&field.attributes);
-            let key = renamed.as_ref().map_or(field.name.as_str(), |it| &it[1]);
+            let key = renamed
+                .as_ref()
+                .map_or(field.name.as_str(), |captures| &captures[1]);
             assert!(
                 field.attributes.contains("flatten")
                     || section.contains(&format!("`{prefix}{key}`")),

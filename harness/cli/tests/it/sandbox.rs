@@ -68,13 +68,17 @@ impl Sandbox {
         let directory = self.directory.path().to_str().unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_rehearse"));
         command
-            .args(arguments.iter().map(|it| it.replace("DIR", directory)))
+            .args(
+                arguments
+                    .iter()
+                    .map(|argument| argument.replace("DIR", directory)),
+            )
             .current_dir(directory);
         for (name, _) in std::env::vars_os() {
             let prefixes = ["REHEARSE_", "GITHUB_", "CLICOLOR"];
             if prefixes
                 .iter()
-                .any(|it| name.to_string_lossy().starts_with(it))
+                .any(|prefix| name.to_string_lossy().starts_with(prefix))
             {
                 command.env_remove(name);
             }

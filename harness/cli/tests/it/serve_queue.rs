@@ -65,7 +65,9 @@ async fn delete_and_purge_free_memory() {
     let megabytes = || {
         let status = format!("/proc/{}/status", child.id().unwrap());
         let status = std::fs::read_to_string(status).unwrap();
-        let line = status.lines().find_map(|it| it.strip_prefix("RssAnon:"));
+        let line = status
+            .lines()
+            .find_map(|line| line.strip_prefix("RssAnon:"));
         let kilobytes = line.unwrap().trim().trim_end_matches(" kB");
         kilobytes.parse::<u32>().unwrap() / 1000
     };

@@ -104,8 +104,8 @@ fn imports(sources: &Sources) -> Imports {
         let depth = path.iter().count() - usize::from(path.ends_with("mod.rs"));
         let targets = prefix
             .find_iter(code)
-            .filter(|it| it.as_str() == "crate::" || it.len() == depth * "super::".len())
-            .flat_map(|it| first_segments(&code[it.end()..]))
+            .filter(|found| found.as_str() == "crate::" || found.len() == depth * "super::".len())
+            .flat_map(|found| first_segments(&code[found.end()..]))
             .filter_map(|name| owners.get(name))
             .filter(|target| **target != module);
         let targets: Vec<String> = targets.cloned().collect();

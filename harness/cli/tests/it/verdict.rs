@@ -41,10 +41,14 @@ fn assert_verdict(project: &Sandbox, arguments: &str, exit: Exit) {
     let printed = String::from_utf8(output.stdout).unwrap();
     let summary: Value = serde_json::from_str(&project.report("summary.json")).unwrap();
     let junit = project.report("junit.xml");
-    let says_failed = match printed.lines().find_map(|it| it.strip_prefix("verdict: ")) {
+    let says_failed = match printed
+        .lines()
+        .find_map(|line| line.strip_prefix("verdict: "))
+    {
         Some(verdict) => verdict.starts_with("failed"),
         None => {
-            printed.contains("exit code 1:") || printed.lines().any(|it| it.starts_with("failed  "))
+            printed.contains("exit code 1:")
+                || printed.lines().any(|line| line.starts_with("failed  "))
         }
     };
     for (output, agrees) in [

@@ -131,7 +131,7 @@ async fn a_long_step_needs_a_second_look() {
 fn only_short_waits_can_be_late() {
     let millis = Duration::from_millis;
     let step = |waits: &[(u64, u64)], min_step| {
-        let waits = waits.iter().map(|it| (millis(it.0), millis(it.1)));
+        let waits = waits.iter().map(|wait| (millis(wait.0), millis(wait.1)));
         step_length(waits, millis(min_step))
     };
     assert_eq!(step(&[(30, 100), (900, 30_000)], 0), millis(30));

@@ -73,7 +73,7 @@ const CONTAINED: &str = "unshare --pid --fork --mount-proc --kill-child";
 fn contained(program: &str) -> Option<String> {
     let probe = format!("{CONTAINED} true && command -v {program}");
     let output = Command::new("sh").args(["-c", &probe]).output();
-    if output.is_ok_and(|it| it.status.success()) {
+    if output.is_ok_and(|output| output.status.success()) {
         return Some(format!("{CONTAINED} {program}"));
     }
     eprintln!("SKIPPED: cannot run {program} in a PID namespace");

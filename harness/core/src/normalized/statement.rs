@@ -15,7 +15,7 @@ pub fn normalize(statement: &str) -> String {
 pub(super) fn without_name_ids(normalized: &str) -> String {
     let mask = |name: String| {
         let parts: Vec<&str> = name.split('_').collect();
-        match parts.iter().position(|it| is_id(it) || is_data(it)) {
+        match parts.iter().position(|part| is_id(part) || is_data(part)) {
             Some(at) if name.contains(char::is_alphanumeric) => parts[..at].join("_") + "_$",
             _ => name,
         }
@@ -83,7 +83,7 @@ fn mask_generated_names(tokens: &mut [String]) {
         | ["rollback", "to", ..]
         | ["rollback", _, "to", ..] => words.len() - 1,
         _ => {
-            let cursor = |it: &[&str]| it[..3] == ["where", "current", "of"];
+            let cursor = |window: &[&str]| window[..3] == ["where", "current", "of"];
             let Some(at) = words.windows(4).position(cursor) else {
                 return;
             };

@@ -172,7 +172,10 @@ fn table(words: &[&str]) -> Option<String> {
 
 /// Returns the start of a statement, up to its first parenthesis.
 fn first_tokens(words: &[&str]) -> String {
-    let start = words.iter().take(MAX_TOKENS).take_while(|it| **it != "(");
+    let start = words
+        .iter()
+        .take(MAX_TOKENS)
+        .take_while(|word| **word != "(");
     let start: Vec<String> = start.map(|word| (*word).to_owned()).collect();
     let ellipsis = if start.len() < words.len() {
         " …"

@@ -73,8 +73,11 @@ impl MySqlDialect {
         std::iter::from_fn(move || {
             let rest = &sql[at..];
             let until = |end: &[u8]| {
-                let found = rest.windows(end.len()).skip(1).position(|it| it == end);
-                found.map_or(rest.len(), |it| it + 1 + end.len())
+                let found = rest
+                    .windows(end.len())
+                    .skip(1)
+                    .position(|window| window == end);
+                found.map_or(rest.len(), |offset| offset + 1 + end.len())
             };
             let (piece, length) = match rest {
                 [] => return None,
@@ -85,12 +88,12 @@ impl MySqlDialect {
                 [b'#', ..] | [b'-', b'-', 0..=b' ', ..] => (Piece::Space, until(b"\n")),
                 [b'/', b'*', b'!', code @ ..] | [b'/', b'*', b'M', b'!', code @ ..] => {
                     is_executable = true;
-                    let version = code.iter().take_while(|it| it.is_ascii_digit()).count();
+                    let version = code.iter().take_while(|byte| byte.is_ascii_digit()).count();
                     (Piece::Space, rest.len() - code.len() + version)
                 }
                 [b'/', b'*', ..] => (Piece::Space, until(b"*/")),
                 [b'*', b'/', ..] if std::mem::take(&mut is_executable) => (Piece::Space, 2),
-                _ => match rest.split_at(rest.iter().take_while(|it| is_word(**it)).count()) {
+                _ => match rest.split_at(rest.iter().take_while(|byte| is_word(**byte)).count()) {
                     // A character set such as `_binary`, or the mark of a hexadecimal string.
                     (prefix @ ([b'_', ..] | [b'x' | b'X' | b'n' | b'N']), quoted @ [b'\'', ..]) => {
                         self.literal(prefix, quoted)
@@ -153,13 +156,13 @@ fn is_word(byte: u8) -> bool {
 }
 
 fn is_plain_name(name: &[u8]) -> bool {
-    name.first().is_some_and(|it| !it.is_ascii_digit())
+    name.first().is_some_and(|byte| !byte.is_ascii_digit())
         && name
             .iter()
-            .all(|it| it.is_ascii_alphanumeric() || *it == b'_')
+            .all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
         && !KEYWORDS
             .split(' ')
-            .any(|it| it.as_bytes().eq_ignore_ascii_case(name))
+            .any(|keyword| keyword.as_bytes().eq_ignore_ascii_case(name))
 }
 
 #[cfg(test)]

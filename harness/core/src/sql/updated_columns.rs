@@ -31,7 +31,11 @@ fn columns(set_list: &[Token<'_>]) -> Vec<String> {
             Token::Symbol("(" | "[") => depth += 1,
             Token::Symbol(")" | "]") if depth > 0 => depth -= 1,
             Token::Symbol(")" | ";") => break,
-            _ if depth == 0 && ["where", "from", "returning"].iter().any(|it| token.is(it)) => {
+            _ if depth == 0
+                && ["where", "from", "returning"]
+                    .iter()
+                    .any(|keyword| token.is(keyword)) =>
+            {
                 break;
             }
             _ => {}

@@ -45,7 +45,7 @@ impl StableAddresses {
             let submit = manifest.messages.commands();
             let submit = submit.filter(|_| driver != DriverKind::CONTAINERS);
             let mut commands = manifest.prepare.iter().chain(submit);
-            let may_be_stored = commands.any(|it| manifest.passes_service_to(it, name));
+            let may_be_stored = commands.any(|command| manifest.passes_service_to(command, name));
             if !may_be_stored {
                 continue;
             }

@@ -106,7 +106,10 @@ impl ConsumptionMode {
         let running = self.processes.running(&consumption.role, None);
         let own = running
             .iter()
-            .filter_map(|it| Some((it.instance, limit_of(Some(it))?)));
-        (usual, own.filter(|(_, it)| Some(*it) != usual).collect())
+            .filter_map(|process| Some((process.instance, limit_of(Some(process))?)));
+        (
+            usual,
+            own.filter(|(_, limit)| Some(*limit) != usual).collect(),
+        )
     }
 }

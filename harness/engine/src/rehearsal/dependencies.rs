@@ -130,12 +130,14 @@ impl Dependencies {
         spec: &mut ProcessSpec,
         mut settings: ContainerSettings,
     ) -> Result<ContainerSettings, NetworkError> {
+        settings.shared.extend(
+            self.scratch
+                .as_ref()
+                .map(|scratch| scratch.path().to_owned()),
+        );
         settings
             .shared
-            .extend(self.scratch.as_ref().map(|it| it.path().to_owned()));
-        settings
-            .shared
-            .extend(self.time.clock().map(|it| it.table_file().to_owned()));
+            .extend(self.time.clock().map(|clock| clock.table_file().to_owned()));
         self.redirects.attach(member, spec, &mut settings)?;
         Ok(settings)
     }
@@ -326,7 +328,7 @@ impl Dependencies {
     /// Returns the dependencies that are databases.
     pub(super) fn databases(&self) -> Vec<&DependencyName> {
         let all = self.provided.iter();
-        all.filter_map(|(name, it)| it.lease.database().map(|_| name))
+        all.filter_map(|(name, provided)| provided.lease.database().map(|_| name))
             .collect()
     }
 

@@ -28,8 +28,9 @@ pub(super) struct ExternalRequests(Arc<Mutex<BTreeMap<DependencyName, Service>>>
 impl ExternalRequests {
     /// Collects the requests to every service that is not a process of the system under test.
     pub(super) fn collecting(manifest: &Manifest) -> Self {
-        let services = manifest.dependencies.iter().filter(|(_, it)| {
-            it.protocol.is_service() && !matches!(it.provide, Provide::Process { .. })
+        let services = manifest.dependencies.iter().filter(|(_, dependency)| {
+            dependency.protocol.is_service()
+                && !matches!(dependency.provide, Provide::Process { .. })
         });
         let services = services.map(|(name, _)| (name.clone(), Service::default()));
         Self(Arc::new(Mutex::new(services.collect())))
@@ -83,7 +84,7 @@ impl ExternalRequests {
 
     pub(super) fn stores(&self) -> Vec<Store> {
         let store = |(name, service): (&DependencyName, &Service)| {
-            let records = service.requests.iter().map(|(_, it)| it.clone());
+            let records = service.requests.iter().map(|(_, record)| record.clone());
             Store::new(StoreKind::Requests, name.to_string(), records.collect())
         };
         self.services().iter().map(store).collect()
@@ -102,7 +103,8 @@ fn decode_body(request: &HttpRequest) -> Value {
         .find(|(name, _)| name == "content-type");
     let boundary = content_type.and_then(|(_, value)| value.split_once("boundary="));
     let boundary = boundary.and_then(|(_, rest)| rest.split(';').next());
-    let parts = boundary.and_then(|it| split_parts(&request.body, it.trim_matches([' ', '"'])));
+    let parts =
+        boundary.and_then(|boundary| split_parts(&request.body, boundary.trim_matches([' ', '"'])));
     parts.unwrap_or_else(|| content(&request.body))
 }
 
@@ -111,7 +113,7 @@ fn split_parts(body: &[u8], boundary: &str) -> Option<Value> {
     let delimiter = regex::bytes::Regex::new(&delimiter).ok()?;
     let parts = delimiter.split(body).filter(|part| !part.is_empty());
     let parts = parts.map(|part| {
-        let end = part.windows(4).position(|it| it == b"\r\n\r\n")?;
+        let end = part.windows(4).position(|window| window == b"\r\n\r\n")?;
         Some(json!({ "headers": content(&part[..end]), "content": content(&part[end + 4..]) }))
     });
     parts.collect()

@@ -118,7 +118,7 @@ fn addressed_roles(manifest: &Manifest) -> BTreeSet<RoleName> {
     let fixed = manifest
         .processes
         .iter()
-        .filter(|(_, it)| it.fixed_port.is_some());
+        .filter(|(_, process)| process.fixed_port.is_some());
     let commands = processes.chain(operator).chain(backlogs);
     commands
         .chain(manifest.messages.commands())

@@ -191,7 +191,9 @@ impl IdleWaiter {
     /// Returns the number of the `Started` history entry of a process that is still starting.
     fn pending_start(&self, progress: &Progress, reasons: &[Reason]) -> Option<u64> {
         let pending = self.coordinator.pending_work();
-        let starting = reasons.iter().filter_map(|it| pending.starting_process(it));
+        let starting = reasons
+            .iter()
+            .filter_map(|reason| pending.starting_process(reason));
         progress.pending_start(&self.manifest, &starting.collect::<Vec<_>>())
     }
 
@@ -261,8 +263,8 @@ impl IdleWaiter {
                 let account = delivery
                     .message
                     .as_ref()
-                    .and_then(|it| ledger.accounts.get(it));
-                account.is_some_and(|it| !it.terminals.is_empty())
+                    .and_then(|message| ledger.accounts.get(message));
+                account.is_some_and(|account| !account.terminals.is_empty())
             });
             // A slow job can outlast its last visibility timeout, and must still be waited for.
             let quiet = if is_finished {
@@ -275,12 +277,12 @@ impl IdleWaiter {
         // One delivery is enough to tell that the system is still busy.
         let in_flight = reasons
             .iter()
-            .filter(|it| matches!(it, Reason::InFlight { .. }));
-        let deliveries = in_flight.flat_map(|it| pending.invisible_deliveries(it));
+            .filter(|reason| matches!(reason, Reason::InFlight { .. }));
+        let deliveries = in_flight.flat_map(|reason| pending.invisible_deliveries(reason));
         let abandoned: Option<Vec<Delivery>> = deliveries
-            .map(|it| is_abandoned(&it).then_some(it))
+            .map(|delivery| is_abandoned(&delivery).then_some(delivery))
             .collect();
-        if let Some(abandoned) = abandoned.filter(|it| !it.is_empty())
+        if let Some(abandoned) = abandoned.filter(|abandoned| !abandoned.is_empty())
             && self.unsettled_queues().await?.is_empty()
             && self.queues.count_messages().await?.1 > 0
         {
@@ -312,13 +314,19 @@ impl IdleWaiter {
         let has_terminal = !self.manifest.terminal.is_empty();
         if !has_terminal && self.manifest.queues().next().is_none() {
             // No message is ever enqueued. Timers show by their ticks that they have caught up.
-            let has_timers = self.manifest.background.iter().any(|it| it.call.is_some());
+            let has_timers = self
+                .manifest
+                .background
+                .iter()
+                .any(|activity| activity.call.is_some());
             let idle_after = if has_timers {
                 TIMER_IDLE_AFTER
             } else {
                 CONSUMER_IDLE_AFTER
             };
-            let is_unsettled = self.observer.ledger(|it| !it.unsettled(None).is_empty());
+            let is_unsettled = self
+                .observer
+                .ledger(|ledger| !ledger.unsettled(None).is_empty());
             return is_unsettled && pending.has_working_process(idle_after);
         }
         let is_working = |process: &Incarnation| {

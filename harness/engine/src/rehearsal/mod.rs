@@ -323,8 +323,8 @@ impl Rehearsal {
             }
         }
         let mut databases = self.manifest.dependencies.iter();
-        let follows_keys = databases.any(|(name, it)| {
-            it.protocol.is_database() && self.manifest.correlates_automatically(name)
+        let follows_keys = databases.any(|(name, dependency)| {
+            dependency.protocol.is_database() && self.manifest.correlates_automatically(name)
         });
         if let Some(offset) = plan
             .survey_offset()
@@ -549,7 +549,7 @@ impl Rehearsal {
     /// usual calls, so only the calls of a rehearsal without faults count.
     fn preset_mismatches(&self) -> Vec<String> {
         let dependencies = self.manifest.dependencies.iter();
-        let with_preset = dependencies.filter(|(_, it)| it.preset.is_some());
+        let with_preset = dependencies.filter(|(_, dependency)| dependency.preset.is_some());
         let mismatch = |name: &DependencyName| {
             self.coordinator.history().read(|entries| {
                 let mut calls = IndexSet::new();
@@ -563,9 +563,10 @@ impl Rehearsal {
                             ..
                         } if call.dependency == *name => {
                             calls.insert(&call.signature);
-                            let role = caller.incarnation().map(|it| &it.role);
-                            let process = role.and_then(|it| self.manifest.processes.get(it));
-                            has_consumer |= process.is_some_and(|it| !it.consumes.is_empty());
+                            let role = caller.incarnation().map(|incarnation| &incarnation.role);
+                            let process = role.and_then(|role| self.manifest.processes.get(role));
+                            has_consumer |=
+                                process.is_some_and(|process| !process.consumes.is_empty());
                         }
                         _ => {}
                     }
@@ -622,7 +623,7 @@ impl Rehearsal {
         let recording = self.coordinator.call_recording();
         let positions = calls
             .iter()
-            .filter_map(|it| Some((*it, recording.position(*it)?)));
+            .filter_map(|call| Some((*call, recording.position(*call)?)));
         (self.dependencies.redirects).stacks(&process.to_string(), &positions.collect::<Vec<_>>())
     }
 
@@ -639,8 +640,8 @@ impl Rehearsal {
             let queues = provided.lease.queues().into_iter();
             found.extend(
                 queues
-                    .flat_map(|it| it.undeclared_queues(name))
-                    .map(|it| (name.clone(), it.name)),
+                    .flat_map(|queues| queues.undeclared_queues(name))
+                    .map(|queue| (name.clone(), queue.name)),
             );
         }
         found

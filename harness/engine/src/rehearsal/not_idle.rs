@@ -183,7 +183,11 @@ impl fmt::Display for Reason {
                 "{dependency}/{queue} is not empty ({visible} visible, {in_flight} in flight, \
                  {delayed} delayed)"
             )
-            .and_then(|()| slow_recovery.iter().try_for_each(|it| write!(f, "; {it}"))),
+            .and_then(|()| {
+                slow_recovery
+                    .iter()
+                    .try_for_each(|hint| write!(f, "; {hint}"))
+            }),
             Self::Unconsumed {
                 dependency,
                 queue,
@@ -360,7 +364,7 @@ impl NotIdle {
     /// Returns a hint if the system is waiting for a visibility timeout or has stored jobs.
     fn timeout_hint(&self) -> &'static str {
         let mut reasons = self.reasons.iter();
-        if reasons.any(|it| matches!(it.reason, Reason::Stored { .. })) {
+        if reasons.any(|pending| matches!(pending.reason, Reason::Stored { .. })) {
             "\nto wait longer, increase `limits.idle` in the manifest; if these jobs are not meant \
              to run, declare their key as a queue with `consumed: false`"
         } else if self.waits_for_queue_timeout() {

@@ -322,7 +322,7 @@ impl Processes {
         let slots = locked(&self.0.slots);
         slots
             .values()
-            .filter_map(|it| Some(it.handle()?.child.pid()))
+            .filter_map(|slot| Some(slot.handle()?.child.pid()))
             .collect()
     }
 
@@ -491,9 +491,9 @@ impl Processes {
         let lookup = |name: &str| {
             let own = process
                 .into_iter()
-                .flat_map(|it| self.0.overrides.settings_of(it));
+                .flat_map(|process| self.0.overrides.settings_of(process));
             let own = own
-                .filter(|(it, _)| *it == name)
+                .filter(|(setting, _)| *setting == name)
                 .last()
                 .map(|(_, value)| value);
             own.or(self.0.dependencies.settings().get(name)).cloned()
@@ -988,7 +988,11 @@ const OUTPUT_TAIL_LINES: usize = 10;
 fn wrong_listen_address(running: &Running, fixed: &[u16]) -> Option<String> {
     let assigned = running.current.direct_address?;
     let found = sockets::listening(running.current.child.pid());
-    if found.is_empty() || found.iter().any(|it| it.port() == assigned.port()) {
+    if found.is_empty()
+        || found
+            .iter()
+            .any(|address| address.port() == assigned.port())
+    {
         return None;
     }
     let port = fixed

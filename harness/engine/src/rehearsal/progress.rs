@@ -120,7 +120,8 @@ impl Progress {
             let process = manifest.processes.get(&incarnation.role);
             incarnation.start <= MAX_STARTS
                 && (!self.ready.contains(*incarnation) || starting.contains(incarnation))
-                && process.is_some_and(|it| since.elapsed() < max_timeout(it.ready_within))
+                && process
+                    .is_some_and(|process| since.elapsed() < max_timeout(process.ready_within))
         };
         let latest = self.starts.iter().filter(is_pending);
         latest.map(|(_, (seq, _))| *seq).max()

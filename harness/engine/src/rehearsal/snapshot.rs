@@ -199,7 +199,7 @@ impl Snapshotter {
         for (message, at) in messages {
             let process = self.coordinator.history().read(|entries| {
                 match &entries
-                    .get(entries.partition_point(|it| it.seq < at))?
+                    .get(entries.partition_point(|entry| entry.seq < at))?
                     .event
                 {
                     Event::Stage { incarnation, .. } => Some(incarnation.clone()),
@@ -259,7 +259,7 @@ impl Snapshotter {
         let terminal_states = self.manifest.terminal.clone();
         for (state, expectation) in terminal_states
             .iter()
-            .filter_map(|(state, it)| Some((state, it.expectation.as_ref()?)))
+            .filter_map(|(state, terminal)| Some((state, terminal.expectation.as_ref()?)))
         {
             let subscriber = terminal_states[state].subscriber;
             let subscriber = subscriber.map(|index| self.manifest.subscribers[index].name.as_str());

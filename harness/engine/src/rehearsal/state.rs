@@ -16,23 +16,26 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn read(dependencies: &Dependencies) -> Result<Vec<Store>, RehearsalError> {
     let has_several_databases = dependencies.databases().len() > 1;
-    let reads = dependencies.provided.iter().map(|(name, it)| async move {
-        let stores = tokio::time::timeout(READ_TIMEOUT, it.lease.state(name)).await;
-        let stores = stores.unwrap_or_else(|_| Err(format!("no response in {READ_TIMEOUT:?}")));
-        let mut stores = stores.map_err(|reason| DependencyError::State {
-            dependency: name.clone(),
-            reason,
-        })?;
-        let is_relational =
-            |it: &&mut Store| matches!(it.kind, StoreKind::Table | StoreKind::Schema);
-        for store in stores.iter_mut().filter(is_relational) {
-            register_sensitive(store);
-            if has_several_databases && it.lease.database().is_some() {
-                store.name = format!("{name}:{}", store.name);
+    let reads = dependencies
+        .provided
+        .iter()
+        .map(|(name, provided)| async move {
+            let stores = tokio::time::timeout(READ_TIMEOUT, provided.lease.state(name)).await;
+            let stores = stores.unwrap_or_else(|_| Err(format!("no response in {READ_TIMEOUT:?}")));
+            let mut stores = stores.map_err(|reason| DependencyError::State {
+                dependency: name.clone(),
+                reason,
+            })?;
+            let is_relational =
+                |store: &&mut Store| matches!(store.kind, StoreKind::Table | StoreKind::Schema);
+            for store in stores.iter_mut().filter(is_relational) {
+                register_sensitive(store);
+                if has_several_databases && provided.lease.database().is_some() {
+                    store.name = format!("{name}:{}", store.name);
+                }
             }
-        }
-        Ok::<_, RehearsalError>(stores)
-    });
+            Ok::<_, RehearsalError>(stores)
+        });
     let mut stores: Vec<Store> = try_join_all(reads).await?.into_iter().flatten().collect();
     stores.extend(dependencies.requests.stores());
     if let Some(scratch) = &dependencies.scratch {
@@ -53,7 +56,9 @@ pub(super) fn addresses(dependencies: &Dependencies) -> Vec<(String, String)> {
         }
     }
     let directory = dependencies.scratch.as_ref();
-    addresses.extend(directory.map(|it| (scratch::NAME.to_owned(), it.placeholder_value())));
+    addresses.extend(
+        directory.map(|directory| (scratch::NAME.to_owned(), directory.placeholder_value())),
+    );
     addresses
 }
 

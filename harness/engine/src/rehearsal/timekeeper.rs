@@ -137,12 +137,15 @@ impl Timekeeper {
     /// Returns the abandoned call while it is held.
     fn abandoned(&self) -> Option<CallId> {
         let call = self.state().abandoned;
-        call.filter(|it| self.coordinator.is_held(*it))
+        call.filter(|call| self.coordinator.is_held(*call))
     }
 
     /// Begins a wait that would be too long in real time. Returns `None` if time cannot be skipped.
     pub fn begin(&self, options: WaitOptions) -> Option<LongWait<'_>> {
-        let clock = self.time().clock().filter(|it| it.obstacle().is_none())?;
+        let clock = self
+            .time()
+            .clock()
+            .filter(|clock| clock.obstacle().is_none())?;
         let mut course = Course::new(
             options.stride,
             clock.now(),
@@ -172,8 +175,9 @@ impl Timekeeper {
     pub fn silences(&self) -> Vec<Range<SystemTime>> {
         let now = self.time().now();
         let wall_time = self.time().wall_time();
-        let convert =
-            |it: &Range<Instant>| wall_time - (now - it.start)..wall_time - (now - it.end);
+        let convert = |silence: &Range<Instant>| {
+            wall_time - (now - silence.start)..wall_time - (now - silence.end)
+        };
         self.state().silences.iter().map(convert).collect()
     }
 
@@ -184,7 +188,9 @@ impl Timekeeper {
     /// See [`Lease::is_ready_to_skip`](rehearsal_proxy::dependency::Lease::is_ready_to_skip).
     fn are_servers_ready(&self) -> Result<bool, Obstacle> {
         let mut servers = self.dependencies.provided.values();
-        servers.try_fold(true, |all, it| Ok(it.lease.is_ready_to_skip()? && all))
+        servers.try_fold(true, |all, server| {
+            Ok(server.lease.is_ready_to_skip()? && all)
+        })
     }
 
     /// See [`System::processes`].
@@ -198,20 +204,20 @@ impl Timekeeper {
         if is_acting
             || survey
                 .latest_login()
-                .is_some_and(|it| it.elapsed() < LOGIN_TIME)
+                .is_some_and(|login| login.elapsed() < LOGIN_TIME)
         {
             return None;
         }
         let mut open = survey.open();
         let abandoned = self.abandoned();
-        open.retain(|it| Some(it.id) != abandoned);
+        open.retain(|call| Some(call.id) != abandoned);
         let statements = &mut self.state().statements;
-        statements.retain(|id, _| open.iter().any(|it| it.id == *id));
+        statements.retain(|id, _| open.iter().any(|call| call.id == *id));
         for call in open {
             let declared = &coordinator.manifest().dependencies[&call.normalized.dependency];
             let provided = self.dependencies.provided.get(&call.normalized.dependency);
             if declared.provide == Provide::Stub
-                || provided.is_some_and(|it| it.clock_scope == Some(ClockScope::Proxy))
+                || provided.is_some_and(|provided| provided.clock_scope == Some(ClockScope::Proxy))
                 || declared.protocol.is_database()
                     && statements
                         .entry(call.id)
@@ -226,10 +232,10 @@ impl Timekeeper {
             .dependencies
             .provided
             .values()
-            .filter(|it| it.clock_scope == Some(ClockScope::Server));
+            .filter(|provided| provided.clock_scope == Some(ClockScope::Server));
         let servers = servers
-            .filter_map(|it| it.dedicated.as_ref())
-            .flat_map(|it| it.processes());
+            .filter_map(|provided| provided.dedicated.as_ref())
+            .flat_map(|server| server.processes());
         Some(
             servers
                 .chain(self.processes.ids())
@@ -370,23 +376,23 @@ impl LongWait<'_> {
         self.keeper
             .coordinator
             .call_survey()
-            .retain_new(seen, |it| {
+            .retain_new(seen, |answered| {
                 let key = (
-                    it.call.incarnation.clone(),
-                    Arc::clone(&it.call.normalized),
-                    it.kind,
+                    answered.call.incarnation.clone(),
+                    Arc::clone(&answered.call.normalized),
+                    answered.kind,
                 );
                 let occurrence = Occurrence {
-                    at: it.answered,
-                    is_write: it.is_durable
-                        && it.kind != ReplyKind::Empty
-                        && !is_broadcast(&it.call.normalized),
-                    moves_messages: it.sent + it.received + it.settled > 0,
+                    at: answered.answered,
+                    is_write: answered.is_durable
+                        && answered.kind != ReplyKind::Empty
+                        && !is_broadcast(&answered.call.normalized),
+                    moves_messages: answered.sent + answered.received + answered.settled > 0,
                 };
                 let since = pace.latest_new().max(self.reported);
                 let is_routine = pace.record(key, occurrence);
-                if !is_routine && it.answered > since + self.options.exact {
-                    silences.push(since..it.answered);
+                if !is_routine && answered.answered > since + self.options.exact {
+                    silences.push(since..answered.answered);
                 }
                 !(is_routine && forgets_routine)
             });
@@ -406,7 +412,9 @@ impl System for LongWait<'_> {
             self.keeper.state().stepped = Instant::now();
         }
         let is_ready = self.keeper.are_servers_ready();
-        let is_ready = is_ready.map_err(|it| self.clock.block(it)).ok()?;
+        let is_ready = is_ready
+            .map_err(|obstacle| self.clock.block(obstacle))
+            .ok()?;
         self.keeper.followers().filter(|_| is_ready)
     }
 
@@ -418,7 +426,12 @@ impl System for LongWait<'_> {
         let mut state = self.keeper.state();
         let now = self.clock.now();
         let latest = state.pace.latest_new();
-        if latest > self.reported && self.options.pause.is_some_and(|it| now - latest >= it) {
+        if latest > self.reported
+            && self
+                .options
+                .pause
+                .is_some_and(|pause| now - latest >= pause)
+        {
             self.result = Some(Passed::Activity);
             return None;
         }

@@ -128,8 +128,8 @@ impl Difference {
     /// Describes the changed values of `item`.
     pub(super) fn changed(item: &Item, mut changes: Vec<Change>) -> Self {
         let suspects = changes.iter();
-        let suspects =
-            suspects.filter(|it| it.direction != Direction::TooLittle && !is_external(item));
+        let suspects = suspects
+            .filter(|change| change.direction != Direction::TooLittle && !is_external(item));
         let mut ignore: Vec<String> = suspects
             .map(|change| skeleton_address(&item.leaf_address(&change.path), &item.store))
             .collect();
@@ -153,7 +153,7 @@ impl Difference {
     /// Suggests a wildcard if only some of `runs` have the store. Its name is then generated, so
     /// the next run would not have it.
     pub(super) fn with_stable_ignore(mut self, runs: &[&State]) -> Self {
-        let has_store = |run: &&State| run.stores.iter().any(|it| it.name == self.store);
+        let has_store = |run: &&State| run.stores.iter().any(|store| store.name == self.store);
         if !runs.iter().all(has_store)
             && let Some(digit @ 1..) = self.store.find(|c: char| c.is_ascii_digit())
         {
@@ -165,7 +165,11 @@ impl Difference {
 
     /// Returns whether the difference shows too little or too much work.
     pub fn direction(&self) -> Direction {
-        let all = |direction| self.changes.iter().all(|it| it.direction == direction);
+        let all = |direction| {
+            self.changes
+                .iter()
+                .all(|change| change.direction == direction)
+        };
         match self.kind {
             DifferenceKind::Missing => Direction::TooLittle,
             DifferenceKind::Duplicate => Direction::TooMuch,
@@ -200,7 +204,9 @@ impl fmt::Display for Difference {
         if !self.record.is_empty() {
             write!(f, " ({})", self.record)?;
         }
-        self.changes.iter().try_for_each(|it| write!(f, "\n  {it}"))
+        self.changes
+            .iter()
+            .try_for_each(|change| write!(f, "\n  {change}"))
     }
 }
 
@@ -265,7 +271,11 @@ pub(crate) fn looks_like_bookkeeping(address: &str) -> bool {
     const WORDS: &str = "attempt attempts audit cache error errors heartbeat heartbeats hostname \
         log logs metrics pid retries retry stats temp tmp trace traceback tries worker";
     let mut words = address.split(|c: char| !c.is_alphanumeric());
-    words.any(|word| WORDS.split(' ').any(|it| it.eq_ignore_ascii_case(word)))
+    words.any(|word| {
+        WORDS
+            .split(' ')
+            .any(|known| known.eq_ignore_ascii_case(word))
+    })
 }
 
 /// Returns a line for each of `differences`, or for the first few.
@@ -280,13 +290,20 @@ pub(crate) fn describe_all(differences: &[Difference]) -> Vec<String> {
 
 /// Returns the manifest lines that accept `differences`, if all of them look like bookkeeping.
 pub(crate) fn ignore_hint(differences: &[Difference]) -> Option<String> {
-    let is_bookkeeping = |it: &Difference| {
-        !it.ignore.is_empty() && it.ignore.iter().all(|entry| looks_like_bookkeeping(entry))
+    let is_bookkeeping = |difference: &Difference| {
+        !difference.ignore.is_empty()
+            && difference
+                .ignore
+                .iter()
+                .all(|entry| looks_like_bookkeeping(entry))
     };
     if differences.is_empty() || !differences.iter().all(is_bookkeeping) {
         return None;
     }
-    let entries: BTreeSet<&String> = differences.iter().flat_map(|it| &it.ignore).collect();
+    let entries: BTreeSet<&String> = differences
+        .iter()
+        .flat_map(|difference| &difference.ignore)
+        .collect();
     let quote = |entry: &&String| {
         if entry
             .chars()

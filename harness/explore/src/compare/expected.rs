@@ -58,7 +58,7 @@ impl Unordered {
             }
         }
         for ((store, path, _), runs) in orders {
-            if runs.iter().all(|it| !it.is_empty()) && runs.iter().any(|it| *it != runs[0]) {
+            if runs.iter().all(|run| !run.is_empty()) && runs.iter().any(|run| *run != runs[0]) {
                 unordered.insert((Arc::clone(store), path.to_owned()));
             }
         }
@@ -161,7 +161,7 @@ impl Expected {
         let mut templates = derive(&items.collect::<Vec<_>>()).map_err(|differences| {
             let differences = differences.into_iter();
             differences
-                .map(|it| it.with_stable_ignore(runs))
+                .map(|difference| difference.with_stable_ignore(runs))
                 .collect::<Vec<_>>()
         })?;
         if let Some(later) = later {
@@ -191,11 +191,12 @@ impl Expected {
         let examples = |item: &Item| {
             let all = self.templates.iter();
             let store = Arc::clone(&item.store);
-            all.map(|it| &it.example)
-                .filter(move |it| it.store == store)
+            all.map(|template| &template.example)
+                .filter(move |example| example.store == store)
         };
-        items
-            .retain(|it| examples(it).next().is_some() || !self.filter.is_registration(it, actual));
+        items.retain(|record| {
+            examples(record).next().is_some() || !self.filter.is_registration(record, actual)
+        });
         let has_changed = !items.is_empty() || !lost.is_empty();
         let unconsumed = subtract(&self.consumed, &lost);
         items.extend(unconsumed.iter().cloned());
@@ -219,7 +220,9 @@ impl Expected {
         // Work that was done too often is not work that remains to be done.
         let leftovers = extra.into_iter().rev().zip(differences.iter().rev());
         let leftovers: Vec<&Item> = leftovers
-            .filter(|(item, it)| it.direction() != Direction::TooMuch && !unconsumed.contains(item))
+            .filter(|(item, difference)| {
+                difference.direction() != Direction::TooMuch && !unconsumed.contains(item)
+            })
             .map(|(item, _)| item)
             .collect();
         // A wildcard also fits the value from before the workload, but every fault-free run
@@ -241,7 +244,7 @@ impl Expected {
             is_untouched: !has_changed && extra_keys.is_empty(),
             timer: leftovers
                 .iter()
-                .find_map(|it| timer(it, period, &self.templates)),
+                .find_map(|leftover| timer(leftover, period, &self.templates)),
             expiry,
         }
     }
@@ -289,7 +292,7 @@ impl Expected {
     /// Returns whether the fault-free runs give an expiry to the key of `item`, and `actual` does not.
     fn should_expire(&self, item: &Item, actual: &State) -> bool {
         let mut templates = self.expiring.iter().flatten();
-        templates.any(|it| it.is_version(item, &actual.period))
+        templates.any(|template| template.is_version(item, &actual.period))
             && !actual.lifetimes.contains_key(&item.address())
     }
 
@@ -297,12 +300,12 @@ impl Expected {
         let pattern = template.patterns.get(&path);
         let actual = item.leaves.get(&path);
         let mut idle = self.filter.idle().iter();
-        let initial = idle.find(|it| it.store == item.store && it.key() == item.key());
-        let initial = initial.and_then(|it| it.leaves.get(&path));
+        let initial = idle.find(|record| record.store == item.store && record.key() == item.key());
+        let initial = initial.and_then(|record| record.leaves.get(&path));
         let expected = template.example.leaves.get(&path);
         let has_right_form = pattern.zip(actual);
         let has_right_form =
-            has_right_form.is_some_and(|(it, value)| it.matches(value, period).is_some());
+            has_right_form.is_some_and(|(pattern, value)| pattern.matches(value, period).is_some());
         let time = actual.filter(|_| pattern.is_some_and(Pattern::is_time));
         let time = time.and_then(|value| parse_time(&text(value), period.end()));
         Change {
@@ -344,7 +347,7 @@ impl Expected {
         let items = self
             .templates
             .iter()
-            .map(|it| &it.example)
+            .map(|template| &template.example)
             .chain(&self.consumed);
         items.map(|item| {
             (
@@ -407,8 +410,11 @@ impl Expected {
 
     /// Returns whether the fault-free runs leave keys that are compared in the store `name`.
     pub(crate) fn has_keys_in(&self, name: &str) -> bool {
-        let mut stores = self.templates.iter().map(|it| &it.example.store);
-        stores.any(|it| it.kind == StoreKind::Keys && it.name == name)
+        let mut stores = self
+            .templates
+            .iter()
+            .map(|template| &template.example.store);
+        stores.any(|store| store.kind == StoreKind::Keys && store.name == name)
     }
 
     /// Returns whether the fault-free runs leave keys that expire.
@@ -538,7 +544,9 @@ impl<'t, 'i> Matching<'t, 'i> {
                 .iter()
                 .enumerate()
                 .filter(|(index, _)| !is_taken[*index]);
-            let fits = free.filter_map(|(index, it)| Some((index, template.matches(it, period)?)));
+            let fits = free.filter_map(|(index, candidate)| {
+                Some((index, template.matches(candidate, period)?))
+            });
             (template, fits.collect())
         };
         let mut matching = Self {
@@ -569,7 +577,8 @@ impl<'t, 'i> Matching<'t, 'i> {
             }
             let open = self.open.iter().enumerate();
             let possible = open.filter(|(_, (_, candidates))| !candidates.is_empty());
-            let Some((next, _)) = possible.min_by_key(|(_, (_, it))| it.len()) else {
+            let Some((next, _)) = possible.min_by_key(|(_, (_, candidates))| candidates.len())
+            else {
                 return;
             };
             let (template, mut candidates) = self.open.remove(next);
@@ -584,7 +593,11 @@ impl<'t, 'i> Matching<'t, 'i> {
     fn is_reordered(&self, period: &Period) -> bool {
         let mut times = Vec::new();
         for (template, item) in &self.assigned {
-            for (path, _) in template.patterns.iter().filter(|(_, it)| it.is_time()) {
+            for (path, _) in template
+                .patterns
+                .iter()
+                .filter(|(_, pattern)| pattern.is_time())
+            {
                 let time = |item: &Item| parse_time(&text(&item.leaves[path]), period.end());
                 times.extend(time(&template.example).zip(time(item)));
             }
@@ -624,8 +637,13 @@ fn derive(runs: &[(Vec<Item>, &Period)]) -> Result<Vec<Template>, Vec<Difference
         if let Some(other) = unstable
             .and_then(|path| others.find(|other| other.leaves[path] != example.leaves[path]))
         {
-            let whole =
-                |it: &Item| Difference::new(DifferenceKind::Unexpected, it, &it.describe(|_| true));
+            let whole = |record: &Item| {
+                Difference::new(
+                    DifferenceKind::Unexpected,
+                    record,
+                    &record.describe(|_| true),
+                )
+            };
             return Err(vec![whole(example), whole(other)]);
         }
     }
@@ -672,7 +690,11 @@ fn counterparts<'o>(items: &[Item], others: &'o [Item]) -> Result<Vec<&'o Item>,
     let equal = items.iter();
     let equal = equal.map(|item| take(&|free| free.iter().position(|other| *other == item)));
     let mut found: Vec<Option<&Item>> = equal.collect();
-    for (item, found) in items.iter().zip(&mut found).filter(|(_, it)| it.is_none()) {
+    for (item, found) in items
+        .iter()
+        .zip(&mut found)
+        .filter(|(_, partner)| partner.is_none())
+    {
         *found = take(&|free| {
             let comparable = free.iter().enumerate().filter(|(_, other)| {
                 item.store == other.store && item.leaves.keys().eq(other.leaves.keys())
@@ -681,7 +703,10 @@ fn counterparts<'o>(items: &[Item], others: &'o [Item]) -> Result<Vec<&'o Item>,
             closest.map(|(index, _)| index)
         });
     }
-    let lonely = items.iter().zip(&found).filter(|(_, it)| it.is_none());
+    let lonely = items
+        .iter()
+        .zip(&found)
+        .filter(|(_, partner)| partner.is_none());
     let lonely = lonely.map(|(item, _)| item).chain(free);
     let differences: Vec<Difference> = lonely
         .map(|item| Difference::new(DifferenceKind::Unexpected, item, &item.describe(|_| true)))
@@ -715,13 +740,15 @@ fn unlink_shared_values(templates: &mut [Template], run: &State, later: &State) 
     let count = |items: &[Item], value: &str| {
         let leaves = items.iter().flat_map(|item| item.leaves.values());
         leaves
-            .filter(|leaf| words(&text(leaf)).iter().any(|it| bare_id(it) == value))
+            .filter(|leaf| words(&text(leaf)).iter().any(|word| bare_id(word) == value))
             .count()
     };
-    let patterns = templates.iter_mut().flat_map(|it| it.patterns.values_mut());
+    let patterns = templates
+        .iter_mut()
+        .flat_map(|template| template.patterns.values_mut());
     for part in patterns.flat_map(Pattern::parts_mut) {
         if let Part::Variable(variable) = part
-            && let Some(value) = variable.name.as_ref().and_then(|it| it.split(' ').next())
+            && let Some(value) = variable.name.as_ref().and_then(|name| name.split(' ').next())
             && count(&added, value) > count(&replaced, value)
             // A value that only the last message has belongs to that message.
             && count(&run.items, value) > 0
@@ -788,7 +815,7 @@ fn timer(item: &Item, period: &Period, templates: &[Template]) -> Option<String>
     item.leaves.iter().find_map(|(path, value)| {
         let remaining = parse_time(&text(value), now)? - now;
         // A time that is the same in every run comes from `prepare`, and not from the job.
-        let is_fixture = |it: &Template| matches!(it.patterns.get(path), Some(Pattern::Exact(it)) if it == value);
+        let is_fixture = |candidate: &Template| matches!(candidate.patterns.get(path), Some(Pattern::Exact(exact)) if exact == value);
         if templates.iter().any(is_fixture) {
             return None;
         }

@@ -85,13 +85,21 @@ impl Filter {
         filter.transient = shapes(&transient, &worked.period);
         filter.idle = filter.apply(&idle[0].items_with(&prepared), &worked.period);
         filter.prepared = prepared;
-        let count =
-            |state: &State, store| state.items.iter().filter(|it| it.store == store).count();
-        for store in worked.stores.iter().filter(|it| !it.key.is_empty()) {
-            let most = idle.iter().map(|it| count(it, Arc::clone(store))).max();
+        let count = |state: &State, store| {
+            state
+                .items
+                .iter()
+                .filter(|record| record.store == store)
+                .count()
+        };
+        for store in worked.stores.iter().filter(|store| !store.key.is_empty()) {
+            let most = idle
+                .iter()
+                .map(|state| count(state, Arc::clone(store)))
+                .max();
             if restarted
                 .iter()
-                .any(|it| Some(count(it, Arc::clone(store))) > most)
+                .any(|state| Some(count(state, Arc::clone(store))) > most)
             {
                 filter.registries.insert(Arc::clone(store));
             }
@@ -113,13 +121,13 @@ impl Filter {
     pub(super) fn is_registration(&self, item: &Item, state: &State) -> bool {
         let mut initial = state.initial.iter();
         self.registries.contains(&item.store)
-            && initial.any(|it| {
-                it.store == item.store
-                    && it.key() == item.key()
+            && initial.any(|record| {
+                record.store == item.store
+                    && record.key() == item.key()
                     && self
                         .transient
                         .iter()
-                        .any(|shape| shape.matches(it, &state.period))
+                        .any(|shape| shape.matches(record, &state.period))
             })
     }
 
@@ -180,7 +188,9 @@ impl Filter {
         let mut prefixes = Vec::new();
         for store in &state.stores {
             let columns = store.columns.iter();
-            let columns: Vec<_> = columns.map(|it| format!("{}.{it}", store.name)).collect();
+            let columns: Vec<_> = columns
+                .map(|column| format!("{}.{column}", store.name))
+                .collect();
             prefixes.extend(if columns.is_empty() {
                 vec![compile(&store.name)]
             } else {
@@ -268,7 +278,10 @@ fn varying_leaves(versions: &[&Item]) -> BTreeSet<String> {
         let value = versions[0].leaves.get(*path);
         versions.iter().any(|item| item.leaves.get(*path) != value)
     };
-    paths.filter(varies).map(|it| without_indexes(it)).collect()
+    paths
+        .filter(varies)
+        .map(|path| without_indexes(path))
+        .collect()
 }
 
 /// Groups items that differ only in generated words, and derives a shape from each group.
@@ -284,7 +297,10 @@ fn shapes(items: &[&Item], period: &Period) -> Vec<Shape> {
     }
     let shape = |group: Vec<&Item>| {
         let patterns = group[0].leaves.iter().map(|(path, value)| {
-            let samples: Vec<_> = group.iter().map(|it| (&it.leaves[path], period)).collect();
+            let samples: Vec<_> = group
+                .iter()
+                .map(|record| (&record.leaves[path], period))
+                .collect();
             let mut pattern = match group.len() {
                 // One example does not show what varies.
                 1 => Pattern::without_numbers(value),

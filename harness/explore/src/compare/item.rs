@@ -48,13 +48,16 @@ impl Period {
     /// Returns whether the system did no work around any of `times`.
     pub(super) fn was_silent(&self, times: &RangeInclusive<f64>) -> bool {
         let mut silences = self.silences.iter();
-        silences.any(|it| {
-            it.start + AROUND_WORK < *times.start() && *times.end() < it.end - AROUND_WORK
+        silences.any(|silence| {
+            silence.start + AROUND_WORK < *times.start() && *times.end() < silence.end - AROUND_WORK
         })
     }
 
     pub(super) fn skipped(&self) -> f64 {
-        self.silences.iter().map(|it| it.end - it.start).sum()
+        self.silences
+            .iter()
+            .map(|silence| silence.end - silence.start)
+            .sum()
     }
 }
 
@@ -147,7 +150,7 @@ impl State {
     pub(crate) fn with_silences(mut self, silences: &[Range<SystemTime>]) -> Self {
         self.period.silences = silences
             .iter()
-            .map(|it| seconds(it.start)..seconds(it.end))
+            .map(|silence| seconds(silence.start)..seconds(silence.end))
             .collect();
         self
     }
@@ -228,7 +231,11 @@ impl Item {
         let mut moves = Vec::new();
         for (new, (element, old)) in elements.iter().enumerate() {
             let at = |index: &usize, rest| format!("{path}[{index}]{rest}");
-            moves.extend(element.iter().map(|(it, _)| (at(old, it), at(&new, it))));
+            moves.extend(
+                element
+                    .iter()
+                    .map(|(rest, _)| (at(old, rest), at(&new, rest))),
+            );
         }
         let take = |(old, new)| Some((new, self.leaves.remove(&old)?));
         let leaves: Vec<_> = moves.into_iter().filter_map(take).collect();
@@ -243,7 +250,12 @@ impl Item {
 
     /// Returns the name by which `explore.ignore` refers to the item.
     pub(super) fn address(&self) -> String {
-        let leaf = |name: &str| self.leaves.get(name).filter(|it| !it.is_null()).map(text);
+        let leaf = |name: &str| {
+            self.leaves
+                .get(name)
+                .filter(|value| !value.is_null())
+                .map(text)
+        };
         let name = &self.store.name;
         match self.store.kind {
             StoreKind::Table | StoreKind::Queue => name.clone(),
@@ -291,7 +303,7 @@ impl Item {
 /// a mail comes last, where it cannot push out the subject.
 pub(super) fn join_leaves(mut leaves: Vec<String>) -> String {
     const LONG: usize = 100;
-    leaves.sort_by_key(|it| it.len() > LONG);
+    leaves.sort_by_key(|leaf| leaf.len() > LONG);
     leaves.join(", ")
 }
 
@@ -347,7 +359,7 @@ fn flatten(path: String, value: &Value, leaves: &mut BTreeMap<String, Value>) {
                     let text = member.to_string();
                     words(&text)
                         .into_iter()
-                        .filter(|it| !is_generated(it))
+                        .filter(|word| !is_generated(word))
                         .collect::<String>()
                 });
             }

@@ -252,7 +252,7 @@ impl Variable {
             let mut chars = samples.iter().flat_map(|sample| sample.chars());
             chars.all(|c| alphabet.contains(c))
         };
-        let is_number = samples.iter().all(|it| it.parse::<f64>().is_ok());
+        let is_number = samples.iter().all(|sample| sample.parse::<f64>().is_ok());
         let alphabet = [Alphabet::Number, Alphabet::Id]
             .into_iter()
             .skip(usize::from(!is_number))
@@ -302,11 +302,11 @@ fn is_base64(text: &str) -> bool {
 /// placeholder, such as `pending` or `0`.
 fn min_len(samples: &[String]) -> usize {
     let shortest = samples.iter().map(String::len).min().unwrap_or_default();
-    let is_integer = |text: &String| text.bytes().all(|it| it.is_ascii_digit());
-    if samples.iter().all(|it| it.parse::<f64>().is_ok()) {
+    let is_integer = |text: &String| text.bytes().all(|byte| byte.is_ascii_digit());
+    if samples.iter().all(|sample| sample.parse::<f64>().is_ok()) {
         let is_large = shortest >= MIN_DISTINCTIVE_LEN && samples.iter().all(is_integer);
         if is_large { 3 } else { 1 }
-    } else if samples.iter().all(|it| it.len() == shortest) {
+    } else if samples.iter().all(|sample| sample.len() == shortest) {
         // An ID of a fixed size can still lose its leading zeros.
         (shortest * 3 / 4).max(1)
     } else {
@@ -383,7 +383,7 @@ fn match_parts<'p>(parts: &'p [Part], text: &str, period: &Period) -> Option<Bin
 pub(super) fn bare_id(word: &str) -> &str {
     let digits = word.trim_start_matches(|c: char| c.is_ascii_alphabetic());
     let number = digits.trim_start_matches('0');
-    if number.len() >= MIN_DISTINCTIVE_LEN && number.bytes().all(|it| it.is_ascii_digit()) {
+    if number.len() >= MIN_DISTINCTIVE_LEN && number.bytes().all(|byte| byte.is_ascii_digit()) {
         number
     } else {
         word
@@ -447,7 +447,7 @@ pub(super) fn parse_time(word: &str, now: f64) -> Option<f64> {
         .then(|| rehearsal_core::url::decode(&word.replace('+', " ")));
     let time = match ISO.captures(decoded.as_deref().unwrap_or(word)) {
         Some(iso) => {
-            let part = |index, default| iso.get(index).map_or(default, |it| it.as_str());
+            let part = |index, default| iso.get(index).map_or(default, |group| group.as_str());
             let zone = match part(4, "Z") {
                 "Z" | "UTC" => "Z".to_owned(),
                 zone if zone.len() == 3 => format!("{zone}:00"),

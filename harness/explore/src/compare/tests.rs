@@ -263,7 +263,9 @@ fn a_randomly_chosen_row_may_differ() {
 #[test]
 fn recovery_may_change_the_record_of_a_dead_process() {
     let workers = |rows: &[(u32, &str)]| {
-        let rows = rows.iter().map(|(id, it)| json!({"id": id, "state": it}));
+        let rows = rows
+            .iter()
+            .map(|(id, status)| json!({"id": id, "state": status}));
         state(&json!({"workers": rows.collect::<Vec<_>>()}))
     };
     let idle = [workers(&[(10, "up")]), workers(&[(20, "up")])];
@@ -393,7 +395,10 @@ fn suggests_a_wildcard_only_for_a_generated_table_name() {
     let runs = tables.each_ref().map(state);
     let filter = Arc::new(Filter::new(&[], &[state(&json!({}))], &[], &runs[0]));
     let differences = Expected::new(&filter, &runs.each_ref(), None).unwrap_err();
-    let mut ignore: Vec<String> = differences.into_iter().flat_map(|it| it.ignore).collect();
+    let mut ignore: Vec<String> = differences
+        .into_iter()
+        .flat_map(|difference| difference.ignore)
+        .collect();
     ignore.sort();
     ignore.dedup();
     assert_eq!(ignore, ["events_*", "log_v2"]);

@@ -65,10 +65,10 @@ impl Files {
         Self {
             directories: source
                 .iter()
-                .filter_map(|it| absolute(&root.join(it)))
+                .filter_map(|directory| absolute(&root.join(directory)))
                 .collect(),
             packages,
-            has_images: processes.any(|it| it.container.settings.image.is_some()),
+            has_images: processes.any(|process| process.container.settings.image.is_some()),
             ..Self::at(root)
         }
     }
@@ -97,7 +97,10 @@ impl Files {
         let path = self.root.join(file);
         if let Some((name, _)) = package(&path) {
             let simple = |name: &str| name.to_lowercase().replace('-', "_");
-            let is_own = self.packages.iter().any(|it| simple(it) == simple(&name));
+            let is_own = self
+                .packages
+                .iter()
+                .any(|package| simple(package) == simple(&name));
             return if is_own {
                 Owner::Application(path)
             } else {
@@ -108,12 +111,12 @@ impl Files {
             let all = self.jvm_sources.get_or_init(|| {
                 self.directories
                     .iter()
-                    .flat_map(|it| list_jvm_sources(it))
+                    .flat_map(|directory| list_jvm_sources(directory))
                     .collect()
             });
             return match all
                 .iter()
-                .filter(|it| it.ends_with(file))
+                .filter(|source| source.ends_with(file))
                 .collect::<Vec<_>>()[..]
             {
                 [only] => Owner::Application(only.clone()),
@@ -124,9 +127,12 @@ impl Files {
         let inside = self
             .directories
             .iter()
-            .find_map(|it| path.strip_prefix(it).ok());
+            .find_map(|directory| path.strip_prefix(directory).ok());
         let text = format!("/{}", inside.unwrap_or(&path).display());
-        if NOT_APPLICATION.iter().any(|it| text.contains(it)) {
+        if NOT_APPLICATION
+            .iter()
+            .any(|fragment| text.contains(fragment))
+        {
             return Owner::Other;
         }
         if inside.is_some() {
@@ -134,9 +140,13 @@ impl Files {
         }
         let ends = (1..=MAX_IMAGE_PREFIX)
             .map(|skipped| path.iter().skip(1 + skipped).collect::<PathBuf>());
-        let mut copies = ends.flat_map(|end| self.directories.iter().map(move |it| it.join(&end)));
+        let mut copies = ends.flat_map(|end| {
+            self.directories
+                .iter()
+                .map(move |directory| directory.join(&end))
+        });
         copies
-            .find(|it| self.has_images && it.is_file())
+            .find(|copy| self.has_images && copy.is_file())
             .map_or(Owner::Other, Owner::Application)
     }
 
@@ -157,11 +167,11 @@ impl Files {
         let installed = package(&path).map(|(_, inside)| inside);
         // CI runs at the top of the repository, and its annotations need paths from there.
         let here = std::env::current_dir()
-            .and_then(|it| it.canonicalize())
+            .and_then(|directory| directory.canonicalize())
             .unwrap_or_default();
         let relative = [&here, &self.root]
             .into_iter()
-            .find_map(|it| path.strip_prefix(it).ok());
+            .find_map(|base| path.strip_prefix(base).ok());
         Some(Source::Line {
             file: installed
                 .as_deref()
@@ -182,13 +192,13 @@ fn package(path: &Path) -> Option<(String, PathBuf)> {
     let parts: Vec<&str> = path.to_str()?.split('/').collect();
     let at = parts
         .iter()
-        .rposition(|it| PACKAGE_DIRECTORIES.contains(it))?;
+        .rposition(|part| PACKAGE_DIRECTORIES.contains(part))?;
     let name = match (parts[at], &parts[at + 1..]) {
         (_, [scope, name, ..]) if scope.starts_with('@') => format!("{scope}/{name}"),
         // The directory of a gem ends with its version.
         ("gems", [name, ..]) => name
             .split('-')
-            .take_while(|it| !it.starts_with(char::is_numeric))
+            .take_while(|part| !part.starts_with(char::is_numeric))
             .collect::<Vec<_>>()
             .join("-"),
         (_, [name, ..]) => name.trim_end_matches(".py").to_owned(),
@@ -199,7 +209,7 @@ fn package(path: &Path) -> Option<(String, PathBuf)> {
 
 fn is_jvm_file(path: &Path) -> bool {
     path.extension()
-        .is_some_and(|it| JVM_EXTENSIONS.iter().any(|known| it == *known))
+        .is_some_and(|extension| JVM_EXTENSIONS.iter().any(|known| extension == *known))
 }
 
 fn list_jvm_sources(directory: &Path) -> Vec<PathBuf> {
@@ -208,7 +218,7 @@ fn list_jvm_sources(directory: &Path) -> Vec<PathBuf> {
         let name = entry.file_name().to_string_lossy().into_owned();
         if is_jvm_file(&entry.path()) {
             files.push(entry.path());
-        } else if entry.file_type().is_ok_and(|it| it.is_dir())
+        } else if entry.file_type().is_ok_and(|file_type| file_type.is_dir())
             && !name.starts_with('.')
             && !["target", "reports", "node_modules"].contains(&&*name)
         {

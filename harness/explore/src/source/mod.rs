@@ -44,32 +44,39 @@ impl Attributed<'_> {
     }
 
     fn chain(&self, depth: usize) -> Vec<&Frame> {
-        (depth..).map_while(|it| self.frame(it)).collect()
+        (depth..).map_while(|level| self.frame(level)).collect()
     }
 }
 
 /// Sets the source of each call of `flow` that `calls` leave no doubt about.
 pub(crate) fn attach(flow: &mut Flow, calls: &[TracedCall], files: &Files) {
     let mut sources = Vec::new();
-    for process in calls.iter().map(|it| &it.process).collect::<BTreeSet<_>>() {
-        let own: Vec<&TracedCall> = calls.iter().filter(|it| it.process == *process).collect();
+    for process in calls
+        .iter()
+        .map(|call| &call.process)
+        .collect::<BTreeSet<_>>()
+    {
+        let own: Vec<&TracedCall> = calls
+            .iter()
+            .filter(|call| call.process == *process)
+            .collect();
         let found = attribute(&own, flow, files);
-        sources.extend(own.into_iter().zip(found).filter(|(it, _)| it.is_work));
+        sources.extend(own.into_iter().zip(found).filter(|(call, _)| call.is_work));
     }
     let keys: Vec<_> = flow
         .calls
         .iter()
-        .map(|it| (it.process.clone(), it.call.clone(), it.reply))
+        .map(|call| (call.process.clone(), call.call.clone(), call.reply))
         .collect();
     for (index, (key, target)) in keys.iter().zip(&mut flow.calls).enumerate() {
         let (process, call, reply) = key;
-        let same = sources.iter().filter(|(it, _)| {
-            it.process == *process && it.reply == *reply && call.covers(&it.call)
+        let same = sources.iter().filter(|(traced, _)| {
+            traced.process == *process && traced.reply == *reply && call.covers(&traced.call)
         });
         let same: Vec<&Option<Source>> = same.map(|(_, source)| source).collect();
-        let count = |keys: &[_]| keys.iter().filter(|it| *it == key).count();
+        let count = |keys: &[_]| keys.iter().filter(|other| *other == key).count();
         target.source = match &same[..] {
-            [first, rest @ ..] if rest.iter().all(|it| it == first) => (*first).clone(),
+            [first, rest @ ..] if rest.iter().all(|source| source == first) => (*first).clone(),
             all if all.len() == count(&keys) => all[count(&keys[..index])].clone(),
             _ => None,
         };
@@ -84,7 +91,7 @@ fn attribute(calls: &[&TracedCall], flow: &Flow, files: &Files) -> Vec<Option<So
             .frames
             .iter()
             .chain(stack.origin.iter().flatten())
-            .filter(|it| is_own(it))
+            .filter(|frame| is_own(frame))
             .cloned()
             .collect()
     };
@@ -97,24 +104,24 @@ fn attribute(calls: &[&TracedCall], flow: &Flow, files: &Files) -> Vec<Option<So
                 .collect();
             others
                 .iter()
-                .all(|it| own_frames(it) == own_frames(stack))
+                .all(|other| own_frames(other) == own_frames(stack))
                 .then_some(Attributed { traced, stack, own })
         })
         .collect();
     let all: Vec<&Attributed<'_>> = attributed.iter().flatten().collect();
-    let origin = |it: &Attributed<'_>| {
-        it.stack
+    let origin = |call: &Attributed<'_>| {
+        call.stack
             .origin
             .iter()
             .flatten()
-            .find(|it| is_own(it))
+            .find(|frame| is_own(frame))
             .cloned()
     };
     // A task that already ran before the submission is a library's loop, whoever has started it.
     let lasting: HashSet<Frame> = all
         .iter()
-        .filter(|it| !it.traced.is_work && it.own.is_empty())
-        .filter_map(|it| origin(it))
+        .filter(|call| !call.traced.is_work && call.own.is_empty())
+        .filter_map(|call| origin(call))
         .collect();
     let mut callbacks = HashSet::new();
     let source = |call: &Option<Attributed<'_>>| {
@@ -136,8 +143,8 @@ fn attribute(calls: &[&TracedCall], flow: &Flow, files: &Files) -> Vec<Option<So
             }
         };
         frame
-            .filter(|it| it.line > 0)
-            .and_then(|it| files.line(&it))
+            .filter(|frame| frame.line > 0)
+            .and_then(|frame| files.line(&frame))
     };
     attributed.iter().map(source).collect()
 }
@@ -148,11 +155,11 @@ fn is_run_loop(call: &Attributed<'_>, all: &[&Attributed<'_>], files: &Files) ->
     let chain = call.chain(0);
     let direct = || {
         all.iter()
-            .filter(|it| it.chain(0) == chain)
-            .map(|it| it.traced)
+            .filter(|other| other.chain(0) == chain)
+            .map(|other| other.traced)
     };
-    let receives_and_settles = direct().any(|it| it.receives && !it.settles)
-        && direct().any(|it| it.settles && !it.receives);
+    let receives_and_settles = direct().any(|traced| traced.receives && !traced.settles)
+        && direct().any(|traced| traced.settles && !traced.receives);
     // The same line is further out, with frames of a library between it and the application's handler.
     let calls_back = |other: &&&Attributed<'_>| {
         (1..other.own.len()).any(|depth| {
@@ -160,18 +167,21 @@ fn is_run_loop(call: &Attributed<'_>, all: &[&Attributed<'_>], files: &Files) ->
             other.chain(depth) == chain
                 && between
                     .iter()
-                    .any(|it| matches!(files.owner(&it.file), Owner::Package(_)))
+                    .any(|frame| matches!(files.owner(&frame.file), Owner::Package(_)))
         })
     };
     let inner = all.iter().filter(calls_back).count();
-    let different = direct().map(|it| &it.call).collect::<HashSet<_>>().len();
+    let different = direct()
+        .map(|traced| &traced.call)
+        .collect::<HashSet<_>>()
+        .len();
     let is_under_most = (inner + direct().count()) * 2 > all.len();
     receives_and_settles
         || is_under_most
             && (inner > 0
                 || different > 1
-                    && direct().any(|it| !it.is_work)
-                    && direct().any(|it| it.receives))
+                    && direct().any(|traced| !traced.is_work)
+                    && direct().any(|traced| traced.receives))
 }
 
 /// Returns the innermost frame, unless it is a helper through which different lines make different
@@ -183,14 +193,14 @@ fn distinguishing_frame<'a>(
     let is_shared = |depth: &usize| {
         all.iter().any(|other| {
             other.traced.call != call.traced.call
-                && (0..=*depth).all(|it| other.frame(it) == call.frame(it))
+                && (0..=*depth).all(|level| other.frame(level) == call.frame(level))
                 && other
                     .frame(depth + 1)
                     .zip(call.frame(depth + 1))
                     .is_some_and(|(one, two)| one != two)
         })
     };
-    call.frame((0..call.own.len()).find(|it| !is_shared(it))?)
+    call.frame((0..call.own.len()).find(|depth| !is_shared(depth))?)
 }
 
 /// Names the library that has made a call by itself. `is_complete` says that no frame of the
@@ -204,9 +214,9 @@ fn library(call: &Attributed<'_>, flow: &Flow, files: &Files, is_complete: bool)
         }
     }
     let simple = |name: &str| name.to_lowercase().replace(['_', '-', ' '], "");
-    let mut used = flow.libraries.iter().map(|it| &it.name);
+    let mut used = flow.libraries.iter().map(|library| &library.name);
     let named = used
-        .find(|name| counts.keys().any(|it| simple(it) == simple(name)))
+        .find(|name| counts.keys().any(|package| simple(package) == simple(name)))
         .cloned();
     let most = counts
         .into_iter()
@@ -227,23 +237,25 @@ mod tests {
             let frame = |word: &str| Frame {
                 file: word
                     .split_once(':')
-                    .map_or(format!("/x/site-packages/{word}/m.py"), |it| {
-                        format!("/app/{}", it.0)
+                    .map_or(format!("/x/site-packages/{word}/m.py"), |parts| {
+                        format!("/app/{}", parts.0)
                     }),
-                line: word.split_once(':').map_or(1, |it| it.1.parse().unwrap()),
+                line: word
+                    .split_once(':')
+                    .map_or(1, |parts| parts.1.parse().unwrap()),
                 function: "f".to_owned(),
             };
             text.split_whitespace().map(frame).collect()
         };
         let work: Vec<&str> = rows
             .iter()
-            .map(|it| it.0)
-            .filter(|it| !it.ends_with('?'))
+            .map(|row| row.0)
+            .filter(|name| !name.ends_with('?'))
             .collect();
         let calls = rows.iter().map(|(name, stack)| {
             let (own, origin) = stack
                 .split_once('|')
-                .map_or((*stack, None), |it| (it.0, Some(it.1)));
+                .map_or((*stack, None), |parts| (parts.0, Some(parts.1)));
             let call = flow(name.trim_end_matches('?')).calls.remove(0);
             TracedCall {
                 stacks: vec![Stack {
@@ -263,7 +275,7 @@ mod tests {
         attach(&mut flow, &calls.collect::<Vec<_>>(), &Files::at("/app"));
         flow.calls
             .iter()
-            .map(|it| it.source.as_ref().map_or("-".to_owned(), Source::label))
+            .map(|call| call.source.as_ref().map_or("-".to_owned(), Source::label))
             .collect()
     }
 

@@ -89,7 +89,10 @@ pub(crate) fn help(line: &str) -> Option<String> {
     if line.starts_with('|') {
         return Some("a table must follow a step or `Examples:`".to_owned());
     }
-    if let Some(fence) = ["\"\"\"", "```"].iter().find(|it| line.starts_with(**it)) {
+    if let Some(fence) = ["\"\"\"", "```"]
+        .iter()
+        .find(|fence| line.starts_with(**fence))
+    {
         return Some(format!(
             "this doc string is not closed; add a closing `{fence}` line"
         ));

@@ -32,7 +32,13 @@ pub(crate) fn description_lines(
     let lines = description.unwrap_or_default().lines().map(str::trim);
     lines
         .filter(|line| !line.is_empty())
-        .map_while(|line| Some(source.find(|(_, it)| it.trim() == line)?.0))
+        .map_while(|line| {
+            Some(
+                source
+                    .find(|(_, source_line)| source_line.trim() == line)?
+                    .0,
+            )
+        })
         .collect()
 }
 
@@ -126,17 +132,20 @@ impl Lint<'_> {
     /// Checks that each column is used. A column of expected values that no step reads checks nothing.
     fn check_columns(&mut self, scenario: &gherkin::Scenario, examples: &gherkin::Table) {
         let texts = scenario.steps.iter().flat_map(|step| {
-            let cells = step.table.iter().flat_map(|it| it.rows.iter().flatten());
+            let cells = step
+                .table
+                .iter()
+                .flat_map(|table| table.rows.iter().flatten());
             cells.chain([&step.value]).chain(&step.docstring)
         });
         let used: Vec<&str> = texts
             .chain([&scenario.name])
-            .flat_map(|it| placeholders(it))
+            .flat_map(|text| placeholders(text))
             .collect();
         let line = row_lines(self.text, examples.span.start, 1)[0];
         for name in examples.rows[0]
             .iter()
-            .filter(|it| !used.contains(&it.as_str()))
+            .filter(|column| !used.contains(&column.as_str()))
         {
             self.add(line, ProblemKind::UnusedColumn { name: name.clone() });
         }
@@ -184,7 +193,7 @@ impl Lint<'_> {
                     || keyword.eq_ignore_ascii_case(word) && is_shouted
                     || word
                         .split_once(':')
-                        .is_some_and(|(it, _)| keyword.eq_ignore_ascii_case(it))
+                        .is_some_and(|(prefix, _)| keyword.eq_ignore_ascii_case(prefix))
             });
             if let Some(keyword) = keyword {
                 self.add(
@@ -368,7 +377,13 @@ mod tests {
     fn reports_a_colon_after_a_keyword() {
         let text =
             "Feature: F\n  Scenario: S\n    Note: slow\n    And: a fault\n    When it runs\n";
-        assert_eq!(found(text).iter().map(|it| it.0).collect::<Vec<_>>(), [4]);
+        assert_eq!(
+            found(text)
+                .iter()
+                .map(|problem| problem.0)
+                .collect::<Vec<_>>(),
+            [4]
+        );
     }
 
     #[test]

@@ -90,8 +90,8 @@ impl Expander<'_> {
         ];
         let sections = (self.feature.background.iter())
             .chain(rule.and_then(|rule| rule.background.as_ref()))
-            .map(|it| (it.span, &it.description))
-            .chain(rule.map(|it| (it.span, &it.description)))
+            .map(|background| (background.span, &background.description))
+            .chain(rule.map(|rule| (rule.span, &rule.description)))
             .chain(own);
         let description: Vec<usize> = sections
             .flat_map(|(span, text)| {

@@ -23,8 +23,8 @@ impl Equivalents {
             let (text, exchanges) = pending.pop_front()?;
             if exchanges < MAX_EXCHANGES {
                 let mut next = self.exchange_one(&text);
-                next.retain(|it| seen.insert(it.clone()));
-                pending.extend(next.into_iter().map(|it| (it, exchanges + 1)));
+                next.retain(|wording| seen.insert(wording.clone()));
+                pending.extend(next.into_iter().map(|wording| (wording, exchanges + 1)));
             }
             Some(text)
         });
@@ -42,7 +42,7 @@ impl Equivalents {
                     let is_whole = (before.is_empty() || before.ends_with(' '))
                         && (after.is_empty() || after.starts_with([' ', ',']));
                     if is_whole && !ends_in_quotes(before) {
-                        let others = group.iter().filter(|it| *it != phrase);
+                        let others = group.iter().filter(|other| *other != phrase);
                         wordings.extend(others.map(|other| format!("{before}{other}{after}")));
                     }
                 }
@@ -67,7 +67,7 @@ mod tests {
 
     fn wordings(text: &str) -> Vec<String> {
         let groups = [vec!["is", "was"], vec!["is killed", "crashes"]];
-        let groups = groups.map(|it| it.into_iter().map(str::to_owned).collect());
+        let groups = groups.map(|group| group.into_iter().map(str::to_owned).collect());
         Equivalents(groups.into()).wordings(text).collect()
     }
 

@@ -57,9 +57,10 @@ impl Lookup {
                 !is_other_name && (self.is_typo() || !is_catch_all && !text.contains(' '))
             }
             ValueError::Format(_) => {
-                let is_value = |word: &str| word.contains(|it: char| it.is_ascii_digit());
+                let is_value =
+                    |word: &str| word.contains(|character: char| character.is_ascii_digit());
                 // A value such as `at least 2` or `2 parsecs` has at most two other words.
-                let others = text.split(' ').filter(|it| !is_value(it)).count();
+                let others = text.split(' ').filter(|word| !is_value(word)).count();
                 is_value(text) && others <= if is_catch_all { 0 } else { 2 }
             }
         }

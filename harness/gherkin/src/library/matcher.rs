@@ -118,7 +118,10 @@ impl Matcher {
                 valid_types.insert(it.kind);
             }
         }
-        let placeholder_len: usize = declared.iter().map(|it| it.kind().len() + 2).sum();
+        let placeholder_len: usize = declared
+            .iter()
+            .map(|parameter| parameter.kind().len() + 2)
+            .sum();
         let main = if expression == definition.expression {
             declared.clone()
         } else {
@@ -131,7 +134,10 @@ impl Matcher {
             None => ((1..=declared.len()).map(Some).collect(), declared),
         };
         let signatures = &definition.signatures;
-        if let Some(mismatch) = signatures.iter().find_map(|it| it.mismatch(&parameters)) {
+        if let Some(mismatch) = signatures
+            .iter()
+            .find_map(|signature| signature.mismatch(&parameters))
+        {
             return Err(mismatch);
         }
         let expand = |pattern: fn(&Parameter) -> String| {

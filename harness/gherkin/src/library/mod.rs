@@ -181,7 +181,11 @@ impl<W> CompiledLibrary<W> {
     /// Returns whether `step` is valid by itself, whatever the rest of its scenario does.
     pub fn accepts(&self, step: &StepText) -> bool {
         let found = self.definition_of(step);
-        found.is_some_and(|(it, arguments)| it.validate(Inputs::new(&arguments, step)).is_empty())
+        found.is_some_and(|(definition, arguments)| {
+            definition
+                .validate(Inputs::new(&arguments, step))
+                .is_empty()
+        })
     }
 
     /// Returns the definition that a step matches, with the values of its parameters.
@@ -233,7 +237,9 @@ impl<W> CompiledLibrary<W> {
         let words = WordFilter::of_text(text);
         let matchers = self.matchers.iter();
         matchers
-            .filter(|it| words.includes(it.filter) && it.is_match(text, &it.strict))
+            .filter(|matcher| {
+                words.includes(matcher.filter) && matcher.is_match(text, &matcher.strict)
+            })
             .collect()
     }
 
@@ -297,7 +303,7 @@ impl<W> CompiledLibrary<W> {
                     && step.regex.is_none()
             };
             let mut wordings = self.equivalents.wordings(text);
-            wordings.find_map(|it| match self.find_exact(&it, is_meant)? {
+            wordings.find_map(|wording| match self.find_exact(&wording, is_meant)? {
                 // The range of an invalid value would not be that of the written text.
                 Lookup::InvalidValue { .. } => None,
                 found => Some(found),
@@ -308,26 +314,34 @@ impl<W> CompiledLibrary<W> {
     /// Returns the index of a definition that matches `text` with any keyword.
     pub(crate) fn find_any(&self, text: &str) -> Option<usize> {
         let first = |text: &str| self.matching(text).first().map(|matcher| matcher.step);
-        let built_in = |text: String| first(&text).filter(|it| self.steps[*it].regex.is_none());
+        let built_in =
+            |text: String| first(&text).filter(|index| self.steps[*index].regex.is_none());
         first(text).or_else(|| self.equivalents.wordings(text).find_map(built_in))
     }
 
     fn find_exact(&self, text: &str, is_allowed: impl Fn(&Step<W>) -> bool) -> Option<Lookup> {
         let matching = self.matching(text).into_iter();
         let mut found: Vec<(usize, Lookup)> = matching
-            .filter(|it| is_allowed(&self.steps[it.step]))
-            .map(|it| (it.step, it.values(text, &it.strict).into_lookup(it.step)))
+            .filter(|matcher| is_allowed(&self.steps[matcher.step]))
+            .map(|matcher| {
+                (
+                    matcher.step,
+                    matcher
+                        .values(text, &matcher.strict)
+                        .into_lookup(matcher.step),
+                )
+            })
             .collect();
         found.dedup_by_key(|(step, _)| *step);
         // A definition that spells out `all messages` is the more specific one.
-        if !found.iter().all(|(_, it)| it.means_all_messages()) {
-            found.retain(|(_, it)| !it.means_all_messages());
+        if !found.iter().all(|(_, lookup)| lookup.means_all_messages()) {
+            found.retain(|(_, lookup)| !lookup.means_all_messages());
         }
         if found.len() > 1 {
             let steps = found.into_iter().map(|(step, _)| step).collect();
             return Some(Lookup::Ambiguous { steps });
         }
-        found.pop().map(|(_, it)| it)
+        found.pop().map(|(_, lookup)| lookup)
     }
 
     /// Explains why `text` matches no definition: either one of its values is invalid, or the step
@@ -338,7 +352,7 @@ impl<W> CompiledLibrary<W> {
             let ends_in_number = text
                 .rsplit(' ')
                 .next()
-                .is_some_and(|it| it.parse::<f64>().is_ok());
+                .is_some_and(|word| word.parse::<f64>().is_ok());
             let is_setting = kind == StepKind::Given && ends_in_number;
             let is_catch_all = words::is_catch_all(&matcher.expression);
             is_catch_all && is_setting || invalid.is_wrong_value(is_catch_all, &self.names)

@@ -189,7 +189,12 @@ fn built_in() -> [ParameterType; 7] {
             display_name: "integer",
             pattern: r"-?\d+".to_owned(),
             expected: "a non-negative 64-bit integer",
-            parse: |text| text.parse().ok().filter(|it| *it >= 0).map(Value::Int),
+            parse: |text| {
+                text.parse()
+                    .ok()
+                    .filter(|number| *number >= 0)
+                    .map(Value::Int)
+            },
         },
         ParameterType {
             kind: "float",
@@ -230,7 +235,7 @@ fn built_in() -> [ParameterType; 7] {
             expected: "a message, such as `M3`",
             parse: |text| {
                 parse_messages(text)
-                    .filter(|it| it.len() == 1)
+                    .filter(|messages| messages.len() == 1)
                     .map(Value::Messages)
             },
         },

@@ -74,8 +74,8 @@ struct Choice {
 
 impl Query {
     fn new<W>(library: &CompiledLibrary<W>, text: &str) -> Self {
-        let steps =
-            (library.steps.iter()).map(|it| format!("{} {}", it.expression, it.synonyms.join(" ")));
+        let steps = (library.steps.iter())
+            .map(|step| format!("{} {}", step.expression, step.synonyms.join(" ")));
         let names = library.names.all().flat_map(|(_, names)| names.to_vec());
         let mut frequency: HashMap<String, u32> = HashMap::new();
         for text in steps.chain(names) {
@@ -89,7 +89,7 @@ impl Query {
             frequency,
         };
         for stem in stems(text) {
-            if query.terms.iter().all(|(it, _)| *it != stem) {
+            if query.terms.iter().all(|(term, _)| *term != stem) {
                 query.terms.push((stem.clone(), query.weight(&stem)));
             }
         }
@@ -102,28 +102,28 @@ impl Query {
             return STOP_WORD_WEIGHT;
         }
         // A number or a message says little about which step is meant.
-        if stem.contains(|it: char| it.is_ascii_digit()) {
+        if stem.contains(|character: char| character.is_ascii_digit()) {
             return 1.0;
         }
         // A word that only descriptions have must not outweigh those of the steps themselves.
         let frequency = self.frequency.get(stem);
-        frequency.map_or(1.0, |it| 2.0 / (1.0 + f64::from(*it).ln() / 3.0))
+        frequency.map_or(1.0, |count| 2.0 / (1.0 + f64::from(*count).ln() / 3.0))
     }
 
     /// Returns whether `text` says the opposite of the query. Such a step is worse than no hint,
     /// because it works and tests something else.
     fn contradicts(&self, text: &str) -> bool {
-        let has = |word| self.words.iter().any(|it| it == word);
+        let has = |word| self.words.iter().any(|own| own == word);
         let mut asked = OPPOSITES
             .into_iter()
             .filter(|(one, other)| has(*one) && !has(*other));
-        asked.any(|(_, other)| text.split(' ').any(|it| it == other))
+        asked.any(|(_, other)| text.split(' ').any(|word| word == other))
     }
 
     /// Returns for each term `share` if `text` has it, and 0 otherwise.
     fn covered_by(&self, text: &str, share: f64) -> Vec<f64> {
         let stems = stems(text);
-        let is_covered = |term: &str| stems.iter().any(|it| is_same_word(it, term));
+        let is_covered = |term: &str| stems.iter().any(|stem| is_same_word(stem, term));
         let terms = self.terms.iter();
         terms
             .map(|(term, _)| if is_covered(term) { share } else { 0.0 })
@@ -137,10 +137,11 @@ impl Query {
         let mut weight = 0.0;
         let mut wanted = 0.0;
         let terms = self.terms.iter().zip(background).zip(&direct);
-        let indirect = terms.filter(|(((it, _), _), direct)| !is_stop_word(it) && **direct == 0.0);
+        let indirect =
+            terms.filter(|(((term, _), _), direct)| !is_stop_word(term) && **direct == 0.0);
         let indirect = indirect.map(|((_, share), _)| *share).fold(0.0, f64::max);
         for stem in stems(&text) {
-            let is_asked = self.terms.iter().any(|(it, _)| is_same_word(it, &stem));
+            let is_asked = self.terms.iter().any(|(term, _)| is_same_word(term, &stem));
             weight += self.weight(&stem);
             wanted += self.weight(&stem) * if is_asked { 1.0 } else { indirect };
         }
@@ -159,7 +160,7 @@ impl Query {
         let covered: f64 = weights
             .clone()
             .zip(&choice.covers)
-            .map(|(it, share)| it * share)
+            .map(|(weight, share)| weight * share)
             .sum();
         let precision = choice.wanted / choice.weight.max(f64::EPSILON);
         covered / weights.sum::<f64>().max(f64::EPSILON) * (0.3 + 0.7 * precision)
@@ -259,20 +260,24 @@ impl<W> Search<'_, W> {
                 let own = described
                     .iter()
                     .zip(by_step)
-                    .map(|(it, step)| if it > step { *it } else { 0.0 });
+                    .map(|(share, step)| if share > step { *share } else { 0.0 });
                 query.choice(name.clone(), &own.collect::<Vec<_>>())
             };
             let mut rated: Vec<Choice> = known.iter().zip(&*descriptions).map(rate).collect();
-            rated.retain(|it| !query.contradicts(names.keywords(kind, &it.text)));
+            rated.retain(|choice| !query.contradicts(names.keywords(kind, &choice.text)));
             if names.accepts_quoted(kind) {
-                let quoted = query.words.iter().filter(|it| it.starts_with('"'));
-                rated.extend(quoted.map(|it| query.choice(it.clone(), by_step)));
+                let quoted = query.words.iter().filter(|word| word.starts_with('"'));
+                rated.extend(quoted.map(|word| query.choice(word.clone(), by_step)));
             }
             // If the query points to no name, that of the example is likely to fit the step.
-            for choice in rated.iter_mut().filter(|it| example.contains(&it.text)) {
+            for choice in rated
+                .iter_mut()
+                .filter(|choice| example.contains(&choice.text))
+            {
                 choice.wanted += (choice.weight - choice.wanted) * STEP_DESCRIPTION;
             }
-            let rank = |it: &Choice| query.score(it) + it.wanted / it.weight / 100.0;
+            let rank =
+                |choice: &Choice| query.score(choice) + choice.wanted / choice.weight / 100.0;
             rated.sort_by(|one, other| rank(other).total_cmp(&rank(one)));
             rated.truncate(MAX_CHOICES);
             return rated;
@@ -286,7 +291,7 @@ impl<W> Search<'_, W> {
             let is_plain = kind == "word" && text.chars().all(char::is_lowercase);
             pattern.is_match(text) && parameter.parse(text).is_ok() && !is_plain
         };
-        let numbers: Vec<String> = query.terms.iter().map(|(it, _)| it.clone()).collect();
+        let numbers: Vec<String> = query.terms.iter().map(|(term, _)| term.clone()).collect();
         let mut own = find_values(&query.words, &is_value);
         own.extend(
             own.is_empty()
@@ -294,8 +299,8 @@ impl<W> Search<'_, W> {
                 .into_iter()
                 .flatten(),
         );
-        own.retain(|it| {
-            kind.contains("message") || kind == "target" || !it.starts_with(['M', 'm'])
+        own.retain(|value| {
+            kind.contains("message") || kind == "target" || !value.starts_with(['M', 'm'])
         });
         let is_invented = own.len() <= nth;
         let spare = std::iter::once(message)
@@ -306,8 +311,8 @@ impl<W> Search<'_, W> {
             None if is_value(message) && kind != "word" => vec![message.to_owned()],
             None => {
                 let mut values = find_values(example.get(1..).unwrap_or_default(), &is_value);
-                values.extend(spare.skip(1).filter(|it| is_value(it)));
-                values.retain(|it| !it.starts_with('M'));
+                values.extend(spare.skip(1).filter(|candidate| is_value(candidate)));
+                values.retain(|value| !value.starts_with('M'));
                 values.into_iter().take(MAX_CHOICES).collect()
             }
         };
@@ -337,9 +342,9 @@ impl<W> Search<'_, W> {
             .exchange_one(&expression.replace('/', " "));
         let literals = equivalents
             .iter()
-            .flat_map(|it| it.split(' '))
-            .filter(|it| !it.contains('{'));
-        let mut synonyms: Vec<&str> = literals.filter(|it| !expression.contains(it)).collect();
+            .flat_map(|wording| wording.split(' '))
+            .filter(|word| !word.contains('{'));
+        let mut synonyms: Vec<&str> = literals.filter(|word| !expression.contains(word)).collect();
         synonyms.extend(step.synonyms.iter().map(String::as_str));
         let synonyms = self.query.covered_by(&synonyms.join(" "), SYNONYM);
         let described = self.query.covered_by(&step.doc, STEP_DESCRIPTION);
@@ -349,7 +354,7 @@ impl<W> Search<'_, W> {
         }];
         let nothing = vec![0.0; synonyms.len()];
         let mut unasked = 0.0;
-        let fixed = expression.split(' ').filter(|it| !it.contains('{'));
+        let fixed = expression.split(' ').filter(|word| !word.contains('{'));
         let fixed = self
             .query
             .covered_by(&fixed.collect::<Vec<_>>().join(" "), 1.0);
@@ -358,19 +363,24 @@ impl<W> Search<'_, W> {
         for word in words_of_expression(expression) {
             let (choices, suffix) = match word {
                 Word::Parameter { kind, suffix } => {
-                    let nth = kinds.iter().filter(|it| **it == kind).count();
+                    let nth = kinds.iter().filter(|earlier| **earlier == kind).count();
                     kinds.push(kind);
                     (self.values(step, (kind, nth), &by_step), suffix)
                 }
                 Word::Literal(words) => {
-                    let rate = |it: &&str| self.query.choice(it.replace("(s)", ""), &nothing);
+                    let rate = |form: &&str| self.query.choice(form.replace("(s)", ""), &nothing);
                     let best = words.iter().map(rate).max_by(|one, other| {
                         self.query.score(one).total_cmp(&self.query.score(other))
                     });
-                    unasked += best.as_ref().map_or(0.0, |it| it.weight - it.wanted);
+                    unasked += best
+                        .as_ref()
+                        .map_or(0.0, |choice| choice.weight - choice.wanted);
                     // The form of the word depends on the values, so `inflect` chooses it later.
                     let text = words.join("/");
-                    (Vec::from_iter(best.map(|it| Choice { text, ..it })), "")
+                    (
+                        Vec::from_iter(best.map(|choice| Choice { text, ..choice })),
+                        "",
+                    )
                 }
             };
             let longer = sentences.iter().flat_map(|start| {
@@ -412,7 +422,7 @@ pub(super) fn search<W>(
     };
     let mut rated = Vec::new();
     for (index, step) in library.steps.iter().enumerate() {
-        if kind.is_none_or(|it| step.allows(it)) {
+        if kind.is_none_or(|kind| step.allows(kind)) {
             for expression in std::iter::once(&step.expression).chain(&step.aliases) {
                 if search.query.contradicts(expression) {
                     continue;
@@ -439,7 +449,7 @@ pub(super) fn search<W>(
         }
         let is_repeat = match &*found
             .iter()
-            .filter(|it| it.2.step == step)
+            .filter(|earlier| earlier.2.step == step)
             .collect::<Vec<_>>()
         {
             [] => false,
@@ -457,7 +467,9 @@ pub(super) fn search<W>(
         // A step that drops a part still sets the best score, or an unrelated step would replace it.
         if !is_repeat
             && (keeps_meaning || score > best)
-            && found.iter().all(|it| it.2.text != suggestion.text)
+            && found
+                .iter()
+                .all(|earlier| earlier.2.text != suggestion.text)
             && is_valid(&suggestion)
         {
             best = best.max(score);
@@ -466,7 +478,10 @@ pub(super) fn search<W>(
             }
         }
     }
-    found.into_iter().map(|(.., it)| it).collect()
+    found
+        .into_iter()
+        .map(|(.., suggestion)| suggestion)
+        .collect()
 }
 
 /// Joins the `words` of a filled-in `expression`, which have one line each. Chooses among forms
@@ -478,8 +493,9 @@ fn inflect(expression: &str, words: &str) -> String {
     let is_plural = |(word, text): &(Word<'_>, &str)| {
         let last = text.rsplit(' ').next().unwrap_or_default();
         let is_list = text.contains(" M") || *text == "all messages";
-        let is_many = last == "no" || last.parse::<u32>().is_ok_and(|it| it != 1);
-        let is_long = last.ends_with('s') && text.starts_with(|it: char| it.is_ascii_digit());
+        let is_many = last == "no" || last.parse::<u32>().is_ok_and(|count| count != 1);
+        let is_long =
+            last.ends_with('s') && text.starts_with(|character: char| character.is_ascii_digit());
         matches!(word, Word::Parameter { .. }).then_some(is_list || is_many || is_long)
     };
     let mut plural = words.iter().find_map(is_plural).unwrap_or(false);
@@ -488,7 +504,7 @@ fn inflect(expression: &str, words: &str) -> String {
         let Word::Literal(forms) = &word.0 else {
             return word.1.to_owned();
         };
-        let fitting = forms.iter().find(|it| it.ends_with('s') != plural);
+        let fitting = forms.iter().find(|form| form.ends_with('s') != plural);
         let form = fitting.unwrap_or(&forms[0]);
         form.replace("(s)", if plural { "s" } else { "" })
     });
@@ -502,10 +518,10 @@ fn find_values(words: &[String], is_value: &impl Fn(&str) -> bool) -> Vec<String
     while !rest.is_empty() {
         let lengths = (1..=rest.len().min(MAX_VALUE_WORDS)).rev();
         let found = lengths
-            .map(|it| (it, rest[..it].join(" ")))
-            .find(|(_, it)| is_value(it));
+            .map(|length| (length, rest[..length].join(" ")))
+            .find(|(_, phrase)| is_value(phrase));
         rest = &rest[found.as_ref().map_or(1, |(length, _)| *length)..];
-        values.extend(found.map(|(_, it)| it));
+        values.extend(found.map(|(_, value)| value));
     }
     values
 }
@@ -518,7 +534,7 @@ fn split_words(text: &str) -> Vec<String> {
         letter == ' ' && !is_quoted
     });
     words
-        .filter(|it| !it.is_empty())
+        .filter(|word| !word.is_empty())
         .map(str::to_owned)
         .collect()
 }
@@ -557,7 +573,7 @@ mod tests {
             .compile()
             .unwrap();
         let found = library.search(None, text, None, |_| true);
-        found.into_iter().next().map(|it| it.text)
+        found.into_iter().next().map(|suggestion| suggestion.text)
     }
 
     #[test]

@@ -109,7 +109,11 @@ impl Signature {
 
     /// Describes why the handler cannot take these parameters, or returns `None` if it can.
     pub(super) fn mismatch(&self, parameters: &[Parameter]) -> Option<String> {
-        let slots: Vec<&Slot> = self.0.iter().filter(|it| !it.kinds.is_empty()).collect();
+        let slots: Vec<&Slot> = self
+            .0
+            .iter()
+            .filter(|slot| !slot.kinds.is_empty())
+            .collect();
         if slots.len() != parameters.len() {
             let parameters = plural(parameters.len(), "parameter");
             let argument_count = slots.len();

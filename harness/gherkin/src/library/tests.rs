@@ -149,7 +149,7 @@ fn compiles_only_patterns_whose_words_are_in_the_step() {
         library
             .matchers
             .iter()
-            .map(|it| it.strict.is_compiled())
+            .map(|matcher| matcher.strict.is_compiled())
             .collect()
     };
     assert_eq!(compiled(), [false, false]);

@@ -33,7 +33,7 @@ pub enum Word<'a> {
 /// Splits a Cucumber expression at its spaces.
 pub fn words_of_expression(expression: &str) -> impl Iterator<Item = Word<'_>> {
     expression.split_whitespace().map(|word| {
-        match word.strip_prefix('{').and_then(|it| it.split_once('}')) {
+        match word.strip_prefix('{').and_then(|rest| rest.split_once('}')) {
             Some((kind, suffix)) => Word::Parameter { kind, suffix },
             None => Word::Literal(word.split('/').collect()),
         }
@@ -43,7 +43,7 @@ pub fn words_of_expression(expression: &str) -> impl Iterator<Item = Word<'_>> {
 /// Returns whether an expression consists only of parameters and very common words such as "the".
 pub(super) fn is_catch_all(expression: &str) -> bool {
     words_of_expression(expression).all(|word| match word {
-        Word::Literal(words) => words.iter().all(|it| is_stop_word(&stem(it))),
+        Word::Literal(words) => words.iter().all(|form| is_stop_word(&stem(form))),
         Word::Parameter { .. } => true,
     })
 }
@@ -71,8 +71,8 @@ fn stem(word: &str) -> String {
         return (*stem).to_owned();
     }
     let endings = ["ing", "ed", "es", "s"].into_iter();
-    let mut short = endings.filter_map(|it| word.strip_suffix(it));
-    let short = short.find(|it| it.len() >= 3).unwrap_or(&word);
+    let mut short = endings.filter_map(|ending| word.strip_suffix(ending));
+    let short = short.find(|base| base.len() >= 3).unwrap_or(&word);
     let mut letters: Vec<char> = short.trim_end_matches('e').chars().collect();
     match letters[..] {
         // `stopped` doubles the last letter of `stop`.
@@ -102,7 +102,7 @@ mod tests {
             "1 one once",
         ] {
             let stems = stems(forms);
-            assert!(stems.iter().all(|it| *it == stems[0]), "{stems:?}");
+            assert!(stems.iter().all(|stem| *stem == stems[0]), "{stems:?}");
         }
     }
 

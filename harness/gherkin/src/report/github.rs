@@ -30,7 +30,7 @@ impl<W: Write + Send> Annotations<W> {
         for finding in result
             .findings
             .iter()
-            .filter(|it| it.verdict != Exit::Passed)
+            .filter(|finding| finding.verdict != Exit::Passed)
         {
             let (file, line) = result.place(finding);
             writeln!(

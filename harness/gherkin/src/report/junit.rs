@@ -100,7 +100,12 @@ impl Junit {
         let mut suites: Vec<((&str, &str), TestSuite)> = Vec::new();
         if !result.findings.is_empty() {
             let mut suite = TestSuite::new("findings");
-            suite.add_test_cases(result.findings.iter().map(|it| finding_case(it, result)));
+            suite.add_test_cases(
+                result
+                    .findings
+                    .iter()
+                    .map(|finding| finding_case(finding, result)),
+            );
             suites.push((("", "findings"), suite));
         }
         for (scenario, outcome) in result.unexplained() {
@@ -148,7 +153,11 @@ fn finding_case(finding: &FindingReport, result: &RunResult) -> TestCase {
     status.set_message(finding.heading());
     status.set_description(finding.body());
     let mut case = TestCase::new(finding.title.as_str(), status);
-    case.set_classname(result.example(finding).map_or("", |it| &it.path));
+    case.set_classname(
+        result
+            .example(finding)
+            .map_or("", |scenario| &scenario.path),
+    );
     if let Some(status) = &finding.status {
         case.add_property(("status", status.as_str()));
     }

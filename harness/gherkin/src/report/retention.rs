@@ -268,7 +268,7 @@ mod tests {
         }
         remove_old(reports.path(), NonZeroUsize::MIN).unwrap();
         assert_eq!(
-            [shard, old_failure, failure].map(|it| it.exists()),
+            [shard, old_failure, failure].map(|path| path.exists()),
             [true, false, true]
         );
     }

@@ -27,13 +27,13 @@ fn log(result: &RunResult) -> Value {
     let mut results: Vec<Value> = result
         .findings
         .iter()
-        .map(|it| finding(it, result.place(it)))
+        .map(|report| finding(report, result.place(report)))
         .collect();
     for (scenario, outcome) in result
         .unexplained()
-        .filter(|(_, it)| it.ran && it.verdict == Exit::Failed)
+        .filter(|(_, outcome)| outcome.ran && outcome.verdict == Exit::Failed)
     {
-        let cause = outcome.cause().map_or("", |it| &it.message);
+        let cause = outcome.cause().map_or("", |evidence| &evidence.message);
         results.push(json!({
             "ruleId": "failed-scenario",
             "level": "error",
@@ -43,7 +43,7 @@ fn log(result: &RunResult) -> Value {
     }
     let rules: BTreeSet<&str> = results
         .iter()
-        .filter_map(|it| it["ruleId"].as_str())
+        .filter_map(|entry| entry["ruleId"].as_str())
         .collect();
     let rules = rules
         .iter()
@@ -65,7 +65,7 @@ fn finding(finding: &FindingReport, (file, line): (&str, u32)) -> Value {
         .locations
         .iter()
         .skip(1)
-        .map(|it| location(&it.file, json!(it.line)));
+        .map(|related| location(&related.file, json!(related.line)));
     json!({
         "ruleId": finding.shape.as_deref().unwrap_or("finding"),
         "level": match finding.verdict {

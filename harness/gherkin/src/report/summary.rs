@@ -123,8 +123,8 @@ impl Summary {
             warnings: result.map_or(&[], |result| &result.warnings),
             coverage: result.and_then(|result| result.coverage.as_deref()),
             findings: result
-                .filter(|it| it.is_exploration())
-                .map(|it| &*it.findings),
+                .filter(|result| result.is_exploration())
+                .map(|result| &*result.findings),
             scenarios: self
                 .scenarios
                 .iter()

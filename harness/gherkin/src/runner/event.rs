@@ -100,7 +100,10 @@ impl RunResult {
 
     /// Describes the verdict in a sentence.
     pub(crate) fn description(&self) -> &'static str {
-        let has_known = self.scenarios.iter().any(|(_, it)| !it.known.is_empty());
+        let has_known = self
+            .scenarios
+            .iter()
+            .any(|(_, outcome)| !outcome.known.is_empty());
         match self.exit {
             Exit::Passed if has_known => "the only failures are accepted ones",
             Exit::Passed if self.is_exploration() => "the system survived every injected fault",
@@ -113,7 +116,11 @@ impl RunResult {
     pub(crate) fn unexplained(
         &self,
     ) -> impl Iterator<Item = &(Arc<ScenarioInfo>, Arc<ScenarioOutcome>)> {
-        let is_explained = |index: usize| self.findings.iter().any(|it| it.tests.contains(&index));
+        let is_explained = |index: usize| {
+            self.findings
+                .iter()
+                .any(|finding| finding.tests.contains(&index))
+        };
         let scenarios = self.scenarios.iter().enumerate();
         scenarios.filter_map(move |(index, scenario)| (!is_explained(index)).then_some(scenario))
     }
@@ -126,11 +133,14 @@ impl RunResult {
     /// Returns the file and line that an annotation of `finding` points to. Without a line of the
     /// application, that is the top of the manifest.
     pub(crate) fn place<'a>(&'a self, finding: &'a FindingReport) -> (&'a str, u32) {
-        let manifest = (self.example(finding).map_or("", |it| &it.path), 1);
+        let manifest = (
+            self.example(finding).map_or("", |scenario| &scenario.path),
+            1,
+        );
         finding
             .locations
             .first()
-            .map_or(manifest, |it| (&it.file, it.line))
+            .map_or(manifest, |location| (&location.file, location.line))
     }
 
     /// Counts the scenarios that ran and have this verdict.

@@ -342,7 +342,7 @@ impl<'a> Dispatcher<'a> {
         shared: &Arc<W::Shared>,
     ) {
         let waiting = plan.scenarios.iter();
-        let mut waiting = waiting.filter(|it| !plan.reused.contains_key(&it.info.id));
+        let mut waiting = waiting.filter(|scenario| !plan.reused.contains_key(&scenario.info.id));
         let mut active = ActiveScenarios::new(self.limits);
         loop {
             while self.scheduler.has_free_slot()

@@ -246,7 +246,7 @@ impl ScenarioOutcome {
             self.add(evidence);
         }
         self.warnings
-            .retain(|it| !it.rule.starts_with(Self::GATE_WARNING));
+            .retain(|warning| !warning.rule.starts_with(Self::GATE_WARNING));
     }
 
     /// Puts `excuses` first, and makes the failures recorded so far inconclusive. Does nothing if there
@@ -256,12 +256,18 @@ impl ScenarioOutcome {
             return;
         }
         self.evidence.splice(..0, excuses);
-        let verdicts = self.evidence.iter_mut().map(|it| &mut it.verdict);
-        let steps = self.steps.iter_mut().filter_map(|it| it.exit.as_mut());
-        for verdict in verdicts.chain(steps).filter(|it| **it == Exit::Failed) {
+        let verdicts = self
+            .evidence
+            .iter_mut()
+            .map(|evidence| &mut evidence.verdict);
+        let steps = self.steps.iter_mut().filter_map(|step| step.exit.as_mut());
+        for verdict in verdicts
+            .chain(steps)
+            .filter(|verdict| **verdict == Exit::Failed)
+        {
             *verdict = Exit::Inconclusive;
         }
-        let worst = self.evidence.iter().map(|it| it.verdict).max();
+        let worst = self.evidence.iter().map(|evidence| evidence.verdict).max();
         self.verdict = worst.unwrap_or(Exit::Inconclusive);
     }
 
@@ -301,10 +307,10 @@ impl ScenarioOutcome {
     pub(crate) fn sanitize(&mut self) {
         let evidence = self.evidence.iter_mut().chain(&mut self.known);
         evidence.for_each(Evidence::sanitize);
-        let warnings = self.warnings.iter_mut().map(|it| &mut it.message);
-        let steps = self.steps.iter_mut().map(|it| &mut it.text);
+        let warnings = self.warnings.iter_mut().map(|warning| &mut warning.message);
+        let steps = self.steps.iter_mut().map(|step| &mut step.text);
         let totals = self.totals.iter_mut();
-        let totals = totals.flat_map(|it| [&mut it.name, &mut it.value]);
+        let totals = totals.flat_map(|total| [&mut total.name, &mut total.value]);
         let texts = warnings.chain(steps).chain(totals);
         let texts = texts.chain(&mut self.label);
         texts.chain(&mut self.excerpt).for_each(sanitize);

@@ -176,7 +176,7 @@ fn match_scenario<W>(
     }
     let pairs = steps
         .iter()
-        .map(|it| (it.expression.as_str(), &it.arguments));
+        .map(|step| (step.expression.as_str(), &step.arguments));
     for issue in library.check_scenario(scenario, &pairs.collect::<Vec<_>>()) {
         let ScenarioIssue {
             step,
@@ -199,10 +199,13 @@ fn match_scenario<W>(
 /// Returns what `all messages` means after the steps `earlier`.
 fn messages_of<W>(earlier: &[PlannedStep<W>]) -> Result<Vec<MessageName>, StepError> {
     let mut seen = HashSet::new();
-    let named = earlier.iter().flat_map(|it| it.arguments.messages());
-    let named: Vec<MessageName> = named.filter(|it| seen.insert(*it)).cloned().collect();
+    let named = earlier.iter().flat_map(|step| step.arguments.messages());
+    let named: Vec<MessageName> = named
+        .filter(|message| seen.insert(*message))
+        .cloned()
+        .collect();
     // A custom step can declare messages, and an assertion must not silently leave them out.
-    if named.is_empty() || earlier.iter().any(|it| it.arguments.is_custom()) {
+    if named.is_empty() || earlier.iter().any(|step| step.arguments.is_custom()) {
         let error = StepError::invalid("cannot tell which messages `all messages` means here");
         return Err(error.with_help("declare them in an earlier step, or list them: `M1 to M5`"));
     }
@@ -235,18 +238,20 @@ fn with_suggestions<W>(
     matched: &[PlannedStep<W>],
     library: &CompiledLibrary<W>,
 ) -> Problem {
-    let written = scenario.steps.iter().find(|it| it.span == problem.span);
+    let written = scenario.steps.iter().find(|step| step.span == problem.span);
     let (ProblemKind::Undefined { nearest, .. }, Some(written)) = (&mut problem.kind, written)
     else {
         return problem;
     };
-    let earlier = matched.iter().take_while(|it| it.text.line < written.line);
+    let earlier = matched
+        .iter()
+        .take_while(|step| step.text.line < written.line);
     let position = earlier.clone().count();
     let latest = earlier
-        .filter_map(|it| it.arguments.messages().next())
+        .filter_map(|step| step.arguments.messages().next())
         .last();
     let problems_with = |step: Option<StepText>| {
-        let mut steps: Vec<StepText> = matched.iter().map(|it| it.text.clone()).collect();
+        let mut steps: Vec<StepText> = matched.iter().map(|planned| planned.text.clone()).collect();
         steps.splice(position..position, step);
         match_scenario(
             &Scenario {
@@ -269,12 +274,12 @@ fn with_suggestions<W>(
             return library.accepts(&step);
         }
         let problems = problems_with(Some(step));
-        problems.len() <= others && problems.iter().all(|it| it.span != written.span)
+        problems.len() <= others && problems.iter().all(|other| other.span != written.span)
     };
     let found = library.search(Some(written.kind), &written.text, latest, is_valid);
     let found = found.into_iter().take(MAX_SUGGESTIONS);
     *nearest = found
-        .map(|it| format!("{} {}", written.keyword, it.text))
+        .map(|suggestion| format!("{} {}", written.keyword, suggestion.text))
         .collect();
     problem
 }

@@ -224,7 +224,7 @@ fn writes_github_annotations_and_step_summary() {
     });
     let annotations: Vec<&str> = out
         .lines()
-        .filter(|it| it.starts_with("::error "))
+        .filter(|line| line.starts_with("::error "))
         .collect();
     assert_eq!(annotations.len(), 2, "{out}");
     let first = "::error file=DIR/features/delivery.feature,line=12,title=failed%3A totals";

@@ -52,7 +52,7 @@ pub(super) fn describe_unsupported(sightings: &BTreeSet<Sighting>) -> Vec<String
             "`{role}` connects to {address}{}, whose protocol has no proxy; run that server as a \
              process (see {OTHER_BROKERS}), or list the address under `network.allow`",
             server
-                .map(|it| format!(", probably {it}"))
+                .map(|server| format!(", probably {server}"))
                 .unwrap_or_default()
         ))
     };
@@ -73,7 +73,7 @@ pub(super) fn describe_shared_ports(
     let describe = |(port, mut roles): (u16, BTreeSet<&str>)| {
         let example = *roles.first()?;
         let declared = manifest.processes.iter();
-        let declared = declared.filter(|(_, it)| it.fixed_port == Some(port));
+        let declared = declared.filter(|(_, process)| process.fixed_port == Some(port));
         roles.extend(declared.map(|(role, _)| role.as_str()));
         (roles.len() > 1).then(|| {
             format!(
@@ -102,20 +102,19 @@ fn add_port(
         || process
             .command
             .placeholders()
-            .any(|it| ["port", "listen"].contains(&it))
+            .any(|placeholder| ["port", "listen"].contains(&placeholder))
     {
         return None;
     }
     let names = [format!("localhost:{port}"), format!("{role}:{port}")];
-    let is_called =
-        |it: &Sighting| matches!(it, Sighting::Connect { address, .. } if names.contains(address));
+    let is_called = |sighting: &Sighting| matches!(sighting, Sighting::Connect { address, .. } if names.contains(address));
     let value = port.to_string();
     if process.listens {
         editor
             .replace_flag(&["processes", role, "listens"], &value)
             .ok()?;
     } else {
-        sightings.iter().find(|it| is_called(it))?;
+        sightings.iter().find(|sighting| is_called(sighting))?;
         editor
             .insert(&["processes", role], "listens", &NewValue::Line(value), &[])
             .ok()?;
@@ -129,23 +128,26 @@ fn add_address(
     mut address: Endpoint,
     protocol: &str,
 ) -> Option<String> {
-    let is_own = manifest.processes.iter().any(|(name, it)| {
-        name.as_str() == address.host || address.is_local() && it.fixed_port == address.port
+    let is_own = manifest.processes.iter().any(|(name, process)| {
+        name.as_str() == address.host || address.is_local() && process.fixed_port == address.port
     });
-    let mut known = manifest.dependencies.values().flat_map(|it| &it.addresses);
-    if is_own || known.any(|it| it.covers(&address)) {
+    let mut known = manifest
+        .dependencies
+        .values()
+        .flat_map(|dependency| &dependency.addresses);
+    if is_own || known.any(|endpoint| endpoint.covers(&address)) {
         return None;
     }
     if let Some(port) = address
         .host
         .rsplit_once(".s.PGSQL.")
-        .and_then(|it| it.1.parse().ok())
+        .and_then(|parts| parts.1.parse().ok())
     {
         // This address includes the socket.
         address = Endpoint::local(port);
     } else if ["/mysqld.sock", "/mysql.sock"]
         .iter()
-        .any(|it| address.host.ends_with(it))
+        .any(|socket| address.host.ends_with(socket))
     {
         address = Endpoint::local(3306);
     } else if matches!(address.port, Some(80 | 443)) && !address.is_local() {
@@ -154,11 +156,11 @@ fn add_address(
     let value = quoted(&address.to_string());
     // `--database` and `--queue` declare a dependency before its address is known.
     let mut dependencies = manifest.dependencies.iter();
-    let same = dependencies.find(|(name, it)| {
-        it.protocol.key() == protocol
-            && it.addresses.is_empty()
+    let same = dependencies.find(|(name, dependency)| {
+        dependency.protocol.key() == protocol
+            && dependency.addresses.is_empty()
             && !matches!(
-                it.provide,
+                dependency.provide,
                 Provide::External { .. } | Provide::Process { .. }
             )
             && (protocol != "http" || address.host.contains(name.as_str()))
@@ -213,7 +215,9 @@ fn unused_name(editor: &Editor, address: &Endpoint, protocol: &str) -> String {
     let taken = [editor.keys(&["dependencies"]), editor.keys(&["processes"])].concat();
     let mut names = (2..=taken.len() + 2).map(|number| format!("{name}-{number}"));
     if taken.contains(&name) {
-        names.find(|it| !taken.contains(it)).unwrap_or(name)
+        names
+            .find(|candidate| !taken.contains(candidate))
+            .unwrap_or(name)
     } else {
         name
     }

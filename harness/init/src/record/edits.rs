@@ -127,7 +127,7 @@ pub(super) fn add_background(
     }
     entries
         .iter()
-        .map(|it| format!("background: {it}"))
+        .map(|entry| format!("background: {entry}"))
         .collect()
 }
 

@@ -82,7 +82,7 @@ impl ObservedRun {
 /// Returns whether a call received a queue message.
 pub(super) fn is_delivery(manifest: &Manifest, recorded: &RecordedCall) -> bool {
     let replies = recorded.reply.iter();
-    let mut effects = replies.flat_map(|it| recorded.call.confirmed_effects(manifest, it));
+    let mut effects = replies.flat_map(|reply| recorded.call.confirmed_effects(manifest, reply));
     effects.any(|effect| matches!(effect, ConfirmedEffect::Delivered(..)))
 }
 

@@ -13,9 +13,11 @@ use crate::library;
 pub(super) fn add(editor: &mut Editor, manifest: &Manifest, runs: &[ObservedRun]) -> Vec<String> {
     let mut added = Vec::new();
     let dependencies = manifest.dependencies.iter();
-    for (name, dependency) in dependencies.filter(|(_, it)| it.config.queues().is_empty()) {
+    for (name, dependency) in
+        dependencies.filter(|(_, dependency)| dependency.config.queues().is_empty())
+    {
         let calls = runs.iter().flat_map(|run| run.calls_to(name));
-        let calls: Vec<_> = calls.map(|it| &it.normalized.signature).collect();
+        let calls: Vec<_> = calls.map(|call| &call.normalized.signature).collect();
         let library = presets::recognize(dependency.protocol, &calls).or_else(|| {
             let queues = queues::undeclared(runs, name).cloned().collect();
             from_commands(manifest, dependency.protocol.key(), queues)
@@ -37,7 +39,7 @@ pub(super) fn add(editor: &mut Editor, manifest: &Manifest, runs: &[ObservedRun]
                 library
                     .queues
                     .iter()
-                    .filter_map(|it| queues::insert(editor, name, it, "{}")),
+                    .filter_map(|queue| queues::insert(editor, name, queue, "{}")),
             );
         }
     }

@@ -17,15 +17,15 @@ pub(super) fn add(editor: &mut Editor, manifest: &Manifest, runs: &[ObservedRun]
     for (name, dependency) in manifest
         .dependencies
         .iter()
-        .filter(|(_, it)| it.preset.is_none())
+        .filter(|(_, dependency)| dependency.preset.is_none())
     {
         let mut queues = BTreeMap::new();
         if dependency.config.queues().is_empty() {
             let commands = runs.iter().map(|run| {
                 let requests = run
                     .calls_to(name)
-                    .filter_map(|it| it.call.request.get::<RedisRequest>());
-                requests.flat_map(|it| &it.commands).collect()
+                    .filter_map(|recorded| recorded.call.request.get::<RedisRequest>());
+                requests.flat_map(|request| &request.commands).collect()
             });
             queues = redis_queues(&commands.collect::<Vec<_>>());
         }
@@ -101,7 +101,7 @@ fn redis_queues(runs: &[Vec<&Command>]) -> BTreeMap<String, String> {
         command
             .keys()
             .into_iter()
-            .map(|it| text(it))
+            .map(|key| text(key))
             .collect::<Vec<_>>()
     };
     // For each source: the runs that consume it, and the keys to which its elements move.
@@ -122,35 +122,41 @@ fn redis_queues(runs: &[Vec<&Command>]) -> BTreeMap<String, String> {
                     .arguments
                     .get(1)
                     .filter(|_| kind == "stream")
-                    .map(|it| text(it));
+                    .map(|group| text(group));
                 let (runs, processing) = sources.entry(Source { key, kind, group }).or_default();
                 runs.insert(run);
                 processing.extend(to.clone());
             }
         }
     }
-    let fills =
-        |it: &&&Command| ["LPUSH", "RPUSH", "XADD", "ZADD", "EVAL", "EVALSHA"].contains(&&*it.name);
+    let fills = |command: &&&Command| {
+        ["LPUSH", "RPUSH", "XADD", "ZADD", "EVAL", "EVALSHA"].contains(&&*command.name)
+    };
     let filled: BTreeSet<String> = runs
         .iter()
         .flatten()
         .filter(fills)
-        .flat_map(|it| keys(it))
+        .flat_map(|command| keys(command))
         .collect();
     sources.retain(|source, (seen, _)| seen.len() == runs.len() && filled.contains(&source.key));
     let entries = sources
         .iter()
         .map(|(Source { key, kind, group }, (_, processing))| {
             let mut parts = vec![format!("{kind}: {}", yaml_string(key))];
-            parts.extend(group.iter().map(|it| format!("group: {}", yaml_string(it))));
             parts.extend(
-                common_pattern(processing).map(|it| format!("processing: {}", yaml_string(&it))),
+                group
+                    .iter()
+                    .map(|group| format!("group: {}", yaml_string(group))),
             );
-            let has_siblings = sources.keys().filter(|it| it.key == *key).count() > 1;
+            parts.extend(
+                common_pattern(processing)
+                    .map(|pattern| format!("processing: {}", yaml_string(&pattern))),
+            );
+            let has_siblings = sources.keys().filter(|source| source.key == *key).count() > 1;
             let name = group
                 .as_ref()
                 .filter(|_| has_siblings)
-                .map_or(key.clone(), |it| format!("{key}-{it}"));
+                .map_or(key.clone(), |group| format!("{key}-{group}"));
             (manifest_name(&name), format!("{{ {} }}", parts.join(", ")))
         });
     entries.collect()
@@ -167,7 +173,7 @@ fn common_pattern(keys: &BTreeSet<String>) -> Option<String> {
         .chars()
         .zip(last.chars())
         .take_while(|(a, b)| a == b)
-        .map(|it| it.0)
+        .map(|pair| pair.0)
         .collect();
     // Two IDs can start with the same characters by chance.
     Some(format!(
@@ -187,7 +193,7 @@ mod tests {
         let found = redis_queues(
             &runs
                 .iter()
-                .map(|it| it.iter().collect())
+                .map(|run| run.iter().collect())
                 .collect::<Vec<_>>(),
         );
         found

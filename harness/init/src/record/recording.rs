@@ -151,7 +151,7 @@ impl Recording {
             self.rounds += 1;
             let round = round_info(run, self.rounds);
             let mut new = self.added.clone();
-            new.retain(|it| !earlier.contains(it));
+            new.retain(|fact| !earlier.contains(fact));
             earlier.clone_from(&self.added);
             let description = Round {
                 number: self.rounds,
@@ -167,8 +167,8 @@ impl Recording {
                 self.shared_ports = addresses::describe_shared_ports(&manifest, &sightings);
             }
             let runs = result.as_deref().unwrap_or_default();
-            let has_addresses = self.add_facts(|it| addresses::add(it, &path, &sightings));
-            let has_routes = self.add_facts(|it| edits::add_routes(it, &manifest, runs));
+            let has_addresses = self.add_facts(|editor| addresses::add(editor, &path, &sightings));
+            let has_routes = self.add_facts(|editor| edits::add_routes(editor, &manifest, runs));
             self.has_new_routes |= has_routes;
             if (has_addresses || has_routes) && self.rounds < MAX_ROUNDS {
                 continue;
@@ -394,7 +394,7 @@ impl Recording {
                 };
                 self.added.len() > count
             }
-            TableQueue::Added(before, count) if runs.iter().any(|it| !it.problems.is_empty()) => {
+            TableQueue::Added(before, count) if runs.iter().any(|run| !run.problems.is_empty()) => {
                 self.editor = before;
                 self.added.truncate(count);
                 true
@@ -505,14 +505,14 @@ async fn record_run(
     let directory = run.directory.join(format!("recording-{}", number + 1));
     let mut rehearsal = Rehearsal::start(environment, &plan, &info, directory).await?;
     let mut processes = manifest.processes.values();
-    let is_unknown =
-        processes.any(|it| !it.listens && it.consumes.is_empty()) && manifest.background.is_empty();
+    let is_unknown = processes.any(|process| !process.listens && process.consumes.is_empty())
+        && manifest.background.is_empty();
     let limit = if is_unknown { MAX_BUSY } else { Duration::ZERO };
     rehearsal.wait_until_quiet(limit).await;
     let last_idle_call = rehearsal
         .answered_calls(0)
         .iter()
-        .map(|it| it.call.id)
+        .map(|answered| answered.call.id)
         .max();
     let mut late_work = LateWork::new(&rehearsal, tries_stages).await;
     let problem = submit_and_wait(&mut rehearsal, &messages, limit, &mut late_work).await;
@@ -524,14 +524,14 @@ async fn record_run(
     let is_idle = matches!(&problem, Ok(None));
     let is_finished = matches!(&problem, Ok(None | Some(Problem::NeverIdle(_))));
     let is_rejected = matches!(&problem, Ok(Some(Problem::Rejected(..))));
-    let problem = problem.map(|it| it.as_ref().map(Problem::to_string));
+    let problem = problem.map(|problem| problem.as_ref().map(Problem::to_string));
     let undeclared_queues = rehearsal.undeclared_queues();
     rehearsal.end().await;
     let check = rehearsal.check();
     let findings = check.errors.iter().chain(&check.inconclusive);
     let mut problems: Vec<String> = findings.map(ToString::to_string).collect();
     let violations = check.violations.iter();
-    problems.extend(violations.map(|it| format!("{}: {}", it.rule, it.text)));
+    problems.extend(violations.map(|violation| format!("{}: {}", violation.rule, violation.text)));
     // The checker's findings mostly follow from this problem.
     problems.splice(
         ..0,
@@ -607,12 +607,14 @@ async fn submit_and_wait(
 /// Lets time pass until a worker has changed something after the first `earlier` calls. A worker that
 /// polls a table can sleep for seconds, and nothing shows that work is waiting for it.
 async fn wait_for_a_worker(rehearsal: &Rehearsal, earlier: usize) {
-    let is_work = |it: &AnsweredCall| {
+    let is_work = |answered: &AnsweredCall| {
         let process = rehearsal
             .manifest()
             .processes
-            .get(&it.call.incarnation.role);
-        it.is_durable && it.kind != ReplyKind::Empty && process.is_some_and(|it| !it.listens)
+            .get(&answered.call.incarnation.role);
+        answered.is_durable
+            && answered.kind != ReplyKind::Empty
+            && process.is_some_and(|process| !process.listens)
     };
     for _ in 0..MAX_POLL_INTERVAL.as_secs() {
         if rehearsal.answered_calls(earlier).iter().any(is_work) {

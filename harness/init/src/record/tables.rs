@@ -97,14 +97,14 @@ pub(super) fn add(
 fn find_queue(own: &[&Statement], all: &[&Statement], messages: usize) -> Option<(String, String)> {
     let writes = |statements: &[&Statement], table: &str, is_insert: bool| -> Vec<String> {
         let is_match = |sql: &String| {
-            WRITE.captures_iter(sql).any(|it| {
-                plain_name(&it[2]) == plain_name(table)
-                    && it[1].eq_ignore_ascii_case("insert into") == is_insert
+            WRITE.captures_iter(sql).any(|captures| {
+                plain_name(&captures[2]) == plain_name(table)
+                    && captures[1].eq_ignore_ascii_case("insert into") == is_insert
             })
         };
         statements
             .iter()
-            .map(|it| with_values(it))
+            .map(|statement| with_values(statement))
             .filter(is_match)
             .collect()
     };
@@ -114,7 +114,7 @@ fn find_queue(own: &[&Statement], all: &[&Statement], messages: usize) -> Option
         let locks = sql.to_lowercase().contains("skip locked");
         let repeats = || {
             own.iter()
-                .filter(|it| it.normalized() == normalized)
+                .filter(|other| other.normalized() == normalized)
                 .count()
                 >= messages + MIN_EXTRA_POLLS
         };
@@ -129,20 +129,23 @@ fn find_queue(own: &[&Statement], all: &[&Statement], messages: usize) -> Option
             return None;
         }
         let mut keys = vec![("table", table.replace('"', ""))];
-        let id = changes.iter().find_map(|it| key_column(it));
+        let id = changes.iter().find_map(|change| key_column(change));
         let (mut waiting, due) = split_condition(&condition(rest));
         // A poll that names one row is a lookup within a job.
-        if waiting.iter().any(|it| {
+        if waiting.iter().any(|term| {
             COLUMN
-                .captures(it)
-                .is_some_and(|it| Some(&it[1]) == id.as_deref())
+                .captures(term)
+                .is_some_and(|captures| Some(&captures[1]) == id.as_deref())
         }) {
             return None;
         }
-        let polls = own.iter().filter(|it| it.normalized() == normalized);
-        let polls: Vec<String> = polls.map(|it| unqualified(&with_values(it))).collect();
+        let polls = own.iter().filter(|other| other.normalized() == normalized);
+        let polls: Vec<String> = polls.map(|poll| unqualified(&with_values(poll))).collect();
         waiting.retain(|term| !selects_kind(term, &polls, &changes));
-        keys.extend(id.filter(|it| plain_name(it) != "id").map(|it| ("id", it)));
+        keys.extend(
+            id.filter(|column| plain_name(column) != "id")
+                .map(|column| ("id", column)),
+        );
         keys.push((
             "waiting",
             if waiting.is_empty() {
@@ -153,8 +156,8 @@ fn find_queue(own: &[&Statement], all: &[&Statement], messages: usize) -> Option
         ));
         let claimed = in_flight(&waiting, &changes);
         let is_claim = claimed.is_some();
-        keys.extend(claimed.map(|it| ("in_flight", it)));
-        keys.extend(due.map(|it| ("due", it)));
+        keys.extend(claimed.map(|condition| ("in_flight", condition)));
+        keys.extend(due.map(|due| ("due", due)));
         let keys: Vec<String> = keys
             .iter()
             .map(|(key, value)| format!("{key}: {}", yaml_string(value)))
@@ -171,8 +174,8 @@ fn find_queue(own: &[&Statement], all: &[&Statement], messages: usize) -> Option
 fn selects_kind(term: &str, polls: &[String], changes: &[String]) -> bool {
     COLUMN.captures(term).is_some_and(|found| {
         let assignment = assignment(&found[1]);
-        !polls.iter().all(|it| it.contains(term))
-            && !changes.iter().any(|it| assignment.is_match(it))
+        !polls.iter().all(|poll| poll.contains(term))
+            && !changes.iter().any(|change| assignment.is_match(change))
     })
 }
 
@@ -187,8 +190,11 @@ fn assignment(column: &str) -> Regex {
 /// Returns the column by which `change` finds its row.
 fn key_column(change: &str) -> Option<String> {
     let sql = unqualified(change);
-    let columns: Vec<String> = KEY.captures_iter(&sql).map(|it| it[1].to_owned()).collect();
-    let is_id = |it: &&String| plain_name(it).rsplit('_').next() == Some("id");
+    let columns: Vec<String> = KEY
+        .captures_iter(&sql)
+        .map(|captures| captures[1].to_owned())
+        .collect();
+    let is_id = |column: &&String| plain_name(column).rsplit('_').next() == Some("id");
     columns.iter().find(is_id).or(columns.first()).cloned()
 }
 
@@ -210,8 +216,8 @@ fn with_values(statement: &Statement) -> String {
         let index = found[1]
             .parse::<usize>()
             .ok()
-            .and_then(|it| it.checked_sub(1));
-        match index.and_then(|it| statement.binds.get(it)) {
+            .and_then(|number| number.checked_sub(1));
+        match index.and_then(|index| statement.binds.get(index)) {
             Some(Bind::Text(text)) => format!("'{}'", text.replace('\'', "''")),
             Some(Bind::Null) => "null".to_owned(),
             _ => found[0].to_owned(),
@@ -246,7 +252,7 @@ fn outer_words(sql: &str) -> (Vec<usize>, usize) {
 fn starts_with_word(text: &str, word: &str) -> bool {
     text.split([' ', '('])
         .next()
-        .is_some_and(|it| it.eq_ignore_ascii_case(word))
+        .is_some_and(|first| first.eq_ignore_ascii_case(word))
 }
 
 /// Returns the `where` condition of the query that continues with `rest` after its table.
@@ -267,7 +273,7 @@ fn split(condition: &str, operator: &str) -> Vec<String> {
     let mut text = condition.trim();
     while let Some(inner) = text
         .strip_prefix('(')
-        .filter(|it| outer_words(it).1 + 1 == it.len())
+        .filter(|rest| outer_words(rest).1 + 1 == rest.len())
     {
         text = inner[..inner.len() - 1].trim();
     }
@@ -293,13 +299,13 @@ fn split_condition(condition: &str) -> (Vec<String>, Option<String>) {
     let alternatives = split(condition, "or");
     let usual = alternatives
         .iter()
-        .find(|it| !TIME.is_match(it))
+        .find(|alternative| !TIME.is_match(alternative))
         .unwrap_or(&alternatives[0]);
     if alternatives.len() > 1 && !TIME.is_match(condition) {
         return (vec![format!("({})", alternatives.join(" or "))], None);
     }
     let terms = split(usual, "and");
-    for term in terms.iter().filter(|it| !it.is_empty()) {
+    for term in terms.iter().filter(|term| !term.is_empty()) {
         if terms.len() > 1 || split(term, "or").len() > 1 {
             let inner = split_condition(term);
             waiting.extend(inner.0);
@@ -318,27 +324,29 @@ fn split_condition(condition: &str) -> (Vec<String>, Option<String>) {
 fn in_flight(waiting: &[String], changes: &[String]) -> Option<String> {
     let shapes: BTreeSet<&str> = changes
         .iter()
-        .filter_map(|it| it.split(['\'', '$']).next())
+        .filter_map(|change| change.split(['\'', '$']).next())
         .collect();
     waiting.iter().enumerate().find_map(|(index, term)| {
         let found = COLUMN.captures(term)?;
         let assignment = assignment(&found[1]);
         let values: Vec<String> = changes
             .iter()
-            .filter_map(|it| Some(assignment.captures(it)?[1].to_owned()))
+            .filter_map(|change| Some(assignment.captures(change)?[1].to_owned()))
             .collect();
         let claimed = values.first()?;
         let is_null = found[2].eq_ignore_ascii_case("is null");
         let is_changed_again =
-            shapes.len() > 1 || !is_null && values.iter().any(|it| it != claimed);
-        let is_deleted = changes.iter().any(|it| starts_with_word(it, "delete"));
+            shapes.len() > 1 || !is_null && values.iter().any(|value| value != claimed);
+        let is_deleted = changes
+            .iter()
+            .any(|change| starts_with_word(change, "delete"));
         let mut terms = waiting.to_vec();
         terms[index] = match (is_null, is_changed_again) {
             (_, false) => return None,
             // Each claim writes another token in place of the empty one.
             _ if term.ends_with("''") => format!("{} <> ''", &found[1]),
             (true, _) if is_deleted || waiting.len() > 1 => format!("{} is not null", &found[1]),
-            (false, _) if is_deleted || values.iter().any(|it| it != claimed) => {
+            (false, _) if is_deleted || values.iter().any(|value| value != claimed) => {
                 return Some(format!("{} = {claimed}", &found[1]));
             }
             _ => return None,
@@ -356,7 +364,7 @@ mod tests {
         let own: Vec<Statement> = own.iter().map(parse).collect();
         let insert = parse(&"insert into jobs (body) values ($1)");
         let own: Vec<&Statement> = own.iter().collect();
-        find_queue(&own, &[&own[..], &[&insert]].concat(), 1).map(|it| it.1)
+        find_queue(&own, &[&own[..], &[&insert]].concat(), 1).map(|queue| queue.1)
     }
 
     #[test]

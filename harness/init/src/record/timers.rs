@@ -56,11 +56,11 @@ pub(super) fn consumers(
             && manifest
                 .processes
                 .get(role)
-                .is_some_and(|it| it.consumes.is_empty())
+                .is_some_and(|process| process.consumes.is_empty())
             && manifest
                 .dependencies
                 .get(dependency)
-                .is_some_and(|it| it.preset.is_some())
+                .is_some_and(|declared| declared.preset.is_some())
             && is_delivery(manifest, recorded)
         {
             let queues = consumers.entry(role.clone()).or_default();
@@ -222,8 +222,8 @@ fn polling_query<'s>(
         let idle = idle.filter(|one| !is_server || Some(one.call.id) <= run.last_idle_call);
         let idle = idle.filter_map(|one| one.call.request.get::<SqlRequest>());
         let idle: BTreeSet<&str> = idle
-            .flat_map(|it| &it.statements)
-            .map(|it| it.sql.original())
+            .flat_map(|request| &request.statements)
+            .map(|statement| statement.sql.original())
             .collect();
         counts.retain(|(_, text), _| idle.contains(text));
         min_count = min_count.min(counts.values().map(|(count, _)| *count).max().unwrap_or(0));

@@ -159,8 +159,11 @@ impl Manifest {
                 _ => {}
             }
         }
-        let processes = self.processes.values().map(|it| &it.command);
-        let operator = self.operator.values().map(|it| &it.command);
+        let processes = self.processes.values().map(|process| &process.command);
+        let operator = self
+            .operator
+            .values()
+            .map(|operator_command| &operator_command.command);
         let commands = processes.chain(operator).chain(&self.build);
         let commands = commands.chain(self.messages.commands());
         let default = |placeholder: &str| {
@@ -217,38 +220,47 @@ impl Manifest {
     /// Returns whether `name` is a service whose address `command` gets. The command can store that
     /// address, for example in a job, so that another process connects to it.
     pub fn passes_service_to(&self, command: &Command, name: &DependencyName) -> bool {
-        self.protocol_of(name).is_service() && self.given_to(command).any(|it| it == name)
+        self.protocol_of(name).is_service() && self.given_to(command).any(|given| given == name)
     }
 
     /// Returns whether a dependency has an `address`, which only a redirected process can use.
     pub fn has_addresses(&self) -> bool {
         self.dependencies
             .values()
-            .any(|it| !it.addresses.is_empty())
+            .any(|dependency| !dependency.addresses.is_empty())
     }
 
     /// Returns the dependencies whose placeholders `command` has.
     pub fn given_to(&self, command: &Command) -> impl Iterator<Item = &DependencyName> {
         self.dependencies.keys().filter(move |name| {
             let mut placeholders = command.placeholders();
-            placeholders.any(|it| it.split('.').next() == Some(name.as_str()))
+            placeholders.any(|placeholder| placeholder.split('.').next() == Some(name.as_str()))
         })
     }
 
     /// Returns the commands that run beside the processes, or before them.
     pub fn commands(&self) -> impl Iterator<Item = &Command> {
-        let operator = self.operator.values().map(|it| &it.command);
+        let operator = self
+            .operator
+            .values()
+            .map(|operator_command| &operator_command.command);
         (self.prepare.iter().chain(operator)).chain(self.messages.commands())
     }
 
     /// Returns whether a process or an operator command is told to use an HTTP proxy.
     pub fn sets_proxy_variables(&self) -> bool {
-        let processes = self.processes.values().map(|it| &it.command);
-        let commands = processes.chain(self.operator.values().map(|it| &it.command));
+        let processes = self.processes.values().map(|process| &process.command);
+        let commands = processes.chain(
+            self.operator
+                .values()
+                .map(|operator_command| &operator_command.command),
+        );
         let mut names = commands.flat_map(|command| command.environment.keys());
         names.any(|name| {
             let known = ["http_proxy", "https_proxy", "all_proxy"];
-            known.iter().any(|it| name.eq_ignore_ascii_case(it))
+            known
+                .iter()
+                .any(|variable| name.eq_ignore_ascii_case(variable))
         })
     }
 
@@ -282,7 +294,7 @@ impl Manifest {
     pub fn ambiguous_write_warnings(&self) -> Vec<String> {
         let routes = self.dependencies.values().flat_map(Dependency::routes);
         let writes: Vec<String> = routes
-            .filter(|it| it.may_write())
+            .filter(|route| route.may_write())
             .map(Route::request_line)
             .collect();
         let is_ambiguous = |terminal: &Terminal| {
@@ -404,9 +416,11 @@ impl Manifest {
     /// If the system recovers the jobs of `dependency` too late for `limits.idle`, says so.
     pub fn slow_recovery(&self, dependency: &DependencyName) -> Option<String> {
         let declared = self.dependencies.get(dependency)?;
-        let time = declared.recovery.filter(|it| *it > self.limits.idle)?;
-        let library = declared.preset.as_ref().map(|it| &it.library);
-        let name = library.map_or("the system", |it| &it.preset.library);
+        let time = declared
+            .recovery
+            .filter(|recovery| *recovery > self.limits.idle)?;
+        let library = declared.preset.as_ref().map(|preset| &preset.library);
+        let name = library.map_or("the system", |library| &library.preset.library);
         Some(format!(
             "{name} recovers a job after {}",
             rehearsal_core::duration::describe(time)
@@ -429,7 +443,7 @@ impl Manifest {
         if library.matches(calls) {
             let used = library.queues_in(calls);
             let is_declared = |queue: &String| declared.config.queues().contains(&queue);
-            let entries: Vec<String> = used.iter().map(|it| format!("{it}: {{}}")).collect();
+            let entries: Vec<String> = used.iter().map(|queue| format!("{queue}: {{}}")).collect();
             return (!used.is_empty() && !used.iter().any(is_declared) && library.is_default())
                 .then(|| {
                     format!(
@@ -559,8 +573,9 @@ impl Manifest {
             .dependencies
             .iter()
             .filter(|(name, _)| is_selected(name));
-        let by_key =
-            dependencies.find_map(|(name, it)| Some((name, it.config.find_queue(server_name)?)));
+        let by_key = dependencies.find_map(|(name, dependency)| {
+            Some((name, dependency.config.find_queue(server_name)?))
+        });
         let rest = server_name.strip_suffix(".fifo").unwrap_or(server_name);
         let is_suffix = |name: &str| {
             let prefix = rest.strip_suffix(name.strip_suffix(".fifo").unwrap_or(name));
@@ -577,10 +592,15 @@ impl Manifest {
     ///
     /// SQS needs no configuration for this, because its consumers are detected from their polling.
     pub fn idle_detection_warning(&self) -> Option<&'static str> {
-        let is_polled = |it: &Dependency| it.protocol.receive_mode() == Some(ReceiveMode::Polled);
+        let is_polled = |dependency: &Dependency| {
+            dependency.protocol.receive_mode() == Some(ReceiveMode::Polled)
+        };
         let can_detect = self.settle.is_some()
             || !self.background.is_empty()
-            || self.processes.values().any(|it| !it.consumes.is_empty())
+            || self
+                .processes
+                .values()
+                .any(|process| !process.consumes.is_empty())
             || self.dependencies.values().any(is_polled);
         (!can_detect).then_some(
             "cannot detect when the system is idle; add `consumes` to each worker, or add \

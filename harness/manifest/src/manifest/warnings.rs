@@ -52,7 +52,7 @@ pub(crate) fn warnings<'n>(
             .iter()
             .any(|used| used.starts_with(&prefix));
         let declared = dependencies.get(&DependencyName::new(name));
-        if !used && declared.is_none_or(|it| it.addresses.is_empty()) {
+        if !used && declared.is_none_or(|dependency| dependency.addresses.is_empty()) {
             warn(
                 span,
                 format!(
@@ -132,7 +132,10 @@ pub(crate) fn subscriber_mismatches<'n>(
                 let mut consumed = processes.flat_map(|process| &process.consumes);
                 consumed.any(|queue| subscriber.queues.contains(queue))
             };
-            let other = manifest.subscribers.iter().find(|it| is_consumed(it));
+            let other = manifest
+                .subscribers
+                .iter()
+                .find(|subscriber| is_consumed(subscriber));
             let other = other.filter(|_| !is_consumed(declared))?;
             let SourceLocation { line, column, .. } = cx.source.locate(span);
             Some(format!(
@@ -170,7 +173,7 @@ fn unconsumed_queues<'d>(
     };
     let all = queues.into_iter().flat_map(IndexMap::keys);
     let is_marked_unconsumed =
-        move |queue: &&String| found.is_some_and(|it| it.config.is_unconsumed(queue));
+        move |queue: &&String| found.is_some_and(|declared| declared.config.is_unconsumed(queue));
     all.filter(move |queue| {
         !consumed(queue) && !is_dead_letter(queue) && !is_marked_unconsumed(queue)
     })

@@ -37,11 +37,11 @@ pub(crate) fn expand(file: &mut Node, root: &Path) -> Result<Libraries, Vec<Prob
         });
         let recovery = match dependency.child("recovery").and_then(Node::text) {
             Some(text) => rehearsal_core::duration::parse(text).ok(),
-            None => library.as_ref().and_then(|(it, _)| it.recovery()),
+            None => library.as_ref().and_then(|(library, _)| library.recovery()),
         };
-        recoveries.extend(recovery.filter(|it| *it <= MAX_AWAITED_RECOVERY));
+        recoveries.extend(recovery.filter(|recovery| *recovery <= MAX_AWAITED_RECOVERY));
         consumed.insert(name.clone(), consumed_queues(&name, dependency));
-        libraries.extend(library.map(|it| (name, it)));
+        libraries.extend(library.map(|library| (name, library)));
     }
     for (_, process) in entries(file.child_mut("processes")) {
         if let Some(consumes) = process.child_mut("consumes") {
@@ -49,7 +49,7 @@ pub(crate) fn expand(file: &mut Node, root: &Path) -> Result<Libraries, Vec<Prob
         }
     }
     let longest = recoveries.into_iter().max();
-    if let Some(recovery) = longest.filter(|it| *it > MIN_AWAITED_RECOVERY) {
+    if let Some(recovery) = longest.filter(|recovery| *recovery > MIN_AWAITED_RECOVERY) {
         let idle = recovery.as_secs() * 5 / 4 + 10;
         let seconds = |count: u64| format!("{count}s");
         let limits = json!({ "limits": {
@@ -113,7 +113,9 @@ fn expand_dependency(
     }
     for queue in &library.queues {
         for ((_, name), mut keys) in library.templates(queue) {
-            let written = dependency.child("queues").and_then(|it| it.child(&name));
+            let written = dependency
+                .child("queues")
+                .and_then(|queues| queues.child(&name));
             remove_overridden_kind(&mut keys, written);
             add_defaults(dependency, &json!({ "queues": { name: keys } }), span);
         }
@@ -130,8 +132,11 @@ fn main_queues(library: &Library, dependency: &Node, mut names: Vec<String>) -> 
         .filter_map(|(is_added, name)| is_added.then_some(name))
         .collect();
     let is_own_table = |name: &str| {
-        let queue = dependency.child("queues").and_then(|it| it.child(name));
-        queue.is_some_and(|it| it.child("table").is_some() && it.child("waiting").is_some())
+        let queue = dependency
+            .child("queues")
+            .and_then(|queues| queues.child(name));
+        queue
+            .is_some_and(|queue| queue.child("table").is_some() && queue.child("waiting").is_some())
     };
     names.retain(|name| !added.contains(name) && !is_own_table(name));
     names
@@ -168,7 +173,7 @@ fn add_one_queue(
 /// Drops a preset's keys if the manifest makes the queue another kind of Redis key.
 fn remove_overridden_kind(keys: &mut Map<String, Json>, written: Option<&Node>) {
     let is_other = |kind: &&str| {
-        written.is_some_and(|it| it.child(kind).is_some()) && !keys.contains_key(*kind)
+        written.is_some_and(|node| node.child(kind).is_some()) && !keys.contains_key(*kind)
     };
     if KINDS.iter().any(is_other) {
         keys.clear();
@@ -189,7 +194,7 @@ fn consumed_queues(name: &str, dependency: &mut Node) -> Vec<String> {
     });
     let dead_letters: Vec<&str> = dead_letters.collect();
     let needs_consumer = |(queue, node): &&(String, &mut Node)| {
-        let consumed = node.child("consumed").map(|it| &it.value);
+        let consumed = node.child("consumed").map(|flag| &flag.value);
         !dead_letters.contains(&queue.as_str()) && !matches!(consumed, Some(Value::Flag(false, _)))
     };
     let queues = queues.iter().filter(needs_consumer);
@@ -197,14 +202,14 @@ fn consumed_queues(name: &str, dependency: &mut Node) -> Vec<String> {
 }
 
 fn expand_consumes(consumes: &mut Node, queues: &BTreeMap<String, Vec<String>>) {
-    let queues_of = |node: &Node| queues.get(node.text()?).filter(|it| !it.is_empty());
+    let queues_of = |node: &Node| queues.get(node.text()?).filter(|names| !names.is_empty());
     if let Some(queues) = queues_of(consumes) {
         consumes.value = from_json(&json!(queues), consumes.span).value;
     } else if let Value::List(items) = &mut consumes.value {
         let expanded = items.drain(..).flat_map(|item| match queues_of(&item) {
             Some(queues) => queues
                 .iter()
-                .map(|it| from_json(&json!(it), item.span))
+                .map(|queue| from_json(&json!(queue), item.span))
                 .collect(),
             None => vec![item],
         });
@@ -214,7 +219,7 @@ fn expand_consumes(consumes: &mut Node, queues: &BTreeMap<String, Vec<String>>) 
 
 /// Returns the entries of a mapping. Anything else is reported when the manifest is validated.
 fn entries(node: Option<&mut Node>) -> Vec<(String, &mut Node)> {
-    let Some(Value::Table(entries)) = node.map(|it| &mut it.value) else {
+    let Some(Value::Table(entries)) = node.map(|node| &mut node.value) else {
         return Vec::new();
     };
     let entries = entries.iter_mut();

@@ -214,7 +214,9 @@ pub fn recognize(protocol: &dyn Protocol, calls: &[&Signature]) -> Option<Librar
     let texts: BTreeSet<String> = calls.iter().map(ToString::to_string).collect();
     let libraries = built_in().iter();
     let libraries = libraries.filter_map(|preset| preset.library_for(protocol.key()));
-    let mut library = libraries.into_iter().find(|it| it.has_sign_in(&texts))?;
+    let mut library = libraries
+        .into_iter()
+        .find(|library| library.has_sign_in(&texts))?;
     let queues = library.queues_in(calls);
     if !queues.is_empty() {
         library.queues = queues;
@@ -248,7 +250,7 @@ fn load(uses: &str, root: &Path) -> Result<Preset, ManifestErrorKind> {
 
 fn is_file(uses: &str) -> bool {
     let extension = Path::new(uses).extension();
-    extension.is_some_and(|it| it == "yaml" || it == "yml")
+    extension.is_some_and(|extension| extension == "yaml" || extension == "yml")
 }
 
 impl Preset {
@@ -261,8 +263,11 @@ impl Preset {
             if !transport.queues.contains_key(QUEUE) {
                 return Err(format!("`{protocol}.queues` has no entry `\"{QUEUE}\"`"));
             }
-            let is_broad =
-                |it: &&String| it.find(['*', '{']).is_some_and(|at| at < MIN_LITERAL_LEN);
+            let is_broad = |entry: &&String| {
+                entry
+                    .find(['*', '{'])
+                    .is_some_and(|at| at < MIN_LITERAL_LEN)
+            };
             if let Some(entry) = transport.bookkeeping.iter().find(is_broad) {
                 return Err(format!(
                     "the bookkeeping entry `{entry}` could hide the application's own state; \
@@ -389,8 +394,16 @@ impl Library {
         let names = names.filter_map(|key| key.strip_prefix(prefix)?.strip_suffix(suffix));
         let names: BTreeSet<&str> = names.filter(|name| is_queue_name(name)).collect();
         let is_secondary = |name: &str| {
-            let mut templates = self.transport.queues.keys().filter(|it| *it != QUEUE);
-            templates.any(|it| names.iter().any(|main| it.replace(QUEUE, main) == name))
+            let mut templates = self
+                .transport
+                .queues
+                .keys()
+                .filter(|template| *template != QUEUE);
+            templates.any(|template| {
+                names
+                    .iter()
+                    .any(|main| template.replace(QUEUE, main) == name)
+            })
         };
         let main = names.iter().filter(|name| !is_secondary(name));
         main.map(|name| (*name).to_owned()).collect()
@@ -415,7 +428,10 @@ fn is_queue_name(name: &str) -> bool {
 fn substitute(value: &Value, queue: &str) -> Value {
     match value {
         Value::String(text) => text.replace(QUEUE, queue).into(),
-        Value::Array(items) => items.iter().map(|it| substitute(it, queue)).collect(),
+        Value::Array(items) => items
+            .iter()
+            .map(|element| substitute(element, queue))
+            .collect(),
         Value::Object(members) => {
             let member = |(key, value): (&String, _)| (key.clone(), substitute(value, queue));
             Value::Object(members.iter().map(member).collect())

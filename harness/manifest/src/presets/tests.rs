@@ -14,7 +14,7 @@ fn parse_in(root: &Path, dependency: &str) -> Result<Manifest, ManifestError> {
 }
 
 fn parse(dependency: &str) -> Manifest {
-    parse_in(Path::new("."), dependency).unwrap_or_else(|it| panic!("{dependency}: {it:?}"))
+    parse_in(Path::new("."), dependency).unwrap_or_else(|error| panic!("{dependency}: {error:?}"))
 }
 
 fn consumed(manifest: &Manifest) -> Vec<&str> {

@@ -120,7 +120,12 @@ impl CallPattern {
         let texts: Vec<String> = calls.iter().map(ToString::to_string).collect();
         // A word that appears in any call is not a typo. For example, do not correct `state` to
         // `stage` if the calls contain both words.
-        let is_used = |word: &str| texts.iter().flat_map(|it| words(it)).any(|it| it == word);
+        let is_used = |word: &str| {
+            texts
+                .iter()
+                .flat_map(|text| words(text))
+                .any(|used| used == word)
+        };
         let unused: Vec<&str> = words(&written).filter(|word| !is_used(word)).collect();
         calls.iter().zip(&texts).find_map(|(call, call_text)| {
             let typos = unused.iter().flat_map(|word| {

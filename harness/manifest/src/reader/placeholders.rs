@@ -151,7 +151,7 @@ impl Placeholders {
             }
             let grammar = dependency.protocol.map(Protocol::syntax);
             let (extra_parts, queue_parts) = grammar
-                .map(|it| (it.placeholders, it.queue_placeholders))
+                .map(|grammar| (grammar.placeholders, grammar.queue_placeholders))
                 .unwrap_or_default();
             let parts = ["url", "host", "port"].iter().chain(extra_parts);
             let entries = parts.map(|part| format!("{name}.{part}"));

@@ -72,9 +72,13 @@ pub(crate) fn check_text(cx: &mut Context<'_>, span: Span, written: &str, templa
         let option = format!("{scheme}://");
         for rest in written.split(&option).skip(1) {
             let authority = rest.split(['/', '?', ' ']).next().unwrap_or_default();
-            let mut without_tls = cx.names.dependencies.iter().filter(|(_, it)| !it.tls);
+            let mut without_tls = cx
+                .names
+                .dependencies
+                .iter()
+                .filter(|(_, dependency)| !dependency.tls);
             if let Some((name, _)) =
-                without_tls.find(|(it, _)| authority.contains(&format!("${{{it}.host}}")))
+                without_tls.find(|(name, _)| authority.contains(&format!("${{{name}.host}}")))
             {
                 let error = TlsOptionError::NotEnabled((*name).to_owned());
                 report_tls_error::<()>(cx, span, option.clone(), error);
@@ -83,10 +87,10 @@ pub(crate) fn check_text(cx: &mut Context<'_>, span: Span, written: &str, templa
     }
     let referenced: Vec<_> = template
         .placeholders()
-        .filter_map(|it| it.split('.').next())
+        .filter_map(|placeholder| placeholder.split('.').next())
         .collect();
     for (name, value) in parameters(written) {
-        let target = find_database(cx, |it| referenced.contains(&it));
+        let target = find_database(cx, |database| referenced.contains(&database));
         let target = target.or_else(|| find_database(cx, |_| name == "sslmode"));
         if let Some(error) =
             target.and_then(|database_entry| check_support(database_entry, &name, &value))
@@ -122,10 +126,10 @@ fn find_database<'n>(
     is_candidate: impl Fn(&str) -> bool,
 ) -> Option<(&'n str, bool)> {
     let all = cx.names.dependencies.iter();
-    all.filter(|(name, it)| {
-        it.protocol == Some(crate::protocol::postgres::POSTGRES) && is_candidate(name)
+    all.filter(|(name, dependency)| {
+        dependency.protocol == Some(crate::protocol::postgres::POSTGRES) && is_candidate(name)
     })
-    .map(|(name, it)| (*name, it.tls))
+    .map(|(name, dependency)| (*name, dependency.tls))
     .min_by_key(|(_, tls)| !tls)
 }
 

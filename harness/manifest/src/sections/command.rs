@@ -158,7 +158,7 @@ pub(crate) fn read_command<'n>(
     let command = read_command_in(cx, table, placeholders, image);
     let image = table
         .text(cx, CommandKeys::IMAGE)?
-        .map(|(it, _)| it.to_owned());
+        .map(|(name, _)| name.to_owned());
     Some(Command { image, ..command? })
 }
 

@@ -150,14 +150,14 @@ pub struct Messages {
 impl Messages {
     /// Returns the way to submit a message of this kind. `None` is the first kind.
     pub fn submit_of(&self, kind: Option<&str>) -> &Submit {
-        let kind = kind.map_or_else(|| self.kinds.values().next(), |it| self.kinds.get(it));
-        kind.and_then(|it| it.submit.as_ref())
+        let kind = kind.map_or_else(|| self.kinds.values().next(), |name| self.kinds.get(name));
+        kind.and_then(|kind| kind.submit.as_ref())
             .unwrap_or(&self.submit)
     }
 
     /// Returns every way to submit a message.
     pub fn submits(&self) -> impl Iterator<Item = &Submit> {
-        let own = self.kinds.values().filter_map(|it| it.submit.as_ref());
+        let own = self.kinds.values().filter_map(|kind| kind.submit.as_ref());
         std::iter::once(&self.submit).chain(own)
     }
 
@@ -172,7 +172,7 @@ impl Messages {
     pub fn are_submitted_to(&self, role: &str) -> bool {
         self.submits()
             .filter_map(Submit::role)
-            .any(|it| it.as_str() == role)
+            .any(|receiver| receiver.as_str() == role)
     }
 }
 
@@ -244,7 +244,7 @@ pub(crate) fn read_messages<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<
     };
     let submit = match (submit?, &kinds) {
         (Some(submit), _) => submit,
-        (None, Some(kinds)) if kinds.values().any(|it| it.submit.is_none()) => {
+        (None, Some(kinds)) if kinds.values().any(|kind| kind.submit.is_none()) => {
             return table.require(cx, MessagesKeys::SUBMIT).and(None);
         }
         (None, kinds) => kinds.as_ref()?[0].submit.clone()?,

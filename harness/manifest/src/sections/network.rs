@@ -73,10 +73,12 @@ pub(crate) fn read_endpoints<'n>(
         let written = scalar(cx, item, key_path)?;
         let mut endpoint = Endpoint::parse(written);
         // Every port of this machine would include those of the other dependencies.
-        if let Some(local) = endpoint.as_mut().filter(|it| it.is_local()) {
+        if let Some(local) = endpoint.as_mut().filter(|endpoint| endpoint.is_local()) {
             local.port = local.port.or(default_port);
         }
-        let Some(endpoint) = endpoint.filter(|it| it.port.is_some() || !it.is_local()) else {
+        let Some(endpoint) =
+            endpoint.filter(|endpoint| endpoint.port.is_some() || !endpoint.is_local())
+        else {
             let written = written.to_owned();
             return cx.fail(item.span, ManifestErrorKind::Address { written });
         };

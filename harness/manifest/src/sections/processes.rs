@@ -181,7 +181,7 @@ fn read_process<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<
     let placeholders = Placeholders::for_process(&cx.names, name);
     let image = table
         .get(ProcessKeys::CONTAINER)
-        .and_then(|it| it.child("image"));
+        .and_then(|container| container.child("image"));
     let command = read_command_in(cx, &table, &placeholders, image);
     let instances = table.number(cx, ProcessKeys::INSTANCES, (0, MAX_INSTANCES.into()));
     let (listens, port) = read_listens(cx, &table).unzip();

@@ -33,9 +33,13 @@ pub(crate) fn subscribe(
     (queues, every_job): (Vec<(DependencyName, String)>, bool),
 ) -> Option<usize> {
     let first = queues.first()?;
-    let known = all.iter().position(|it| it.queues[0] == *first);
-    let mut others = all.iter().filter(|it| it.queues[0] != *first);
-    let shared = others.find_map(|it| it.queues.iter().find(|queue| queues.contains(queue)));
+    let known = all
+        .iter()
+        .position(|subscriber| subscriber.queues[0] == *first);
+    let mut others = all
+        .iter()
+        .filter(|subscriber| subscriber.queues[0] != *first);
+    let shared = others.find_map(|other| other.queues.iter().find(|queue| queues.contains(queue)));
     if let Some((dependency, queue)) = shared {
         let key_path = format!("queue `{dependency}/{queue}`");
         return cx.fail(span, ManifestErrorKind::SharedBySubscribers { key_path });
@@ -60,8 +64,10 @@ pub(crate) fn check_stage_not_shared(
     earlier: &IndexMap<String, Terminal>,
     terminal: Terminal,
 ) -> Option<Terminal> {
-    let mut same = earlier.values().filter(|it| it.stage == terminal.stage);
-    if same.any(|it| it.subscriber != terminal.subscriber) {
+    let mut same = earlier
+        .values()
+        .filter(|other| other.stage == terminal.stage);
+    if same.any(|other| other.subscriber != terminal.subscriber) {
         let key_path = format!("stage `{}`", terminal.stage);
         return cx.fail(span, ManifestErrorKind::SharedBySubscribers { key_path });
     }

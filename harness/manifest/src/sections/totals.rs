@@ -421,7 +421,9 @@ fn read_expectation<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Optio
 /// one that counts as an external write.
 fn read_writes<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Option<Vec<String>> {
     let dependencies = cx.names.dependencies.values();
-    let known: Vec<&str> = dependencies.flat_map(|it| it.writes.clone()).collect();
+    let known: Vec<&str> = dependencies
+        .flat_map(|dependency| dependency.writes.clone())
+        .collect();
     read_each(list(cx, node, key_path)?, |item| {
         let route = text(cx, item, key_path)?;
         cx.check_name(item.span, Noun::WriteRoute, route, &known)?;

@@ -51,7 +51,7 @@ pub(super) async fn list(client: &mut Client, database: &str) -> Result<Vec<Obje
     let rows = outcomes
         .iter()
         .flat_map(texts)
-        .filter_map(|it| <[String; 3]>::try_from(it).ok());
+        .filter_map(|row| <[String; 3]>::try_from(row).ok());
     let mut objects: Vec<Object> = rows
         .map(|[kind, name, engine]| {
             let sql_name = format!("{}.{}", quote_name(database), quote_name(&name));
@@ -76,7 +76,7 @@ pub(super) async fn list(client: &mut Client, database: &str) -> Result<Vec<Obje
         object.definition.extend(
             values
                 .filter(|(column, _)| is_definition(&column.name_str()))
-                .map(|it| it.1),
+                .map(|cell| cell.1),
         );
     }
     Ok(objects)
@@ -108,14 +108,15 @@ pub(super) async fn copy(client: &mut Client, from: &str, to: &str) -> Result<()
                 let described = client
                     .query(&format!("show columns from {}", object.sql_name))
                     .await?;
-                let is_computed =
-                    |row: &Vec<String>| row.last().is_some_and(|it| it.contains(" GENERATED"));
+                let is_computed = |row: &Vec<String>| {
+                    row.last().is_some_and(|extra| extra.contains(" GENERATED"))
+                };
                 let columns = described
                     .iter()
                     .flat_map(texts)
-                    .filter(|it| !is_computed(it));
+                    .filter(|row| !is_computed(row));
                 let columns = columns
-                    .map(|it| quote_name(&it[0]))
+                    .map(|row| quote_name(&row[0]))
                     .collect::<Vec<_>>()
                     .join(", ");
                 let name = quote_name(&object.name);

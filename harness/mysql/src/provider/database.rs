@@ -207,7 +207,7 @@ impl Lease for Database {
                 .query("do 0")
                 .await
                 .map(drop)
-                .map_err(|it| it.to_string())
+                .map_err(|error| error.to_string())
         })
     }
 
@@ -255,7 +255,7 @@ impl SqlDatabase for Database {
                 .rows
                 .iter()
                 .map(|row| to_json(&outcome.columns, text_row(row)));
-            Ok(rows.map(|it| Value::from(it).to_string()).collect())
+            Ok(rows.map(|row| Value::from(row).to_string()).collect())
         })
     }
 
@@ -276,7 +276,7 @@ impl SqlDatabase for Database {
                 .flat_map(texts)
                 .filter_map(|mut row| row.pop())
                 .collect();
-            let has_row_waits = values.pop().is_some_and(|it| it != "0");
+            let has_row_waits = values.pop().is_some_and(|count| count != "0");
             Ok(values.iter().any(|state| {
                 has_row_waits || state.starts_with("Waiting for table") || state == "User lock"
             }))
@@ -325,11 +325,11 @@ mod tests {
     #[test]
     fn a_counter_moves_by_its_own_distance_and_stays_in_range() {
         assert_eq!(
-            [1, 2].map(|it| distance(700_000, it, "int", 5)),
+            [1, 2].map(|index| distance(700_000, index, "int", 5)),
             [701_000, 702_000]
         );
         assert_eq!(
-            [700_000, 810_000].map(|it| distance(it, 1, "tinyint", 28)),
+            [700_000, 810_000].map(|amount| distance(amount, 1, "tinyint", 28)),
             [35, 40]
         );
         assert_eq!(distance(700_000, 1, "tinyint", 200), 0);

@@ -42,7 +42,7 @@ impl MySqlTables {
         let declared: Vec<String> = self
             .queues
             .iter()
-            .filter(|it| it.table == queue.table)
+            .filter(|other| other.table == queue.table)
             .map(only)
             .collect();
         let declared = declared.join(" or ");
@@ -81,7 +81,7 @@ fn split_rows<const N: usize>(
 fn parse_scan(outcome: &Outcome) -> Scan {
     let mut rows = HashMap::new();
     let mut unrelated = Vec::new();
-    let is_true = |value: Option<String>| value.is_some_and(|it| it == "1");
+    let is_true = |value: Option<String>| value.is_some_and(|text| text == "1");
     for ([id, in_flight, claim, is_own], text) in split_rows(outcome) {
         let id = id.unwrap_or_default();
         if is_true(is_own) {
@@ -123,7 +123,7 @@ impl QueueTables for MySqlTables {
         queue: &'a TableQueue,
         ids: Vec<String>,
     ) -> BoxFuture<'a, Result<Vec<(String, String)>, TableError>> {
-        let ids: Vec<String> = ids.iter().map(|it| MySqlDialect::bind("?", it)).collect();
+        let ids: Vec<String> = ids.iter().map(|id| MySqlDialect::bind("?", id)).collect();
         let TableQueue { id, table, .. } = queue;
         let sql = format!(
             "select {id}, queued.* from {table} queued where {id} in ({})",
@@ -153,7 +153,9 @@ impl QueueTables for MySqlTables {
         Box::pin(async move {
             let outcome = self.pool.query(&sql).await?;
             // The sum of no rows is null.
-            let mut sums = texts(&outcome).flatten().map(|it| it.parse().unwrap_or(0));
+            let mut sums = texts(&outcome)
+                .flatten()
+                .map(|sum| sum.parse().unwrap_or(0));
             Ok(std::array::from_fn(|_| sums.next().unwrap_or(0)).into())
         })
     }
@@ -172,7 +174,10 @@ impl QueueTables for MySqlTables {
             let scanned = client.query(&self.scan_sql(queue)).await?;
             // MariaDB also has `RETURNING`.
             let returned = inserted.iter().flat_map(texts).flatten().next();
-            let generated = inserted.iter().map(|it| it.insert_id).find(|it| *it != 0);
+            let generated = inserted
+                .iter()
+                .map(|outcome| outcome.insert_id)
+                .find(|id| *id != 0);
             let no_id = || {
                 TableError::Other(
                     "it generated no ID; the queue's `id` must be an AUTO_INCREMENT column"
@@ -180,7 +185,7 @@ impl QueueTables for MySqlTables {
                 )
             };
             let id = returned
-                .or(generated.map(|it| it.to_string()))
+                .or(generated.map(|id| id.to_string()))
                 .ok_or_else(no_id)?;
             client.query("commit").await?;
             self.pool.give_back(client);

@@ -62,7 +62,7 @@ async fn read_version(program: &Path) -> Result<(String, bool), Error> {
         .output()
         .await?;
     let printed = String::from_utf8_lossy(&output.stdout);
-    let mut words = printed.split_whitespace().skip_while(|it| *it != "Ver");
+    let mut words = printed.split_whitespace().skip_while(|word| *word != "Ver");
     let version = words.nth(1).unwrap_or_default().to_owned();
     Ok((version, printed.contains("MariaDB")))
 }
@@ -176,10 +176,10 @@ fn find_program(context: &ServerContext<'_>) -> Result<PathBuf, Error> {
         .flat_map(std::env::split_paths);
     let directories = directories.chain(SEARCH_DIRECTORIES.map(PathBuf::from));
     let found = directories
-        .flat_map(|it| PROGRAMS.map(|name| it.join(name)))
-        .find(|it| it.is_file());
+        .flat_map(|directory| PROGRAMS.map(|name| directory.join(name)))
+        .find(|path| path.is_file());
     // A server finds its other files relative to the path by which it was started.
-    found.and_then(|it| it.canonicalize().ok()).ok_or_else(|| {
+    found.and_then(|path| path.canonicalize().ok()).ok_or_else(|| {
         let install = Package::MariaDb.install_command();
         format!("cannot find `mariadbd` or `mysqld`; run `{install}`, or set `provide: container` or `provide: external`").into()
     })
@@ -199,8 +199,8 @@ async fn initialize(
             "scripts/mariadb-install-db",
             "bin/mysql_install_db",
         ]
-        .map(|it| prefix.join(it));
-        let script = scripts.into_iter().find(|it| it.is_file());
+        .map(|script| prefix.join(script));
+        let script = scripts.into_iter().find(|script| script.is_file());
         spec.program = script.ok_or_else(|| {
             format!(
                 "cannot find `mariadb-install-db` under {}",
@@ -208,7 +208,7 @@ async fn initialize(
             )
         })?;
         // With `--user`, the script would also change the owners of files in the installation.
-        spec.arguments.retain(|it| it != "--user=root");
+        spec.arguments.retain(|argument| argument != "--user=root");
         spec.arguments.extend([
             "--skip-test-db".into(),
             format!("--basedir={}", prefix.display()).into(),
@@ -219,7 +219,7 @@ async fn initialize(
             context
                 .resources
                 .path()
-                .map(|it| ("PATH".into(), it.into())),
+                .map(|path| ("PATH".into(), path.into())),
         );
     } else {
         // This `root` has no password, but can only use the socket, which is in a private directory.
@@ -324,7 +324,7 @@ impl ManagedServer for MySqlServer {
             self.child().kill().await;
             let child = launch(&self.spec, &self.registry, self.port, &self.password).await;
             *self.child.lock().unwrap_or_else(PoisonError::into_inner) =
-                child.map_err(|it| it.to_string())?;
+                child.map_err(|error| error.to_string())?;
             Ok(())
         })
     }

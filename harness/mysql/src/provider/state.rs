@@ -41,7 +41,7 @@ impl Snapshot {
                 .flat_map(texts)
                 .flatten()
                 .collect();
-            databases.retain(|it| !SYSTEM_DATABASES.contains(&&**it));
+            databases.retain(|database| !SYSTEM_DATABASES.contains(&&**database));
         }
         let mut snapshot = Self::default();
         let mut names = Vec::new();
@@ -78,10 +78,10 @@ impl Snapshot {
         let tables = names.into_iter().map(|name| {
             let now = self.tables.get(name);
             let before = start.tables.get(name);
-            let columns = now.or(before).map_or(&[][..], |it| &it.columns);
+            let columns = now.or(before).map_or(&[][..], |table| &table.columns);
             let key = columns
                 .iter()
-                .filter(|it| it.flags().contains(ColumnFlags::PRI_KEY_FLAG));
+                .filter(|column| column.flags().contains(ColumnFlags::PRI_KEY_FLAG));
             Store {
                 key: names_of(key),
                 columns: names_of(columns),
@@ -108,14 +108,14 @@ async fn select_list(client: &mut Client, table: &catalog::Object) -> Result<Str
     // `*` leaves out invisible columns. Asking for the columns of each table would slow each snapshot.
     if !["` float", " INVISIBLE"]
         .iter()
-        .any(|it| table.definition.contains(it))
+        .any(|marker| table.definition.contains(marker))
     {
         return Ok("*".to_owned());
     }
     let sql = format!("show columns from {}", table.sql_name);
     let described = client.query(&sql).await?;
     let columns = described.iter().flat_map(texts);
-    let columns: Vec<String> = columns.map(|it| read_exactly(&it[0], &it[1])).collect();
+    let columns: Vec<String> = columns.map(|row| read_exactly(&row[0], &row[1])).collect();
     Ok(columns.join(", "))
 }
 
@@ -132,7 +132,7 @@ fn read_exactly(column: &str, kind: &str) -> String {
 fn names_of<'a>(columns: impl IntoIterator<Item = &'a Column>) -> Vec<String> {
     columns
         .into_iter()
-        .map(|it| it.name_str().into_owned())
+        .map(|column| column.name_str().into_owned())
         .collect()
 }
 
@@ -140,15 +140,15 @@ fn names_of<'a>(columns: impl IntoIterator<Item = &'a Column>) -> Vec<String> {
 fn surplus(one: Option<&Outcome>, other: Option<&Outcome>) -> Vec<Record> {
     let Some(one) = one else { return Vec::new() };
     let mut unmatched: HashMap<&[u8], usize> = HashMap::new();
-    let other = other.filter(|it| names_of(&it.columns) == names_of(&one.columns));
-    for row in other.iter().flat_map(|it| &it.rows) {
+    let other = other.filter(|other| names_of(&other.columns) == names_of(&one.columns));
+    for row in other.iter().flat_map(|other| &other.rows) {
         *unmatched.entry(row).or_default() += 1;
     }
     let mut take = |row: &[u8]| {
         unmatched
             .get_mut(row)
-            .filter(|it| **it > 0)
-            .map(|it| *it -= 1)
+            .filter(|count| **count > 0)
+            .map(|count| *count -= 1)
             .is_some()
     };
     let rows = one.rows.iter().filter(|row| !take(row));
@@ -168,7 +168,7 @@ mod tests {
     fn with_rows(values: &[u8]) -> Snapshot {
         let outcome = Outcome {
             columns: vec![Column::new(ColumnType::MYSQL_TYPE_LONG).with_name(b"amount")],
-            rows: values.iter().map(|it| vec![1, *it]).collect(),
+            rows: values.iter().map(|value| vec![1, *value]).collect(),
             count: 0,
             insert_id: 0,
             status: StatusFlags::empty(),

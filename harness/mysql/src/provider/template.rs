@@ -170,25 +170,27 @@ impl Template {
         let mut client = Client::connect(self.address, &self.login_to(&self.name)).await?;
         let mut rejected = Vec::new();
         let queries = manifest.queries().iter().enumerate();
-        for (index, query) in queries.filter(|(_, it)| it.dependency == self.dependency) {
-            let (message, is_missing_object) =
-                match client.query(&MySqlDialect::bind(&query.sql, "0")).await {
-                    Ok(outcomes) => match outcomes.first().map_or(0, |it| it.columns.len()) {
-                        count if count <= query.max_columns => continue,
-                        count => (
-                            format!(
-                                "returns {count} columns, but may return at most {}",
-                                query.max_columns
-                            ),
-                            false,
+        for (index, query) in queries.filter(|(_, query)| query.dependency == self.dependency) {
+            let (message, is_missing_object) = match client
+                .query(&MySqlDialect::bind(&query.sql, "0"))
+                .await
+            {
+                Ok(outcomes) => match outcomes.first().map_or(0, |outcome| outcome.columns.len()) {
+                    count if count <= query.max_columns => continue,
+                    count => (
+                        format!(
+                            "returns {count} columns, but may return at most {}",
+                            query.max_columns
                         ),
-                    },
-                    Err(QueryError::Server(error)) => (
-                        format!("was rejected by the database: {}", error.message),
-                        UNDEFINED_OBJECT_CODES.contains(&&*error.code),
+                        false,
                     ),
-                    Err(error) => return Err(error),
-                };
+                },
+                Err(QueryError::Server(error)) => (
+                    format!("was rejected by the database: {}", error.message),
+                    UNDEFINED_OBJECT_CODES.contains(&&*error.code),
+                ),
+                Err(error) => return Err(error),
+            };
             rejected.push((
                 index,
                 rehearsal_manifest::QueryError {

@@ -205,7 +205,7 @@ impl Connection {
                 let changed = call
                     .request
                     .get()
-                    .and_then(|it| change_letter(it, &mut exchange.payload));
+                    .and_then(|request| change_letter(request, &mut exchange.payload));
                 let outcome = changed.map(|()| "was forwarded with one letter changed");
                 interceptor.on_mutation_result(
                     &call,
@@ -302,7 +302,7 @@ impl Connection {
                     .code
                     .parse()
                     .ok()
-                    .filter(|it| *it < 10_000)
+                    .filter(|code| *code < 10_000)
                     .unwrap_or(READ_ONLY);
                 // Other errors undo only their own statement, and a later commit keeps the rest.
                 if number == DEADLOCK || is_commit {
@@ -357,7 +357,7 @@ impl Connection {
         exchange: Exchange,
         call: Option<&Arc<Call>>,
     ) -> Result<SqlReply, End> {
-        call.inspect(|it| self.watcher.on_forward(it));
+        call.inspect(|call| self.watcher.on_forward(call));
         let bytes = packet::encode(0, &exchange.payload);
         let (extent, interrupted) = socket::forward(
             &bytes,
@@ -367,9 +367,9 @@ impl Connection {
             MAX_READ_AHEAD,
         )
         .await;
-        call.inspect(|it| self.context.proxy.interceptor.on_forwarded(it, extent));
+        call.inspect(|call| self.context.proxy.interceptor.on_forwarded(call, extent));
         if extent == Extent::Nothing {
-            call.inspect(|it| self.watcher.forget(it.id));
+            call.inspect(|call| self.watcher.forget(call.id));
         } else {
             self.outstanding = Some(exchange);
             self.last_call = call.cloned();
@@ -548,7 +548,7 @@ fn change_letter(request: &SqlRequest, payload: &mut [u8]) -> Option<()> {
         .flat_map(DurableStatement::values)
         .max_by_key(String::len)?
         .into_bytes();
-    let changed = corrupt(&value).filter(|it| it.len() == value.len())?;
+    let changed = corrupt(&value).filter(|changed| changed.len() == value.len())?;
     let at = value
         .iter()
         .zip(&changed)
@@ -556,17 +556,17 @@ fn change_letter(request: &SqlRequest, payload: &mut [u8]) -> Option<()> {
     // The command may have escapes in other parts of the value, but not in a word.
     let start = value[..at]
         .iter()
-        .rposition(|it| !it.is_ascii_alphanumeric())
-        .map_or(0, |it| it + 1);
+        .rposition(|byte| !byte.is_ascii_alphanumeric())
+        .map_or(0, |separator| separator + 1);
     let end = at
         + value[at..]
             .iter()
-            .take_while(|it| it.is_ascii_alphanumeric())
+            .take_while(|byte| byte.is_ascii_alphanumeric())
             .count()
             .max(1);
     let found = payload
         .windows(end - start)
-        .rposition(|it| *it == value[start..end])?;
+        .rposition(|window| *window == value[start..end])?;
     payload[found + at - start] = changed[at];
     Some(())
 }

@@ -49,10 +49,10 @@ impl Hello {
             flags
                 .contains(flag)
                 .then(|| fields.eat_null_str())
-                .filter(|it| !it.is_empty())
+                .filter(|field| !field.is_empty())
         };
         let database = optional(Flags::CLIENT_CONNECT_WITH_DB)
-            .map(|it| String::from_utf8_lossy(it).into_owned());
+            .map(|name| String::from_utf8_lossy(name).into_owned());
         let plugin = optional(Flags::CLIENT_PLUGIN_AUTH)
             .unwrap_or_default()
             .to_vec();
@@ -70,7 +70,7 @@ impl Hello {
 /// Replaces the capabilities in the server's `greeting`, and returns the new ones.
 fn offer(greeting: &mut [u8], has_tls: bool) -> Option<Flags> {
     // The version is followed by a connection ID, the start of the nonce and a filler.
-    let start = greeting.iter().skip(1).position(|it| *it == 0)? + 2 + 4 + 8 + 1;
+    let start = greeting.iter().skip(1).position(|byte| *byte == 0)? + 2 + 4 + 8 + 1;
     let [a, b, _, _, _, c, d, _, extensions @ ..] =
         greeting.get_mut(start..)?.first_chunk_mut::<18>()?;
     let of_server = Flags::from_bits_truncate(u32::from_le_bytes([*a, *b, *c, *d]));
@@ -190,7 +190,7 @@ pub(super) async fn log_both_in(
     let status = response
         .outcomes
         .first()
-        .map_or(StatusFlags::empty(), |it| it.status);
+        .map_or(StatusFlags::empty(), |outcome| outcome.status);
     let counts_found_rows = hello.flags.contains(Flags::CLIENT_FOUND_ROWS);
     Ok(Session::new(
         shared,

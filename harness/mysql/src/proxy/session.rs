@@ -75,7 +75,7 @@ pub(super) struct Exchange {
 
 impl Exchange {
     pub(super) fn kinds(&self) -> impl Iterator<Item = &StatementKind> {
-        self.steps.iter().map(|(it, _)| &it.kind)
+        self.steps.iter().map(|(execution, _)| &execution.kind)
     }
 
     /// Returns whether the command is one statement that a rollback can undo.
@@ -203,7 +203,7 @@ impl Session {
         let statements = split(&sql, true).into_iter().map(|text| {
             let statement = Statement::new(text, Vec::new());
             let mut kind = StatementKind::parse(text);
-            let is_in = |list: &str, verb: &str| list.split(' ').any(|it| it == verb);
+            let is_in = |list: &str, verb: &str| list.split(' ').any(|listed| listed == verb);
             let class = match (&*word(&statement, 0), &*word(&statement, 1)) {
                 ("create" | "drop", "temporary") | ("drop", "prepare") => Class::Plain,
                 // MariaDB's `BEGIN NOT ATOMIC` starts a block, and not a transaction.
@@ -247,7 +247,7 @@ impl Session {
             statements: exchange
                 .steps
                 .iter()
-                .map(|(it, _)| it.statement.clone())
+                .map(|(execution, _)| execution.statement.clone())
                 .collect(),
             transaction: self.transaction.statements(),
             commits,
@@ -290,11 +290,11 @@ impl Session {
             );
         }
         let has_other_engines = self.has_other_engines.load(Ordering::Relaxed);
-        let is_uncertain = |(it, class): &(Execution, Class)| {
+        let is_uncertain = |(execution, class): &(Execution, Class)| {
             *class == Class::Opaque
                 || (has_other_engines || steps.len() > 1)
-                    && !it.kind.is_control()
-                    && may_write(&it.statement.normalized())
+                    && !execution.kind.is_control()
+                    && may_write(&execution.statement.normalized())
         };
         let mut reply = SqlReply {
             tags: Vec::new(),
@@ -312,8 +312,9 @@ impl Session {
                 .flatten()
                 .for_each(|(column, value)| returned.push(column, value.clone()));
             // A procedure can return any number of results before its own.
-            let step = steps
-                .next_if(|(it, _)| outcome.columns.is_empty() || word(&it.statement, 0) != "call");
+            let step = steps.next_if(|(execution, _)| {
+                outcome.columns.is_empty() || word(&execution.statement, 0) != "call"
+            });
             if let Some((mut execution, class)) = step {
                 execution.statement.returned = (!rows.is_empty()).then(|| rows.into());
                 self.complete(execution, class, &outcome, &mut reply);
@@ -366,10 +367,10 @@ impl Session {
                 .sql
                 .literals()
                 .iter()
-                .any(|it| it.to_lowercase().contains("ansi"));
+                .any(|literal| literal.to_lowercase().contains("ansi"));
         }
         let engines = ["myisam", "aria", "memory", "csv", "archive"];
-        if class != Class::Plain && engines.iter().any(|it| has_word(statement, it)) {
+        if class != Class::Plain && engines.iter().any(|engine| has_word(statement, engine)) {
             self.has_other_engines.store(true, Ordering::Relaxed);
         }
         let verb = word(statement, 0);
@@ -459,7 +460,7 @@ fn read_rows(outcome: &Outcome, is_binary: bool) -> Vec<ReturnedRow> {
         let values = if is_binary {
             binary_row(&outcome.columns, row).unwrap_or_default()
         } else {
-            text_row(row).map(|it| it.map(text)).collect()
+            text_row(row).map(|value| value.map(text)).collect()
         };
         let named = outcome.columns.iter().zip(values);
         named
@@ -473,7 +474,7 @@ fn read_rows(outcome: &Outcome, is_binary: bool) -> Vec<ReturnedRow> {
 fn word(statement: &Statement, index: usize) -> String {
     let token = Lexer::new(statement.sql.original()).nth(index);
     token
-        .and_then(|(it, _)| it.name())
+        .and_then(|(token, _)| token.name())
         .unwrap_or_default()
         .into_owned()
 }

@@ -69,7 +69,7 @@ fn an_open_transaction_becomes_durable_with_or_without_commit() {
             reply
                 .durable
                 .first()
-                .is_some_and(|it| it.row_count == Some(1)),
+                .is_some_and(|statement| statement.row_count == Some(1)),
             is_durable,
             "{sql}"
         );
@@ -148,7 +148,7 @@ fn parameter_types_are_remembered_and_reach_the_server_after_a_rejection() {
     for expected in [with_types, execute(&[0])] {
         let exchange = session.begin(execute(&[0])).unwrap();
         let binds = &session.request(&exchange).unwrap().statements[0].binds;
-        assert_eq!(*binds, ["-1", "ab"].map(|it| Bind::Text(it.to_owned())));
+        assert_eq!(*binds, ["-1", "ab"].map(|text| Bind::Text(text.to_owned())));
         assert_eq!(exchange.payload, expected);
     }
 }
@@ -164,8 +164,8 @@ fn any_database_is_the_rehearsal_s() {
 /// `PROPTEST_CASES` overrides the number of inputs.
 #[test]
 fn no_input_panics() {
-    let count = std::env::var("PROPTEST_CASES").map_or(20_000, |it| it.parse().unwrap());
-    let parts: Vec<&[u8]> = b"\0|\0\0\0|\x01|\x02|\x03|\x04|\x07|\x08|\x0b|\x0c|\x11|\xfb|\xfc|\xfd|\xfe|\xff|\x03def|'|\"|`|\\|?|;|(|/*!|*/|#|-- |x| |insert |set |begin|call |\xc3".split(|it| *it == b'|').collect();
+    let count = std::env::var("PROPTEST_CASES").map_or(20_000, |cases| cases.parse().unwrap());
+    let parts: Vec<&[u8]> = b"\0|\0\0\0|\x01|\x02|\x03|\x04|\x07|\x08|\x0b|\x0c|\x11|\xfb|\xfc|\xfd|\xfe|\xff|\x03def|'|\"|`|\\|?|;|(|/*!|*/|#|-- |x| |insert |set |begin|call |\xc3".split(|byte| *byte == b'|').collect();
     let mut random = StdRng::seed_from_u64(1);
     let mut session = with_statement();
     for _ in 0..count {
@@ -198,7 +198,7 @@ fn no_input_panics() {
         ];
         let _ = packets
             .iter()
-            .try_for_each(|it| exchange.response.push(&noise(it)[..]));
+            .try_for_each(|packet| exchange.response.push(&noise(packet)[..]));
         session.finish(exchange, None);
         if random.random_ratio(1, 50) {
             session = with_statement();

@@ -123,7 +123,7 @@ impl Database {
         let Some(clock) = context.time.clock() else {
             return Ok(());
         };
-        let owner = account::for_server()?.map(|it| it.user.as_raw());
+        let owner = account::for_server()?.map(|account| account.user.as_raw());
         (clock.attach_database(&self.name, owner)).map_err(|error| context.error(error))?;
         // The embedded server's own limit would release the locks of a forgotten transaction, and
         // so repair a system that stays stuck in production.
@@ -228,8 +228,8 @@ impl Lease for Database {
                 ConnectionLog::None | ConnectionLog::Ports(_) => return Ok(None),
             };
             let connections = LoggedConnection::parse_log(&read_log(&log)?, &self.name).into_iter();
-            let external_connections =
-                connections.filter(|it| it.application.as_deref() != Some(application_name()));
+            let external_connections = connections
+                .filter(|connection| connection.application.as_deref() != Some(application_name()));
             Ok(Some(
                 external_connections
                     .map(|connection| connection.port)

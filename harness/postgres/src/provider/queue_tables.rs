@@ -109,7 +109,11 @@ impl QueueTables for PgTables {
     }
 
     fn blocks_reads(&self, session: i32) -> BoxFuture<'_, bool> {
-        let tables: Vec<&str> = self.queues.iter().map(|it| it.table.as_str()).collect();
+        let tables: Vec<&str> = self
+            .queues
+            .iter()
+            .map(|queue| queue.table.as_str())
+            .collect();
         let query = sqlx::query_scalar(BLOCKS_READS_SQL)
             .bind(session)
             .bind(tables);

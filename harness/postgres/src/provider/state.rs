@@ -316,7 +316,8 @@ impl Session {
         let mut connection = open_session(options).await?;
         let mut prepared = baseline.relations.iter();
         // Creating the function fails without superuser rights or without the extension's library.
-        let can_read_visibility = prepared.any(|it| it.relation.pages >= MIN_FROZEN_PAGES)
+        let can_read_visibility = prepared
+            .any(|prepared| prepared.relation.pages >= MIN_FROZEN_PAGES)
             && connection.execute(VISIBILITY_FUNCTION_SQL).await.is_ok();
         Ok(Self {
             connection,
@@ -407,7 +408,9 @@ impl Session {
         let counters = Counters::read(&mut self.connection).await?;
         let counter_stores = counters.stores(start, &rows);
 
-        originals.extend((unmatched.into_values()).map(|it| (it, it.relation.all_pages())));
+        originals.extend(
+            (unmatched.into_values()).map(|prepared| (prepared, prepared.relation.all_pages())),
+        );
         baseline.load(&originals).await?;
         for (prepared, pages) in originals {
             let table = tables.entry(&prepared.relation.store).or_default();
@@ -416,7 +419,9 @@ impl Session {
             let rows = pages.iter().filter_map(|page| cache.get(page)).flatten();
             table.originals.extend(rows.cloned());
         }
-        let stores = tables.into_iter().map(|(name, it)| it.into_store(name));
+        let stores = tables
+            .into_iter()
+            .map(|(name, table)| table.into_store(name));
         let mut stores: Vec<Store> = stores.chain(counter_stores).collect();
         let positions = counters.unusual_positions(start, &stores);
         stores.push(catalog.to_store(&baseline.catalog, &positions));
@@ -455,8 +460,11 @@ impl<'a> Table<'a> {
         Store {
             kind: StoreKind::Table,
             name: name.to_owned(),
-            key: self.root.map(|it| it.key.clone()).unwrap_or_default(),
-            columns: self.root.map(|it| it.columns.clone()).unwrap_or_default(),
+            key: self.root.map(|root| root.key.clone()).unwrap_or_default(),
+            columns: self
+                .root
+                .map(|root| root.columns.clone())
+                .unwrap_or_default(),
             records,
             removed: removed.map(|json| json::record(json)).collect(),
         }

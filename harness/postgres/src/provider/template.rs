@@ -112,7 +112,7 @@ async fn acquire_lock(
 
 /// Returns whether `path` still refers to the open `file`.
 fn is_same_file(file: &File, path: &Path) -> bool {
-    let inode = |metadata: io::Result<fs::Metadata>| metadata.map(|it| it.ino()).ok();
+    let inode = |metadata: io::Result<fs::Metadata>| metadata.map(|metadata| metadata.ino()).ok();
     let open_inode = inode(file.metadata());
     open_inode.is_some() && open_inode == inode(fs::symlink_metadata(path))
 }

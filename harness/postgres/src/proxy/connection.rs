@@ -170,7 +170,10 @@ impl PgConnection {
             return Ok(None);
         }
         let mut segment = self.segmenter.next_segment(&mut self.client.buffer)?;
-        if let Some(segment) = segment.as_mut().filter(|it| it.flushes_execution()) {
+        if let Some(segment) = segment
+            .as_mut()
+            .filter(|segment| segment.flushes_execution())
+        {
             self.wait_for_next_message().await;
             if segment.take_sync(&mut self.client.buffer) {
                 self.waits_after_flush = false;
@@ -243,7 +246,7 @@ impl PgConnection {
     async fn exchange(&mut self, segment: &Segment) -> Result<(), CloseReason> {
         let round_trip = RoundTrip::begin(segment, &mut self.session)?;
         let request = round_trip.request(&self.session).map(Request::new);
-        let call = request.map(|it| self.context.new_call(it, self.client.buffer.len()));
+        let call = request.map(|request| self.context.new_call(request, self.client.buffer.len()));
         if let Some(call) = &call {
             match self.intercept_request(call).await? {
                 RequestAction::Forward
@@ -415,7 +418,7 @@ impl PgConnection {
             if self
                 .outstanding
                 .as_ref()
-                .is_none_or(|it| it.round_trip.is_complete())
+                .is_none_or(|outstanding| outstanding.round_trip.is_complete())
             {
                 return Ok(true);
             }
@@ -1051,12 +1054,18 @@ impl PgConnection {
         } = self;
         let mut client = client.map(|()| socket);
         let interceptor = &context.proxy.interceptor;
-        if let Some(call) = outstanding.as_ref().and_then(|it| it.call.as_ref()) {
+        if let Some(call) = outstanding
+            .as_ref()
+            .and_then(|outstanding| outstanding.call.as_ref())
+        {
             interceptor.on_abandoned(call, Side::After);
         }
         upstream.shutdown().await;
-        let mut late = outstanding.filter(|it| it.call.is_some());
-        let last = late.as_ref().and_then(|it| it.call.clone()).or(broken_call);
+        let mut late = outstanding.filter(|outstanding| outstanding.call.is_some());
+        let last = late
+            .as_ref()
+            .and_then(|late| late.call.clone())
+            .or(broken_call);
         let mut decision = futures::future::pending().boxed();
         let mut is_deciding = true;
         loop {

@@ -171,7 +171,7 @@ impl RoundTrip {
                     ..
                 } => Step::DescribePortal,
                 Message::Execute { portal } => {
-                    described.extend(names.columns_of(portal).map(|it| (step, it)));
+                    described.extend(names.columns_of(portal).map(|columns| (step, columns)));
                     Step::Execute(names.resolve_portal(portal))
                 }
                 Message::Query { sql } => {
@@ -240,22 +240,27 @@ impl RoundTrip {
     pub(super) fn request(&self, session: &PgSession) -> Option<SqlRequest> {
         let transaction = &session.transaction;
         let ends = self.end != SegmentEnd::Flush;
-        let statements: Vec<_> = self.executions().map(|it| it.statement.clone()).collect();
+        let statements: Vec<_> = self
+            .executions()
+            .map(|execution| execution.statement.clone())
+            .collect();
         let ends_implicit =
             self.end == SegmentEnd::Sync && transaction.awaits_sync() && !session.skipping;
         if (statements.is_empty() && !ends_implicit) || self.end == SegmentEnd::Terminate {
             return None;
         }
-        let second_phase = self.executions().filter_map(|it| match &it.kind {
-            StatementKind::CommitPrepared(name) => Some(session.prepared.get(name)),
-            _ => None,
-        });
+        let second_phase = self
+            .executions()
+            .filter_map(|execution| match &execution.kind {
+                StatementKind::CommitPrepared(name) => Some(session.prepared.get(name)),
+                _ => None,
+            });
         let mut earlier = self.earlier.clone();
         earlier.extend(second_phase.flatten());
         Some(SqlRequest {
             statements,
             transaction: earlier,
-            commits: transaction.commits(self.executions().map(|it| &it.kind), ends),
+            commits: transaction.commits(self.executions().map(|execution| &execution.kind), ends),
             other_database: session.other_database.clone(),
         })
     }
@@ -391,9 +396,9 @@ impl RoundTrip {
             (b'G', step) => {
                 let format = match step {
                     Some(Step::Execute(execution)) => copy_format(&execution.kind),
-                    Some(Step::Query(statements)) => {
-                        statements.front().and_then(|it| copy_format(&it.kind))
-                    }
+                    Some(Step::Query(statements)) => statements
+                        .front()
+                        .and_then(|execution| copy_format(&execution.kind)),
                     _ => None,
                 };
                 self.rows = format.map(RowReader::new);
@@ -483,7 +488,7 @@ impl RoundTrip {
             Some(Step::Query(executions)) => executions.front(),
             _ => None,
         };
-        execution.is_some_and(|it| it.statement.is_insert())
+        execution.is_some_and(|execution| execution.statement.is_insert())
     }
 
     fn take_kept(&mut self) -> Option<Arc<[ReturnedRow]>> {

@@ -64,7 +64,10 @@ impl Containers {
         settings: &[&ContainerSettings],
         progress: &(dyn Fn(&str) + Send + Sync),
     ) -> Result<Self, EngineError> {
-        let named: BTreeSet<String> = settings.iter().filter_map(|it| it.image.clone()).collect();
+        let named: BTreeSet<String> = settings
+            .iter()
+            .filter_map(|container| container.image.clone())
+            .collect();
         Image::Process.ensure(engine, progress).await?;
         for name in &named {
             Image::Named(name.clone()).ensure(engine, progress).await?;

@@ -58,13 +58,16 @@ pub(super) async fn keep_defaults(
 ) {
     // If this fails, the start of the container fails too and reports the cause.
     let inspected = engine.docker().inspect_image(image).await.ok();
-    let defaults = inspected.and_then(|it| it.config?.env);
+    let defaults = inspected.and_then(|inspected| inspected.config?.env);
     let directory = library.parent().unwrap_or(library).to_string_lossy();
     prepend_defaults(&defaults.unwrap_or_default(), &directory, environment);
 }
 
 fn prepend_defaults(defaults: &[String], directory: &str, environment: &mut Variables) {
-    for (name, own) in defaults.iter().filter_map(|it| it.split_once('=')) {
+    for (name, own) in defaults
+        .iter()
+        .filter_map(|assignment| assignment.split_once('='))
+    {
         if let Some((_, separator)) = LISTS.iter().find(|(list, _)| *list == name)
             && let Some(items) = environment.get_mut(&OsString::from(name))
             && items.to_string_lossy().contains(directory)

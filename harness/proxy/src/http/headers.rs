@@ -142,8 +142,8 @@ impl Headers {
         let mut lines = 0..0;
         for (name, value) in &self.ranges {
             let has_name = |other: &[u8]| other.eq_ignore_ascii_case(&self.text[name.clone()]);
-            if HOP_BY_HOP.iter().any(|it| has_name(it.as_bytes()))
-                || named.iter().any(|it| has_name(it))
+            if HOP_BY_HOP.iter().any(|header| has_name(header.as_bytes()))
+                || named.iter().any(|header| has_name(header))
             {
                 continue;
             }

@@ -438,7 +438,7 @@ fn content_length(headers: &Headers) -> Result<Option<usize>, MalformedHttp> {
         }
         let value = std::str::from_utf8(token)
             .ok()
-            .and_then(|it| it.parse().ok());
+            .and_then(|digits| digits.parse().ok());
         let value = value.ok_or(MalformedHttp::Length)?;
         if length.is_some_and(|length| length != value) {
             return Err(MalformedHttp::Length);

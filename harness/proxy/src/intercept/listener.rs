@@ -54,7 +54,12 @@ impl ProxyContext {
             io::Result::Ok(stream)
         });
         let mut stream = Stream::from(connecting.await.map_err(io::Error::other)??);
-        if self.tls.remote.as_ref().is_some_and(|it| !it.is_mysql) {
+        if self
+            .tls
+            .remote
+            .as_ref()
+            .is_some_and(|remote| !remote.is_mysql)
+        {
             self.start_tls(&mut stream).await?;
         }
         Ok(stream)
@@ -90,7 +95,9 @@ impl ProxyContext {
         let client = self
             .caller
             .incarnation()
-            .map_or("a client".to_owned(), |it| format!("`{}`", it.role));
+            .map_or("a client".to_owned(), |incarnation| {
+                format!("`{}`", incarnation.role)
+            });
         let name = &self.dependency;
         (self.interceptor).on_connection_error(&format!(
             "the proxy for `{name}` refused {client}: {reason}"
@@ -113,7 +120,7 @@ impl ProxyContext {
             let role = self
                 .caller
                 .incarnation()
-                .map_or("client", |it| it.role.as_str());
+                .map_or("client", |incarnation| incarnation.role.as_str());
             let name = &self.dependency;
             self.interceptor.on_connection_error(&format!(
                 "the TLS handshake between the {role} and the proxy for `{name}` failed: \

@@ -145,16 +145,18 @@ impl Router {
         let mut changes = self.routes.subscribe();
         loop {
             let routes = changes.borrow_and_update().by_id.clone();
-            let roots: Vec<Pid> = routes.values().filter_map(|it| it.process).collect();
-            let interceptors = routes.values().map(|it| &it.context.interceptor);
-            let _holds: Vec<_> = interceptors.map(|it| it.hold_clock()).collect();
+            let roots: Vec<Pid> = routes.values().filter_map(|route| route.process).collect();
+            let interceptors = routes.values().map(|route| &route.context.interceptor);
+            let _holds: Vec<_> = interceptors
+                .map(|interceptor| interceptor.hold_clock())
+                .collect();
             let is_starting = roots.len() < routes.len();
             let holder =
                 tokio::task::spawn_blocking(move || sockets::holder((peer, local), &roots));
             match holder.await {
                 Ok(Holder::Process(pid)) => {
                     // The latest route wins, because the kernel can reuse a PID.
-                    if let Some(route) = routes.values().rfind(|it| it.process == Some(pid)) {
+                    if let Some(route) = routes.values().rfind(|route| route.process == Some(pid)) {
                         route.proxy.hand_over(client);
                     }
                     return;

@@ -148,7 +148,7 @@ impl Connection {
         let mut words = argument.split_whitespace();
         let is_login = words
             .next()
-            .is_some_and(|it| it.eq_ignore_ascii_case("LOGIN"));
+            .is_some_and(|mechanism| mechanism.eq_ignore_ascii_case("LOGIN"));
         // The prompts are `Username:` and `Password:` in base64.
         let prompts: &[&str] = if is_login {
             &["334 VXNlcm5hbWU6", "334 UGFzc3dvcmQ6"]

@@ -60,13 +60,18 @@ impl Mail {
             let text = text.filter(|_| part.is_text_html() == is_html);
             text.map(|text| text.replace("\r\n", "\n"))
         };
-        mail.from
-            .extend(message.from().and_then(|it| it.first()?.address()));
+        mail.from.extend(
+            message
+                .from()
+                .and_then(|senders| senders.first()?.address()),
+        );
         mail.subject.push_str(message.subject().unwrap_or_default());
         let texts = message.text_bodies();
         let pages = message.html_bodies();
-        mail.text.extend(texts.filter_map(|it| content(false, it)));
-        mail.html.extend(pages.filter_map(|it| content(true, it)));
+        mail.text
+            .extend(texts.filter_map(|part| content(false, part)));
+        mail.html
+            .extend(pages.filter_map(|part| content(true, part)));
         let attachments = message.attachments().map(|part| Attachment {
             name: part.attachment_name().unwrap_or_default().to_owned(),
             digest: digest(part.contents()).unwrap_or_default(),
@@ -89,9 +94,11 @@ impl Mail {
     pub(super) fn identity(&self) -> String {
         let mut html = self.html.split("cid:");
         let mut stable_html = html.next().unwrap_or_default().to_owned();
-        stable_html.extend(html.map(|rest| rest.trim_start_matches(|it| !"\"')> ".contains(it))));
+        stable_html.extend(
+            html.map(|rest| rest.trim_start_matches(|character| !"\"')> ".contains(character))),
+        );
         let mut hasher = Sha256::new();
-        let names = self.attachments.iter().map(|it| &it.name);
+        let names = self.attachments.iter().map(|attachment| &attachment.name);
         for text in [&self.text, &stable_html].into_iter().chain(names) {
             hasher.update(mask_timestamps(text).as_bytes());
             hasher.update([0]);
@@ -157,7 +164,9 @@ impl Correlate for Mail {
         if let Some(CorrelationRule::Selectors(selectors)) =
             manifest.messages.correlate.get(dependency)
         {
-            return IdCandidate::from_values(selectors.iter().flat_map(|it| self.select(it)));
+            return IdCandidate::from_values(
+                selectors.iter().flat_map(|selector| self.select(selector)),
+            );
         }
         let texts = self.texts().cloned();
         texts.map(IdCandidate::TextWithoutSmallNumbers).collect()

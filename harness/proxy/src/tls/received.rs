@@ -67,7 +67,7 @@ mod tests {
         let position = |unread| {
             received
                 .position((1, 2), unread)
-                .map(|it| (it.wire, it.decrypted))
+                .map(|position| (position.wire, position.decrypted))
         };
         assert_eq!(position(0), None);
         received.add_wire(100);

@@ -179,13 +179,17 @@ async fn idempotency_key_deduplicates_writes() {
     let log = log.lock().unwrap();
     let flags: Vec<_> = log
         .iter()
-        .map(|it| (it.is_write, it.is_deduplicated))
+        .map(|request| (request.is_write, request.is_deduplicated))
         .collect();
     assert_eq!(
         flags,
         [(true, false), (false, true), (false, true), (true, false)]
     );
-    assert!(log[..3].iter().all(|it| it.job.as_deref() == Some("j-1")));
+    assert!(
+        log[..3]
+            .iter()
+            .all(|request| request.job.as_deref() == Some("j-1"))
+    );
 }
 
 #[tokio::test]

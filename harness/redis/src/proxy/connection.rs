@@ -283,7 +283,7 @@ impl RedisConnection {
             [b"AUTH", _, _] => 1,
             [b"HELLO", ..] => {
                 args.windows(3)
-                    .position(|it| it[0].eq_ignore_ascii_case(b"AUTH"))?
+                    .position(|window| window[0].eq_ignore_ascii_case(b"AUTH"))?
                     + 1
             }
             _ => return None,

@@ -229,13 +229,13 @@ fn stage_hits(
             let matching = request
                 .commands
                 .iter()
-                .filter(|it| command_matches(it, name, key));
-            matching.map(|it| (it, it.parts())).collect()
+                .filter(|command| command_matches(command, name, key));
+            matching.map(|command| (command, command.parts())).collect()
         }
         Some(reply) => {
             let matching = request
                 .effective_commands(reply)
-                .filter(|(it, _)| command_matches(it, name, key));
+                .filter(|(command, _)| command_matches(command, name, key));
             matching
                 .map(|(command, result)| (command, parts_after_reply(command, result)))
                 .collect()

@@ -73,7 +73,7 @@ impl RedisService {
 
     /// Sets the time that the server and its clients see.
     pub(crate) fn with_time(self, time: Time) -> Self {
-        self.view.with_undeclared(|it| it.time = time);
+        self.view.with_undeclared(|keys| keys.time = time);
         self
     }
 
@@ -381,8 +381,9 @@ impl RedisService {
         let lists = view.with_undeclared(|keys| keys.lists());
         for key in lists.iter().filter(|key| !view.is_declared(key)) {
             let members = self.read_texts(&[b"LRANGE", key, b"-100", b"-1"]).await?;
-            let count =
-                view.with_undeclared(|keys| members.iter().filter(|it| keys.is_job(it)).count());
+            let count = view.with_undeclared(|keys| {
+                members.iter().filter(|member| keys.is_job(member)).count()
+            });
             add(key, count, None);
         }
         for key in self

@@ -98,7 +98,9 @@ impl Session {
                 self.transaction_replies = 1;
             }
             "SELECT" if self.queued.is_none() && !failed => {
-                let number = command.uppercase_argument(0).and_then(|it| it.parse().ok());
+                let number = command
+                    .uppercase_argument(0)
+                    .and_then(|argument| argument.parse().ok());
                 self.database = number.unwrap_or(self.database);
             }
             "UNWATCH" if self.queued.is_none() => self.is_watching = false,

@@ -98,7 +98,7 @@ fn elements(kind: &[u8], value: &RespValue, groups: &RespValue) -> Vec<(Value, V
             pairs.sort_by_key(|(field, _)| bytes(field));
             let pairs = pairs.into_iter();
             pairs
-                .map(|(field, it)| (string(field), string(it)))
+                .map(|(field, value)| (string(field), string(value)))
                 .collect()
         }
         b"zset" => (value.pairs().into_iter())
@@ -122,7 +122,10 @@ impl<'a> Group<'a> {
         let [name, RespValue::Integer(declared), last, pending] = reply.items() else {
             return None;
         };
-        let ids = pending.items().iter().filter_map(|it| it.items().first());
+        let ids = pending
+            .items()
+            .iter()
+            .filter_map(|entry| entry.items().first());
         Some(Self {
             name: bytes(name),
             is_declared: *declared == 1,
@@ -140,9 +143,10 @@ impl<'a> Group<'a> {
 /// Each other group is an element that counts its unacknowledged entries.
 fn stream_elements(entries: &RespValue, groups: &RespValue) -> Vec<(Value, Value)> {
     let groups = groups.items().iter().filter_map(Group::parse);
-    let (declared, others): (Vec<_>, Vec<_>) = groups.partition(|it| it.is_declared);
+    let (declared, others): (Vec<_>, Vec<_>) = groups.partition(|group| group.is_declared);
     let entries = || entries.items().iter().flat_map(RespValue::pairs);
-    let is_open = |id| declared.is_empty() || !declared.iter().all(|it| it.has_acknowledged(id));
+    let is_open =
+        |id| declared.is_empty() || !declared.iter().all(|group| group.has_acknowledged(id));
     let open = entries().filter(|(id, _)| is_open(id)).map(|(id, fields)| {
         let fields = fields.pairs().into_iter();
         let fields = fields.map(|(name, value)| (text(bytes(name)), string(value)));

@@ -95,7 +95,9 @@ impl ExploreOptions {
     fn apply(&self, mut request: Request, point: Option<String>) -> Result<Request, &'static str> {
         request.fault_kinds = FaultKind::defaults(self.every_time).collect();
         if let Some(faults) = &self.faults {
-            let selected = FaultKind::ALL.into_iter().filter(|it| faults.contains(it));
+            let selected = FaultKind::ALL
+                .into_iter()
+                .filter(|kind| faults.contains(kind));
             request.fault_kinds = selected.collect();
         }
         if request.fault_kinds.is_empty() {
@@ -103,7 +105,7 @@ impl ExploreOptions {
         }
         if self
             .messages
-            .is_some_and(|it| NonZeroU32::new(it).is_none())
+            .is_some_and(|count| NonZeroU32::new(count).is_none())
         {
             return Err("`messages` must be at least 1");
         }
@@ -111,7 +113,11 @@ impl ExploreOptions {
             .jobs
             .map_or_else(|| Some(RunOptions::default_jobs()), NonZeroUsize::new);
         Ok(Request {
-            processes: self.processes.iter().map(|it| it.as_str().into()).collect(),
+            processes: self
+                .processes
+                .iter()
+                .map(|name| name.as_str().into())
+                .collect(),
             messages: self.messages,
             pairs: self
                 .pairs
@@ -199,9 +205,9 @@ impl Exploration {
             .ok()
             .filter(|id| !id.is_empty());
         let (explored, mut evidence) = explore(&suite, &run, options, point.clone(), interrupt);
-        let summary = explored.as_ref().map(|it| Summary {
-            plan: &it.plan,
-            outcomes: &it.outcomes,
+        let summary = explored.as_ref().map(|explored| Summary {
+            plan: &explored.plan,
+            outcomes: &explored.outcomes,
             rerun: Rerun::Test {
                 variable: POINT_VARIABLE,
                 command: test_command.to_owned(),
@@ -213,7 +219,8 @@ impl Exploration {
         if let Some((summary, explored)) = summary.as_ref().zip(explored.as_ref()) {
             text = summary.text(explored, sql);
             let saved = summary.save(explored, &run.directory).err();
-            evidence.extend(saved.map(|it| Evidence::new(Exit::HarnessError, it.to_string())));
+            evidence
+                .extend(saved.map(|error| Evidence::new(Exit::HarnessError, error.to_string())));
         }
         let only = |id| format!("note: only one test ran, because {POINT_VARIABLE} is `{id}`");
         let mut lines = Vec::from_iter(point.map(only));
@@ -222,7 +229,7 @@ impl Exploration {
             lines.extend(problem.help.iter().map(|help| format!("help: {help}")));
         }
         let manifest = &suite.manifest().path;
-        let tests = summary.as_ref().map(|it| (it, None));
+        let tests = summary.as_ref().map(|summary| (summary, None));
         let results = to_results(&run, manifest, tests, evidence, started.elapsed());
         let rerun = RerunCommand::Recorded(Arc::new(results.rerun.clone()));
         let mut reports = test_target::report_options(target, rerun).into_reports(&run);
@@ -238,11 +245,11 @@ impl Exploration {
             lines.extend(describe_errors(reports.errors()));
             Exit::HarnessError
         };
-        let explored = explored.map(|it| {
+        let explored = explored.map(|explored| {
             (
-                findings(&it.plan, &it.outcomes),
-                it.outcomes,
-                it.plan.coverage,
+                findings(&explored.plan, &explored.outcomes),
+                explored.outcomes,
+                explored.plan.coverage,
             )
         });
         let (findings, tests, coverage) = explored.unwrap_or_default();
@@ -286,7 +293,11 @@ fn explore(
         rehearsal_explore::explore(shared, &request, &Outcomes::new(), interrupt, &mut |_| {})
     });
     let mut evidence = Vec::from_iter(failure);
-    let explored = result.and_then(|it| it.map_err(|error| evidence.push(to_evidence(error))).ok());
+    let explored = result.and_then(|result| {
+        result
+            .map_err(|error| evidence.push(to_evidence(error)))
+            .ok()
+    });
     // An interrupted run must not pass, whichever phase the interrupt hit.
     if interrupt.is_raised() && evidence.is_empty() {
         evidence.push(to_evidence(ExploreError::Interrupted));

@@ -73,7 +73,7 @@ pub(super) fn counted_dependencies(
             return all
                 .filter(|name| {
                     call.as_ref()
-                        .is_ok_and(|it| it.applies_to(manifest.protocol_of(name)))
+                        .is_ok_and(|pattern| pattern.applies_to(manifest.protocol_of(name)))
                 })
                 .cloned()
                 .collect();

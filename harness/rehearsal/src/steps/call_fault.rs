@@ -181,8 +181,10 @@ pub(super) fn watched_stages(
     });
     let rows = table.and_then(Table::pairs).unwrap_or_default().into_iter();
     let triggers = rows.filter(|(key, _)| matches!(*key, "from" | "until"));
-    let names = names.chain(triggers.filter_map(|(_, it)| leading_pattern(it)));
-    names.filter(|it| quoted_pattern(it).is_some()).collect()
+    let names = names.chain(triggers.filter_map(|(_, trigger)| leading_pattern(trigger)));
+    names
+        .filter(|name| quoted_pattern(name).is_some())
+        .collect()
 }
 
 /// Returns the call pattern if a scenario wrote one, in quotes, in place of `stage`.
@@ -269,10 +271,13 @@ pub(super) fn check(manifest: &Manifest, pattern: &CallPattern, effect: &Effect)
     match effect {
         Effect::ErrorReply(code) => {
             // PostgreSQL and MySQL have the same patterns, but different codes.
-            let used = manifest.dependencies.values().map(|it| it.protocol);
+            let used = manifest
+                .dependencies
+                .values()
+                .map(|dependency| dependency.protocol);
             let checks = used
-                .filter(|it| pattern.applies_to(*it))
-                .map(|it| check_code(it, code));
+                .filter(|protocol| pattern.applies_to(*protocol))
+                .map(|protocol| check_code(protocol, code));
             checks.reduce(Result::or).unwrap_or(Ok(()))
         }
         Effect::Duplicate => pattern

@@ -50,7 +50,7 @@ const GROUPS: &[&[&str]] = &[
 pub(super) fn groups(manifest: &Manifest) -> Vec<Vec<String>> {
     let fixed = GROUPS
         .iter()
-        .map(|it| it.iter().map(ToString::to_string).collect());
+        .map(|group| group.iter().map(ToString::to_string).collect());
     let totals = manifest.totals.keys().map(String::as_str);
     let totals = totals.chain(built_in_totals::ALL.iter().copied());
     fixed.chain(totals.filter_map(forms_of_total)).collect()
@@ -60,7 +60,7 @@ pub(super) fn groups(manifest: &Manifest) -> Vec<Vec<String>> {
 /// follows. `attempts started` is also `attempt started` and `attempts are started`.
 fn forms_of_total(name: &str) -> Option<Vec<String>> {
     let words: Vec<&str> = name.split(' ').collect();
-    let noun = words.iter().position(|it| it.ends_with('s'))?;
+    let noun = words.iter().position(|word| word.ends_with('s'))?;
     let with = |form: &str| {
         [&words[..noun], &[form], &words[noun + 1..]]
             .concat()
@@ -69,7 +69,7 @@ fn forms_of_total(name: &str) -> Option<Vec<String>> {
     let plural = words[noun];
     let singular = words[noun].strip_suffix('s')?;
     let mut forms = vec![name.to_owned(), with(singular)];
-    if words.get(noun + 1).is_some_and(|it| it.ends_with("ed")) {
+    if words.get(noun + 1).is_some_and(|word| word.ends_with("ed")) {
         forms.extend([
             with(&format!("{plural} are")),
             with(&format!("{singular} is")),
@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn derives_the_forms_of_a_total() {
-        let forms = |name| forms_of_total(name).map(|it| it.join(", "));
+        let forms = |name| forms_of_total(name).map(|forms| forms.join(", "));
         assert_eq!(forms("dead letters").unwrap(), "dead letters, dead letter");
         assert_eq!(
             forms("jobs failed").unwrap(),

@@ -35,7 +35,7 @@ impl Failure {
     ) -> LooseEnds {
         // The fault for a message that a later step would have submitted was not due yet.
         ends.unfired
-            .retain(|(_, messages)| messages.iter().all(|it| submitted.contains(it)));
+            .retain(|(_, messages)| messages.iter().all(|message| submitted.contains(message)));
         match self {
             Self::Timeout
             | Self::FinalState {
@@ -63,16 +63,16 @@ pub(super) fn to_evidence(excuses: LooseEnds, result: &CheckResult) -> Vec<Evide
         help: Some(help.to_owned()),
         ..Evidence::new(Exit::Inconclusive, message)
     };
-    let stopped = excuses.stopped.into_iter().map(|it| {
+    let stopped = excuses.stopped.into_iter().map(|message| {
         with_help(
-            it,
+            message,
             "add a step that resumes it, or start another instance for the remaining work",
         )
     });
-    let outages = excuses.outages.into_iter().map(|it| {
+    let outages = excuses.outages.into_iter().map(|outage| {
         let help =
             "end it with an `until` row that is reached, or with a step that says `recovers`";
-        with_help(format!("the outage `{it}` never ended"), help)
+        with_help(format!("the outage `{outage}` never ended"), help)
     });
     unfired.chain(stopped).chain(outages).collect()
 }

@@ -82,8 +82,9 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
                 async |world: &mut ScenarioWorld, state: String, damage: String| {
                     let explored = world.explorer().results()?;
                     check_compared(explored, &state)?;
-                    let is_meant =
-                        |it: &DamageKey| it.state == state && DAMAGE.contains(&(&damage, it.kind));
+                    let is_meant = |key: &DamageKey| {
+                        key.state == state && DAMAGE.contains(&(&damage, key.kind))
+                    };
                     check_findings(explored, is_meant)
                 },
             ),
@@ -91,7 +92,9 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
             .doc("Checks that the exploration has no finding.")
             .example("Then every test survives")
             .run(async |world: &mut ScenarioWorld| {
-                check_findings(world.explorer().results()?, |it| it.kind.is_failure())
+                check_findings(world.explorer().results()?, |damage| {
+                    damage.kind.is_failure()
+                })
             }),
     ]
 }
@@ -100,8 +103,8 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
 pub(super) fn check(steps: &[(&str, &Arguments)]) -> Vec<ScenarioIssue> {
     let is = |index: Option<usize>, expressions: [&str; 2]| {
         index
-            .and_then(|it| steps.get(it))
-            .is_some_and(|(it, _)| expressions.contains(it))
+            .and_then(|index| steps.get(index))
+            .is_some_and(|(expression, _)| expressions.contains(expression))
     };
     let issues = (0..steps.len()).filter_map(|index| {
         let own = Some(index);
@@ -121,9 +124,9 @@ pub(super) fn check(steps: &[(&str, &Arguments)]) -> Vec<ScenarioIssue> {
     });
     let mut issues: Vec<_> = issues.collect();
     // The tests have their own deployments, on which no other built-in step has any effect.
-    if (0..steps.len()).any(|it| is(Some(it), INJECTS)) {
-        let others =
-            (0..steps.len()).filter(|it| !is(Some(*it), INJECTS) && !is(Some(*it), CHECKS));
+    if (0..steps.len()).any(|index| is(Some(index), INJECTS)) {
+        let others = (0..steps.len())
+            .filter(|index| !is(Some(*index), INJECTS) && !is(Some(*index), CHECKS));
         issues.extend(others.map(|index| {
             let message = "this step has no effect on the tests of an exploration";
             ScenarioIssue::at_step(index, message, "move it to another scenario")
@@ -245,7 +248,7 @@ fn read_request(
         let at_row = |error: StepError| vec![StepIssue::from(error).at_row(row)];
         match option {
             ("messages", count) => {
-                let count = count.parse().ok().filter(|it| *it > 0);
+                let count = count.parse().ok().filter(|count| *count > 0);
                 request.messages = Some(count.ok_or_else(|| at_row(invalid()))?);
             }
             ("times", "every") => request.every = true,
@@ -267,7 +270,9 @@ fn check_compared(explored: &Exploration, state: &str) -> StepResult {
     let stores: Vec<&String> = explored.plan.coverage.compared.values().flatten().collect();
     let is_inside = |store: &&String| {
         let rest = state.strip_prefix(store.as_str());
-        rest.is_some_and(|it| !it.starts_with(|next: char| next.is_alphanumeric() || next == '_'))
+        rest.is_some_and(|rest| {
+            !rest.starts_with(|next: char| next.is_alphanumeric() || next == '_')
+        })
     };
     // Damage that a rule shows has the rule's ID in parentheses in place of a state.
     if state.starts_with('(') || stores.iter().any(is_inside) {
@@ -283,9 +288,12 @@ fn check_findings(explored: &Exploration, is_meant: impl Fn(&DamageKey) -> bool)
     let all = findings(&explored.plan, &explored.outcomes);
     let meant = all
         .iter()
-        .filter(|it| it.damage.iter().any(&is_meant))
+        .filter(|finding| finding.damage.iter().any(&is_meant))
         .map(|finding| {
-            let differences = finding.differences.iter().map(|it| format!("\n{it}"));
+            let differences = finding
+                .differences
+                .iter()
+                .map(|difference| format!("\n{difference}"));
             format!(
                 "{}\ntest: {}{}",
                 finding.title,
@@ -298,8 +306,11 @@ fn check_findings(explored: &Exploration, is_meant: impl Fn(&DamageKey) -> bool)
         return Err(StepError::failed(meant.join("\n")));
     }
     let with_mark = |mark| {
-        let outcome = explored.outcomes.iter().find(|it| it.mark == mark)?;
-        let reasons = outcome.reasons.iter().map(|it| format!("\n{it}"));
+        let outcome = explored
+            .outcomes
+            .iter()
+            .find(|outcome| outcome.mark == mark)?;
+        let reasons = outcome.reasons.iter().map(|reason| format!("\n{reason}"));
         Some(format!(
             "the test `{}` has no verdict{}",
             outcome.test,
@@ -312,10 +323,10 @@ fn check_findings(explored: &Exploration, is_meant: impl Fn(&DamageKey) -> bool)
     let is_empty = explored
         .outcomes
         .iter()
-        .all(|it| it.mark == Mark::Unreached);
+        .all(|outcome| outcome.mark == Mark::Unreached);
     let doubt = with_mark(Mark::Inconclusive)
         .or_else(|| is_empty.then(|| "no test reached its crash point".to_owned()));
-    doubt.map_or(Ok(()), |it| Err(StepError::inconclusive(it)))
+    doubt.map_or(Ok(()), |reason| Err(StepError::inconclusive(reason)))
 }
 
 /// Returns a scenario that fails for as long as `finding` exists, indented for a feature file.
@@ -329,7 +340,7 @@ pub fn finding_as_scenario(finding: &Finding, manifest: &Manifest) -> String {
     let is_process = manifest
         .processes
         .keys()
-        .any(|it| it.as_str() == key.process)
+        .any(|role| role.as_str() == key.process)
         && test.then.is_none();
     let process = is_process.then(|| format!(" of the {}", key.process));
     let _ = writeln!(
@@ -341,12 +352,14 @@ pub fn finding_as_scenario(finding: &Finding, manifest: &Manifest) -> String {
     let is_idle = test
         .site
         .crash_point()
-        .is_some_and(|it| matches!(it.phase, Phase::Startup | Phase::Idle));
+        .is_some_and(|point| matches!(point.phase, Phase::Startup | Phase::Idle));
     let options = [
         (test.messages > 1 && test.fault != FaultKind::Race)
             .then(|| ("messages", test.messages.to_string())),
         test.every.then(|| ("times", "every".to_owned())),
-        test.then.as_ref().map(|it| ("then", it.fault.to_string())),
+        test.then
+            .as_ref()
+            .map(|second| ("then", second.fault.to_string())),
         is_idle.then(|| ("thorough", "true".to_owned())),
     ];
     for (name, value) in options.into_iter().flatten() {
@@ -371,7 +384,10 @@ mod tests {
     #[test]
     fn reads_the_options_of_an_exploration() {
         let read = |rows: &[[&str; 2]]| {
-            let rows = rows.iter().map(|it| it.map(str::to_owned).into()).collect();
+            let rows = rows
+                .iter()
+                .map(|row| row.map(str::to_owned).into())
+                .collect();
             read_request(
                 "race",
                 None,

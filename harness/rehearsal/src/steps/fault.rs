@@ -282,8 +282,8 @@ fn parse_hold(
     // The held process may already have reached the awaited stage with this message. Count only
     // future hits then, or the hold would end immediately.
     let defined = manifest.stages.get(&stage);
-    let is_same_process =
-        awaited == held_message && defined.is_none_or(|it| it.roles.contains(&process.role));
+    let is_same_process = awaited == held_message
+        && defined.is_none_or(|defined| defined.roles.contains(&process.role));
     let effect = Effect::Hold(Some(HoldCondition {
         message: awaited.clone(),
         stage,
@@ -308,7 +308,8 @@ fn parse_redelivery(
 
 fn consumer(manifest: &Manifest) -> Result<RoleName, StepError> {
     let mut processes = manifest.processes.iter();
-    let Some((role, _)) = processes.find(|(_, it)| !it.consumes.is_empty() && it.instances > 0)
+    let Some((role, _)) =
+        processes.find(|(_, process)| !process.consumes.is_empty() && process.instances > 0)
     else {
         return Err(
             StepError::invalid("no process of the manifest consumes a queue")

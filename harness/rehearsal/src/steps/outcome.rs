@@ -52,8 +52,8 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
             .run(async |world: &mut ScenarioWorld, messages: Messages, outcome: String| {
                 world.check_submitted(&messages).await?;
                 let having = messages_with(world, &outcome).await?;
-                let found = messages.iter().find(|it| having.contains(*it));
-                found.map_or(Ok(()), |it| Err(failure(world, it, &format!("is {outcome}"))))
+                let found = messages.iter().find(|message| having.contains(*message));
+                found.map_or(Ok(()), |message| Err(failure(world, message, &format!("is {outcome}"))))
             }),
         StepDefinition::then("{count} message(s) is/are {outcome}")
             .with_synonyms("jobs number")
@@ -122,7 +122,9 @@ async fn messages_with(
     let rehearsal = world.wait_until_idle().await?;
     if is_state {
         let observer = rehearsal.observer();
-        return Ok(observer.ledger(|it| it.finished_as(outcome).into_iter().cloned().collect()));
+        return Ok(
+            observer.ledger(|ledger| ledger.finished_as(outcome).into_iter().cloned().collect())
+        );
     }
     let stage = StageName::new(outcome);
     if rehearsal.manifest().stages[&stage].is_global() {
@@ -135,10 +137,10 @@ async fn messages_with(
     }
     let all = rehearsal
         .observer()
-        .ledger(|it| it.accounts.keys().cloned().collect::<Vec<_>>());
+        .ledger(|ledger| ledger.accounts.keys().cloned().collect::<Vec<_>>());
     Ok(all
         .into_iter()
-        .filter(|it| rehearsal.stage_hits(it, &stage) > 0)
+        .filter(|message| rehearsal.stage_hits(message, &stage) > 0)
         .collect())
 }
 
@@ -149,9 +151,13 @@ fn failure(world: &ScenarioWorld, message: &MessageName, problem: &str) -> StepE
 async fn check_state(world: &mut ScenarioWorld, messages: Messages, state: String) -> StepResult {
     world.check_declared(&messages)?;
     let having = messages_with(world, &state).await?;
-    let other = messages.iter().find(|it| !having.contains(*it));
-    other.map_or(Ok(()), |it| {
-        Err(failure(world, it, &format!("did not finish as {state}")))
+    let other = messages.iter().find(|message| !having.contains(*message));
+    other.map_or(Ok(()), |message| {
+        Err(failure(
+            world,
+            message,
+            &format!("did not finish as {state}"),
+        ))
     })
 }
 
@@ -166,7 +172,7 @@ async fn check_label(
     for expected in &messages {
         let labeled = world.find_entries(|event| {
             matches!(event, Event::Stage { stage, message: Some(message), captured, .. }
-                if *stage == terminal && message == expected && captured.values().any(|it| *it == label))
+                if *stage == terminal && message == expected && captured.values().any(|value| *value == label))
         });
         // After a replay, only the last time counts.
         if labeled.last() != world.stage_hits(&terminal, Some(expected)).last() {
@@ -201,15 +207,15 @@ async fn check_dead_letters(world: &mut ScenarioWorld, messages: Messages) -> St
     check_observable(world, DEAD_LETTERS)?;
     let snapshot = world.snapshot().await?;
     let absent = world.running().await?.observer().ledger(|ledger| {
-        let is_queued = |it: &MessageName| {
+        let is_queued = |message: &MessageName| {
             ledger
                 .accounts
-                .get(it)
-                .is_some_and(|it| !it.undeleted().is_empty())
+                .get(message)
+                .is_some_and(|account| !account.undeleted().is_empty())
         };
         messages
             .iter()
-            .find(|it| snapshot.total(DEAD_LETTERS, None) == 0 || !is_queued(it))
+            .find(|message| snapshot.total(DEAD_LETTERS, None) == 0 || !is_queued(message))
     });
     match absent {
         Some(message) => Err(failure(world, message, "is not in a dead-letter queue")),

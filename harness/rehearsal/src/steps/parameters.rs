@@ -45,7 +45,7 @@ pub(super) fn from_manifest(manifest: &Manifest) -> Parameters {
         names.with_keywords(kind, &name, keywords)
     };
     let other_stages = manifest.stages.keys().map(ToString::to_string);
-    let other_stages = other_stages.filter(|it| !manifest.terminal.contains_key(it));
+    let other_stages = other_stages.filter(|stage| !manifest.terminal.contains_key(stage));
     keywords(manifest)
         .into_iter()
         .fold(names, with_keywords)
@@ -97,7 +97,10 @@ fn keywords(manifest: &Manifest) -> Vec<(&'static str, String, String)> {
     let calls = calls_of_stages(manifest).into_iter();
     all.extend(calls.map(|(call, stages)| ("pattern", call, stages)));
     for (name, total) in &manifest.totals {
-        let query = total.reported.as_ref().map_or("", |it| &it.query);
+        let query = total
+            .reported
+            .as_ref()
+            .map_or("", |reported| &reported.query);
         all.push((
             "total",
             name.clone(),
@@ -129,7 +132,7 @@ fn keywords(manifest: &Manifest) -> Vec<(&'static str, String, String)> {
             "database db sql"
         } else if dependency.protocol.has_objects() {
             "storage bucket files"
-        } else if routes.any(|it| it.is_write(&it.method)) {
+        } else if routes.any(|route| route.is_write(&route.method)) {
             "external service provider api third party"
         } else if dependency.protocol.is_service() {
             "service"
@@ -174,7 +177,7 @@ fn calls_of_stages(manifest: &Manifest) -> BTreeMap<String, String> {
 fn first_table(query: &str) -> String {
     let mut words = query
         .split_whitespace()
-        .skip_while(|it| !it.eq_ignore_ascii_case("from"));
+        .skip_while(|word| !word.eq_ignore_ascii_case("from"));
     words.nth(1).unwrap_or_default().to_owned()
 }
 

@@ -151,7 +151,7 @@ async fn check_crash_count(
     let exits = world.find_entries(|event| {
         matches!(event, Event::Exited { incarnation, cause, signal, .. }
         if incarnation.role == role
-            && instance.is_none_or(|it| it == incarnation.instance)
+            && instance.is_none_or(|instance| instance == incarnation.instance)
             && match cause {
                 ExitCause::Expected | ExitCause::Unexpected => true,
                 ExitCause::Requested => signal.is_some(),

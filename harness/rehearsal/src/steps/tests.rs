@@ -162,7 +162,7 @@ fn first_hint_is_a_step_that_means_the_same() {
         let hints = problems.problems[0].replacements();
         let first = hints
             .first()
-            .and_then(|it| it.split_once(' '))
+            .and_then(|hint| hint.split_once(' '))
             .map(|(_, text)| text);
         (first != Some(expected)).then(|| format!("{step}: {hints:?}"))
     });

@@ -155,7 +155,7 @@ async fn check_deliveries(
     let deliveries: Vec<usize> = world.running().await?.observer().ledger(|ledger| {
         let accounts = messages.iter().map(|message| ledger.accounts.get(message));
         accounts
-            .map(|it| it.map_or(0, |account| account.delivered.len()))
+            .map(|found| found.map_or(0, |account| account.delivered.len()))
             .collect()
     });
     for (message, actual) in messages.iter().zip(deliveries) {

@@ -101,7 +101,8 @@ pub(super) fn live_steps() -> Vec<Step> {
 
 /// Returns whether a step lets so much time pass that its scenario needs a clock.
 pub(super) fn needs_clock(manifest: &Manifest, expression: &str, arguments: &Arguments) -> bool {
-    let is_long = |it: &Value| matches!(it, Value::Duration(it) if *it >= manifest.limits.step);
+    let is_long =
+        |value: &Value| matches!(value, Value::Duration(value) if *value >= manifest.limits.step);
     let awaits_message =
         expression.contains("{message") && expression.ends_with("within {duration}");
     (expression == PASSES || awaits_message) && arguments.values().iter().any(is_long)
@@ -142,7 +143,11 @@ async fn within(
             is_idle: false,
             stride: Stride::Careful,
         };
-        let passed = OptionFuture::from(keeper.begin(options).map(async |mut it| it.next().await));
+        let passed = OptionFuture::from(
+            keeper
+                .begin(options)
+                .map(async |mut wait| wait.next().await),
+        );
         let reason = match (passed.await, keeper.time().obstacle()) {
             (Some(Passed::End), _) => return Ok(()),
             (_, Some(obstacle)) => obstacle.to_string(),
@@ -243,7 +248,7 @@ async fn expect_within(
     let rehearsal = world.running().await?;
     let mut hits = messages
         .iter()
-        .map(|it| (it, rehearsal.stage_hits(it, &stage)));
+        .map(|message| (message, rehearsal.stage_hits(message, &stage)));
     let Some((message, hits)) = hits.find(|(_, hits)| *hits < times) else {
         return Ok(());
     };

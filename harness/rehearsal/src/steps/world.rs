@@ -185,26 +185,31 @@ impl ScenarioWorld {
 
     /// Returns the loose ends that can explain why a step or the final wait has failed.
     fn excuses(&self, rehearsal: &Rehearsal, outcome: &ScenarioOutcome) -> LooseEnds {
-        let Some(cause) = outcome.cause().filter(|it| it.verdict == Exit::Failed) else {
+        let Some(cause) = outcome
+            .cause()
+            .filter(|cause| cause.verdict == Exit::Failed)
+        else {
             return LooseEnds::default();
         };
-        let later = cause.step.map_or(&[][..], |it| &self.step_kinds[it + 1..]);
+        let later = cause
+            .step
+            .map_or(&[][..], |index| &self.step_kinds[index + 1..]);
         let failure = if cause.timed_out {
             Failure::Timeout
-        } else if later.iter().any(|it| *it != StepKind::Then) {
+        } else if later.iter().any(|kind| *kind != StepKind::Then) {
             Failure::Other
         } else if self.has_missed_deadline {
             Failure::Timeout
         } else if rehearsal.is_still_idle() {
             let has_unfinished = rehearsal
                 .observer()
-                .ledger(|it| !it.unsettled(None).is_empty());
+                .ledger(|ledger| !ledger.unsettled(None).is_empty());
             Failure::FinalState { has_unfinished }
         } else {
             Failure::Other
         };
-        let submitted: BTreeSet<MessageName> =
-            (rehearsal.history()).read(|it| check::submitted(it).into_iter().cloned().collect());
+        let submitted: BTreeSet<MessageName> = (rehearsal.history())
+            .read(|entries| check::submitted(entries).into_iter().cloned().collect());
         failure.excuses(rehearsal.loose_ends(), &submitted)
     }
 
@@ -214,8 +219,8 @@ impl ScenarioWorld {
         let observer = rehearsal.observer();
         let roles = || self.manifest().processes.keys();
         let misspelled = self.plan.watched().iter().filter_map(|(stage, pattern)| {
-            let is_unused = roles().all(|it| observer.call_times(it, None, pattern).is_empty());
-            let meant = roles().find_map(|it| observer.suggest_pattern(it, None, pattern));
+            let is_unused = roles().all(|role| observer.call_times(role, None, pattern).is_empty());
+            let meant = roles().find_map(|role| observer.suggest_pattern(role, None, pattern));
             let message = format!("no call matched {stage}; did you mean \"{}\"?", meant?);
             is_unused.then(|| Evidence::new(Exit::Inconclusive, message))
         });

@@ -103,10 +103,10 @@ pub fn main<P: Project>(
     let mut target = target.clone();
     target.ci.get_or_insert_with(Ci::from_env);
     // nextest passes on no options of its own, and `cargo test` passes them to every target.
-    let tags = env::var(TAGS_VARIABLE).ok().filter(|it| !it.is_empty());
+    let tags = env::var(TAGS_VARIABLE).ok().filter(|tags| !tags.is_empty());
     let arguments = env::args()
         .skip(1)
-        .chain(tags.map(|it| format!("--tags={it}")));
+        .chain(tags.map(|tags| format!("--tags={tags}")));
     let exit = match listening {
         Ok(()) => run(
             &target,
@@ -225,7 +225,11 @@ fn try_run<P: Project>(
     let mut exit = result.as_ref().map_or(Exit::Passed, |result| result.exit);
     if let Some(ExploreTest(run)) = exploration {
         let explored = (!interrupt.is_raised()).then(|| run(interrupt));
-        exit = exit.max(explored.as_ref().map_or(Exit::Interrupted, |it| it.0));
+        exit = exit.max(
+            explored
+                .as_ref()
+                .map_or(Exit::Interrupted, |explored| explored.0),
+        );
         progress.record(running.len(), explored);
     }
     progress.end(filtered_out).map_err(write_error)?;
@@ -258,10 +262,11 @@ fn select(
         paths: vec![PathFilter::Path(target.features.clone())],
         ..Selection::default()
     };
-    let tags = arguments.tags.iter().map(|it| it.parse());
+    let tags = arguments.tags.iter().map(|expression| expression.parse());
     let tags: Vec<TagExpression> = tags.collect::<Result<_, _>>()?;
     Ok(selection.select()?.into_iter().partition(|scenario| {
-        tags.iter().all(|it| it.matches(&scenario.tags))
+        tags.iter()
+            .all(|expression| expression.matches(&scenario.tags))
             && arguments.selects(&name(scenario), is_ignored(&scenario.tags))
     }))
 }

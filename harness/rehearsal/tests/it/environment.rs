@@ -172,11 +172,19 @@ async fn custom_driver_runs_process() {
     rehearsal.end().await;
     let count = |predicate: fn(&Event) -> bool| {
         let history = rehearsal.history();
-        history.read(|entries| entries.iter().filter(|it| predicate(&it.event)).count())
+        history.read(|entries| {
+            entries
+                .iter()
+                .filter(|entry| predicate(&entry.event))
+                .count()
+        })
     };
-    assert_eq!(count(|it| matches!(it, Event::Called { .. })), 2);
-    assert_eq!(count(|it| matches!(it, Event::Performed { .. })), 2);
-    assert_eq!(count(|it| matches!(it, Event::HarnessError { .. })), 0);
+    assert_eq!(count(|event| matches!(event, Event::Called { .. })), 2);
+    assert_eq!(count(|event| matches!(event, Event::Performed { .. })), 2);
+    assert_eq!(
+        count(|event| matches!(event, Event::HarnessError { .. })),
+        0
+    );
     assert_eq!(environment.close().await, [""; 0]);
     let calls = TOY_CALLS.lock().unwrap();
     assert_eq!(*calls, ["placement", "shop-1#1", "shop-1#2", "close"]);

@@ -179,12 +179,14 @@ async fn check_restart_before_scan(rehearsal: &mut Rehearsal, url: &str) {
             remaining
         );
         rehearsal.history().read(|entries| {
-            let events = entries[start..].iter().filter_map(|it| match it.event {
-                Event::Delivered { .. } => Some("delivered"),
-                Event::VisibilityChanged { .. } => Some("released"),
-                Event::Deleted { .. } => Some("deleted"),
-                _ => None,
-            });
+            let events = entries[start..]
+                .iter()
+                .filter_map(|entry| match entry.event {
+                    Event::Delivered { .. } => Some("delivered"),
+                    Event::VisibilityChanged { .. } => Some("released"),
+                    Event::Deleted { .. } => Some("deleted"),
+                    _ => None,
+                });
             assert_eq!(events.collect::<Vec<_>>(), ["delivered", outcome]);
         });
     }

@@ -105,7 +105,9 @@ async fn store(rehearsal: &Rehearsal, name: &str) -> Store {
 /// Returns the given fields of each record.
 fn values(records: &[Record], fields: &[&str]) -> Value {
     let row = |record: &Record| -> Value {
-        let values = fields.iter().map(|it| record.fields.get(*it).cloned());
+        let values = fields
+            .iter()
+            .map(|field| record.fields.get(*field).cloned());
         values.collect()
     };
     records.iter().map(row).collect()
@@ -132,13 +134,13 @@ async fn tables_hold_differences_from_template() {
     let system = System::with_database("embedded", SMALL_TABLES).await;
     let rehearsal = system.start().await;
     let stores = rehearsal.state().await.unwrap();
-    let names: Vec<&str> = stores.iter().map(|it| it.name.as_str()).collect();
+    let names: Vec<&str> = stores.iter().map(|store| store.name.as_str()).collect();
     let tables = ["accounts", "dropped", "log", "other.Empty", "parts", "sums"];
     assert_eq!(
         names,
         [&tables[..], &["pg_catalog", "queue/orders", "carrier"]].concat()
     );
-    assert!((stores.iter()).all(|it| it.records.is_empty() && it.removed.is_empty()));
+    assert!((stores.iter()).all(|store| store.records.is_empty() && store.removed.is_empty()));
     assert_eq!(
         json!([stores[0].key, stores[0].columns]),
         json!([["id"], ["n", "id"]])
@@ -242,7 +244,8 @@ async fn schema_holds_differences_from_template() {
         ],
         [["table", "b"], ["view", "v"]],
     ]);
-    let objects = [&schema.records, &schema.removed].map(|it| values(it, &["kind", "name"]));
+    let objects =
+        [&schema.records, &schema.removed].map(|records| values(records, &["kind", "name"]));
     assert_eq!(json!(objects), expected);
     system.close(rehearsal).await;
 }
@@ -377,7 +380,7 @@ async fn snapshot_survives_restarts_and_is_not_a_bypass() {
     let history = Arc::clone(rehearsal.history());
     system.close(rehearsal).await;
     let is_error = |event: &Event| matches!(event, Event::HarnessError { .. });
-    assert!(!history.read(|entries| entries.iter().any(|it| is_error(&it.event))));
+    assert!(!history.read(|entries| entries.iter().any(|entry| is_error(&entry.event))));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -72,7 +72,7 @@ impl QueueEvidence {
         let mut locks = false;
         for statement in statements
             .iter()
-            .filter(|it| crate::table::is_mentioned_in(&self.queue, it))
+            .filter(|statement| crate::table::is_mentioned_in(&self.queue, statement))
         {
             self.is_mentioned = true;
             locks |= statement.sql.to_lowercase().contains(" for update");
@@ -120,12 +120,13 @@ impl Evidence {
     }
 
     fn for_queue(&self, queue: &TableQueue) -> Option<&QueueEvidence> {
-        self.queues.iter().find(|it| it.matches(queue))
+        self.queues.iter().find(|evidence| evidence.matches(queue))
     }
 
     /// Returns whether any reply in the transaction contained the row ID `row`.
     pub(super) fn returned_row(&self, queue: &TableQueue, row: &str) -> bool {
-        self.for_queue(queue).is_some_and(|it| it.ids.contains(row))
+        self.for_queue(queue)
+            .is_some_and(|evidence| evidence.ids.contains(row))
     }
 
     /// Returns the possible row IDs in the replies. The result is empty if no statement mentions
@@ -135,12 +136,12 @@ impl Evidence {
         queue: &TableQueue,
         id_column_only: bool,
     ) -> impl Iterator<Item = &str> {
-        let evidence = self
-            .for_queue(queue)
-            .filter(|it| it.is_mentioned && (it.has_id_column || !id_column_only));
+        let evidence = self.for_queue(queue).filter(|evidence| {
+            evidence.is_mentioned && (evidence.has_id_column || !id_column_only)
+        });
         evidence
             .into_iter()
-            .flat_map(|it| &it.ids)
+            .flat_map(|evidence| &evidence.ids)
             .map(String::as_str)
     }
 
@@ -148,7 +149,7 @@ impl Evidence {
     pub(super) fn locked_ids(&self, queue: &TableQueue) -> impl Iterator<Item = &String> {
         self.for_queue(queue)
             .into_iter()
-            .flat_map(|it| &it.locked_ids)
+            .flat_map(|evidence| &evidence.locked_ids)
     }
 
     /// Returns whether the transaction has only read data so far.
@@ -160,13 +161,13 @@ impl Evidence {
     /// statements.
     pub(super) fn only_inserts(&self, queue: &TableQueue) -> bool {
         self.for_queue(queue)
-            .is_some_and(|it| it.is_mentioned && !it.has_non_insert)
+            .is_some_and(|evidence| evidence.is_mentioned && !evidence.has_non_insert)
     }
 
     /// Returns whether any statement mentions the queue and has the row ID `row` among its values.
     pub(super) fn mentions_row(&self, queue: &TableQueue, row: &str) -> bool {
         self.for_queue(queue)
-            .is_some_and(|it| it.values.contains(row))
+            .is_some_and(|evidence| evidence.values.contains(row))
     }
 }
 

@@ -86,7 +86,7 @@ impl ShortLivedRows {
     pub(super) fn prune(&mut self, in_flight: &HashSet<CallId>) {
         let old_len = self.mentions.len();
         self.mentions
-            .retain(|it| !it.concurrent.is_disjoint(in_flight));
+            .retain(|mention| !mention.concurrent.is_disjoint(in_flight));
         if self.mentions.len() < old_len || self.mentions.is_empty() {
             self.indexes = HashMap::new();
             for (at, mention) in self.mentions.iter().enumerate() {

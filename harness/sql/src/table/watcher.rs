@@ -132,7 +132,11 @@ impl TableWatcher {
         let manifest = &context.resources.manifest;
         let mut consumers: HashMap<String, BTreeSet<RoleName>> = HashMap::new();
         for (role, process) in &manifest.processes {
-            for (_, queue) in process.consumes.iter().filter(|(it, _)| it == context.name) {
+            for (_, queue) in process
+                .consumes
+                .iter()
+                .filter(|(dependency, _)| dependency == context.name)
+            {
                 consumers
                     .entry(queue.clone())
                     .or_default()
@@ -340,7 +344,7 @@ impl TableWatcher {
         self.open().remove(&connection);
         // Only a scan can tell whether an ended transaction released its rows or finished them.
         let mut unscanned = state.unscanned.iter();
-        if unscanned.any(|it| it.last_call.connection == connection) {
+        if unscanned.any(|transaction| transaction.last_call.connection == connection) {
             return changes;
         }
         for (rows, mirror) in state.queues.values_mut() {
@@ -408,7 +412,9 @@ impl TableWatcher {
         ended: Option<Candidate<'_>>,
     ) -> CallEffects {
         let unscanned = std::mem::take(&mut state.unscanned);
-        let unscanned = unscanned.iter().map(|it| (&it.last_call, &it.evidence));
+        let unscanned = unscanned
+            .iter()
+            .map(|transaction| (&transaction.last_call, &transaction.evidence));
         let candidates: Vec<Candidate<'_>> = unscanned.chain(ended).collect();
         let in_flight = Arc::new(self.in_flight().clone());
         let mut changes: CallEffects = Vec::new();
@@ -488,7 +494,11 @@ impl TableWatcher {
         let mut changes = Vec::new();
         // Skip queues with a `where` filter. The row no longer exists, so the filter cannot be
         // evaluated for it.
-        for (name, queue) in self.queues.iter().filter(|(_, it)| it.filter.is_none()) {
+        for (name, queue) in self
+            .queues
+            .iter()
+            .filter(|(_, queue)| queue.filter.is_none())
+        {
             let is_from_consumer = self.may_claim((name, queue), actor);
             for row in actor.1.returned_ids(queue, is_from_consumer) {
                 let mut queues = state.queues.values();

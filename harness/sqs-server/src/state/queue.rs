@@ -122,7 +122,9 @@ impl Queue {
     /// Returns the body of every message, oldest first.
     pub(crate) fn bodies(&self) -> Vec<String> {
         let messages = self.messages.values();
-        messages.map(|it| it.content.body.clone()).collect()
+        messages
+            .map(|message| message.content.body.clone())
+            .collect()
     }
 
     pub(super) fn in_flight(&self) -> usize {

@@ -22,7 +22,11 @@ impl Batch for SqsRequest {
     fn body_without(&self, refused: &[RefusedEntry]) -> Bytes {
         let mut body = self.body.clone();
         if let Some(entries) = body.get_mut("Entries").and_then(Value::as_array_mut) {
-            entries.retain(|entry| refused.iter().all(|it| it.id != entry_id(entry)));
+            entries.retain(|entry| {
+                refused
+                    .iter()
+                    .all(|refused_entry| refused_entry.id != entry_id(entry))
+            });
         }
         Bytes::from(body.to_string())
     }

@@ -71,7 +71,8 @@ impl ProtocolRequest for SqsRequest {
     fn register_sensitive(&self, redactor: &Redactor) {
         let entries = self.body.get("Entries").and_then(Value::as_array);
         let messages = std::iter::once(&self.body).chain(entries.into_iter().flatten());
-        let attributes = messages.filter_map(|it| it.get("MessageAttributes")?.as_object());
+        let attributes =
+            messages.filter_map(|message| message.get("MessageAttributes")?.as_object());
         for (name, attribute) in attributes.flatten() {
             let value = attribute
                 .get("StringValue")

@@ -47,8 +47,11 @@ impl Signer {
     /// is the name of its variable.
     pub fn new(region: &str, environment: &Variables) -> Result<Self, &'static str> {
         let variable = |name: &'static str| {
-            let value = environment.get(OsStr::new(name)).and_then(|it| it.to_str());
-            let is_valid = |it: &&str| !it.is_empty() && it.bytes().all(|b| b.is_ascii_graphic());
+            let value = environment
+                .get(OsStr::new(name))
+                .and_then(|value| value.to_str());
+            let is_valid =
+                |text: &&str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_graphic());
             value
                 .map(str::trim)
                 .filter(is_valid)

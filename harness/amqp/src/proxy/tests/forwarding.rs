@@ -94,7 +94,7 @@ async fn fixture_with_header(permits: usize, header: &[u8]) -> Fixture {
         .await
         .unwrap();
     let mut client = Peer(TcpStream::connect(proxy.address()).await.unwrap());
-    let open = frame::method(1, id::CHANNEL_OPEN, |it| it.u8(0));
+    let open = frame::method(1, id::CHANNEL_OPEN, |fields| fields.u8(0));
     client.send(&[header, &open]).await;
     let mut broker = Peer(listener.accept().await.unwrap().0);
     broker.expect_bytes(&[header, &open]).await;
@@ -109,14 +109,16 @@ async fn fixture_with_header(permits: usize, header: &[u8]) -> Fixture {
 }
 
 fn publish(body: &str) -> Vec<u8> {
-    let method = frame::method(1, id::PUBLISH, |it| it.u16(0).name("").name("jobs").u8(0));
+    let method = frame::method(1, id::PUBLISH, |fields| {
+        fields.u16(0).name("").name("jobs").u8(0)
+    });
     [method, frame::content(1, &AmqpMessage::json(body))].concat()
 }
 
 fn barrier() -> (Bytes, Bytes) {
     (
-        frame::method(1, id::CANCEL, |it| it.name(BARRIER_TAG).u8(0)),
-        frame::method(1, id::CANCEL_OK, |it| it.name(BARRIER_TAG)),
+        frame::method(1, id::CANCEL, |fields| fields.name(BARRIER_TAG).u8(0)),
+        frame::method(1, id::CANCEL_OK, |fields| fields.name(BARRIER_TAG)),
     )
 }
 
@@ -172,9 +174,9 @@ async fn closed_gate_blocks_traffic() {
 #[tokio::test]
 async fn order_lock_blocks_deliveries_but_not_confirms() {
     let mut it = fixture(usize::from(u8::MAX)).await;
-    let select = frame::method(1, id::CONFIRM_SELECT, |it| it.u8(0));
+    let select = frame::method(1, id::CONFIRM_SELECT, |fields| fields.u8(0));
     let selected = frame::method(1, (85, 11), |fields| fields);
-    let confirm = frame::method(1, id::ACK, |it| it.u64(1).u8(0));
+    let confirm = frame::method(1, id::ACK, |fields| fields.u64(1).u8(0));
     it.client.send(&[&select]).await;
     it.broker.expect_bytes(&[&select]).await;
     it.broker.send(&[&selected]).await;
@@ -186,8 +188,8 @@ async fn order_lock_blocks_deliveries_but_not_confirms() {
     it.broker.send(&[&confirm]).await;
     it.client.expect_bytes(&[&confirm]).await;
 
-    let deliver = frame::method(1, id::DELIVER, |it| {
-        it.name("c").u64(1).u8(0).name("").name("jobs")
+    let deliver = frame::method(1, id::DELIVER, |fields| {
+        fields.name("c").u64(1).u8(0).name("").name("jobs")
     });
     let content = frame::content(1, &AmqpMessage::json("a"));
     it.broker.send(&[&deliver, &content]).await;
@@ -215,8 +217,9 @@ async fn older_headers_reach_the_broker() {
 #[test]
 fn another_login_keeps_the_client_s_properties() {
     let start_ok = |mechanism, response: &[u8]| {
-        frame::method(0, id::START_OK, |it| {
-            it.long(b"\x01at\x01")
+        frame::method(0, id::START_OK, |fields| {
+            fields
+                .long(b"\x01at\x01")
                 .name(mechanism)
                 .long(response)
                 .name("en_US")
@@ -227,7 +230,7 @@ fn another_login_keeps_the_client_s_properties() {
         Some(start_ok("PLAIN", b"\0real\0secret"))
     );
     assert_eq!(
-        frame::with_login(&frame::method(0, id::START_OK, |it| it), "a", "b"),
+        frame::with_login(&frame::method(0, id::START_OK, |fields| fields), "a", "b"),
         None
     );
 }

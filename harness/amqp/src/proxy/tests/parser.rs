@@ -12,7 +12,7 @@ use super::super::method::id;
 /// default.
 fn case_count() -> usize {
     let configured = std::env::var("PROPTEST_CASES").ok();
-    configured.map_or(100_000, |it| it.parse().unwrap())
+    configured.map_or(100_000, |count| count.parse().unwrap())
 }
 
 fn noise(random: &mut StdRng, max_len: usize) -> Vec<u8> {
@@ -39,7 +39,7 @@ fn command(random: &mut StdRng) -> Vec<u8> {
         ),
     };
     let channel = random.random_range(0..3);
-    let mut frames = frame::method(channel, id, |it| it.raw(&noise(random, 24))).to_vec();
+    let mut frames = frame::method(channel, id, |fields| fields.raw(&noise(random, 24))).to_vec();
     if [id::PUBLISH, id::DELIVER, id::RETURN, id::GET_OK].contains(&id) {
         let properties = Writer::default()
             .u16(random.random::<u16>() & 0x3FFF)
@@ -97,7 +97,7 @@ fn corrupt_input_parses_the_same_when_split() {
 
 #[test]
 fn parses_interleaved_channels() {
-    let publish = |channel| frame::method(channel, id::PUBLISH, |it| it.u32(0).u8(0));
+    let publish = |channel| frame::method(channel, id::PUBLISH, |fields| fields.u32(0).u8(0));
     let content = |channel, body| frame::content(channel, &AmqpMessage::json(body));
     let input = [publish(1), publish(2), content(2, "b"), content(1, "a")].concat();
     let found = read(&input, |_| 1).unwrap();

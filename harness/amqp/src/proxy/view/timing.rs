@@ -40,7 +40,7 @@ impl Expectations {
     pub(super) fn publish_unlisted(&mut self, queue: &str, now: Instant) {
         // The broker deletes the event queue of a dead worker, but the topology still has it.
         let consumers = self.consumers.get(queue);
-        if consumers.is_some_and(|it| Arc::strong_count(it) > 1) {
+        if consumers.is_some_and(|token| Arc::strong_count(token) > 1) {
             if !is_recent(self.unlisted_changed, now) {
                 self.unlisted.clear();
             }
@@ -59,7 +59,8 @@ impl Expectations {
     /// manifest has a message that waits for a consumer.
     pub(super) fn is_delivering(&self, has_waiting: bool, now: Instant) -> bool {
         has_waiting && is_recent(self.listed_changed, now)
-            || self.unlisted.values().any(|it| *it > 0) && is_recent(self.unlisted_changed, now)
+            || self.unlisted.values().any(|count| *count > 0)
+                && is_recent(self.unlisted_changed, now)
     }
 }
 
@@ -79,7 +80,7 @@ pub(in crate::proxy) fn check_silence(
 }
 
 fn is_recent(change: Option<Instant>, now: Instant) -> bool {
-    change.is_some_and(|it| now - it < DELIVERY_TIME)
+    change.is_some_and(|changed_at| now - changed_at < DELIVERY_TIME)
 }
 
 #[cfg(test)]

@@ -140,7 +140,7 @@ impl<'e> UndeliveredHits<'e> {
 fn stages_without_delivery(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let manifest = evidence.manifest;
     let dependency_without_selector =
-        |stage: &StageName| match manifest.stages.get(stage).map(|it| &it.trigger) {
+        |stage: &StageName| match manifest.stages.get(stage).map(|declared| &declared.trigger) {
             Some(StageTrigger::Call {
                 dependency,
                 pattern: Pattern::Statement(_) | Pattern::Transaction(_),
@@ -164,10 +164,13 @@ fn stages_without_delivery(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Findi
             received.entry(&receiver.role).or_default().extend(messages);
         }
     }
-    let created = evidence.entries.iter().filter_map(|it| match &it.event {
-        Event::Created { message, .. } => Some(message),
-        _ => None,
-    });
+    let created = evidence
+        .entries
+        .iter()
+        .filter_map(|entry| match &entry.event {
+            Event::Created { message, .. } => Some(message),
+            _ => None,
+        });
     let created: BTreeSet<&MessageName> = created.collect();
     let mut found: BTreeMap<(&StageName, &RoleName), UndeliveredHits> = BTreeMap::new();
     for entry in evidence.entries {

@@ -222,8 +222,8 @@ fn unmatched_terminal_stages(
     let is_unreached = |state: &&Terminal| {
         let all = terminal.values();
         let mut same_subscriber =
-            all.filter(|it| state.subscriber.is_none() || it.subscriber == state.subscriber);
-        !same_subscriber.any(|it| stages.reached.contains(&it.stage))
+            all.filter(|other| state.subscriber.is_none() || other.subscriber == state.subscriber);
+        !same_subscriber.any(|other| stages.reached.contains(&other.stage))
     };
     let unreached = terminal.values().filter(is_unreached);
     let unreached: Vec<&StageName> = unreached.map(|state| &state.stage).collect();

@@ -53,7 +53,7 @@ fn ambiguous_subscriber(
 fn undeclared_subscriber(evidence: Evidence<'_>, ledger: &Ledger) -> Option<Finding> {
     let manifest = evidence.manifest;
     let mut accounts = ledger.accounts.iter();
-    if !may_have_forks(manifest) || accounts.all(|(_, it)| it.sent.len() < 2) {
+    if !may_have_forks(manifest) || accounts.all(|(_, account)| account.sent.len() < 2) {
         return None;
     }
     let hops = Hops::new(evidence, ledger);
@@ -74,7 +74,7 @@ fn undeclared_subscriber(evidence: Evidence<'_>, ledger: &Ledger) -> Option<Find
     Some(Finding::new(
         FindingKind::UndeclaredSubscriber,
         text,
-        fork.sends.map(|it| it.at).to_vec(),
+        fork.sends.map(|send| send.at).to_vec(),
     ))
 }
 
@@ -127,15 +127,19 @@ impl<'h> Fork<'h> {
                 .iter()
                 .position(|send| send.message_id == message_id)?;
             let own = &sends[index];
-            let together = sends.iter().filter(|it| it.call == own.call);
-            let before = sends[..index].iter().rfind(|it| it.sender == own.sender);
-            let after = sends[index + 1..].iter().find(|it| it.sender == own.sender);
+            let together = sends.iter().filter(|send| send.call == own.call);
+            let before = sends[..index]
+                .iter()
+                .rfind(|send| send.sender == own.sender);
+            let after = sends[index + 1..]
+                .iter()
+                .find(|send| send.sender == own.sender);
             let neighbors = together.chain(before).chain(after);
-            let mut parallel = neighbors.filter(|it| job.are_parallel(own, it));
+            let mut parallel = neighbors.filter(|neighbor| job.are_parallel(own, neighbor));
             let other = parallel.find(|other| job.needs_terminal_state(own, deletion, other))?;
             Some([own, other])
         })?;
-        let together = sends.iter().filter(|it| it.call == own.call);
+        let together = sends.iter().filter(|send| send.call == own.call);
         let several_can_finish = together.filter(|send| job.can_finish(send)).count() > 1;
         Some(Self {
             sends: [own, other],
@@ -176,7 +180,9 @@ impl Job<'_> {
             one.sender
                 .is_some_and(|process| process.incarnation().is_some())
                 && self.account.generation_at(one.at) == self.account.generation_at(other.at)
-                && !receives.any(|it| Some(&it.receiver) == one.sender && between.contains(&it.at))
+                && !receives.any(|receive| {
+                    Some(&receive.receiver) == one.sender && between.contains(&receive.at)
+                })
         };
         let is_work_queue = |send: &SendRecord<'_>| {
             let manifest = self.evidence.manifest;
@@ -235,7 +241,7 @@ impl Job<'_> {
 
     fn receivers(&self, send: &SendRecord<'_>) -> impl Iterator<Item = &RoleName> {
         let receives = self.hops.receives(send.message_id);
-        receives.filter_map(|it| Some(&it.receiver.incarnation()?.role))
+        receives.filter_map(|receive| Some(&receive.receiver.incarnation()?.role))
     }
 
     /// Returns whether a receiver of `send` could finish the job. It could if its role has a
@@ -246,8 +252,8 @@ impl Job<'_> {
             let terminals = manifest.terminal.values();
             let mut stages = terminals.filter_map(|terminal| manifest.stages.get(&terminal.stage));
             let later = self.hops.sends(self.message).iter();
-            let later = later.filter(|it| it.call != send.call && it.at > send.at);
-            let mut senders = later.filter_map(|it| it.sender?.incarnation());
+            let later = later.filter(|other| other.call != send.call && other.at > send.at);
+            let mut senders = later.filter_map(|other| other.sender?.incarnation());
             stages.any(|stage| stage.roles.contains(role))
                 || senders.any(|process| process.role == *role)
         })

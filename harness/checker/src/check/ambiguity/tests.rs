@@ -218,7 +218,7 @@ fn stage_without_delivery_is_ambiguous_without_selector() {
         });
         let ambiguities = result.ambiguities.iter();
         ambiguities
-            .filter(|it| it.kind == FindingKind::StageWithoutDelivery)
+            .filter(|finding| finding.kind == FindingKind::StageWithoutDelivery)
             .count()
     };
     let undelivered = stage_for_other_message();
@@ -263,7 +263,7 @@ fn detects_misspelled_stage() {
     let found = ambiguities(&typo);
     let finding = found
         .iter()
-        .find(|it| it.kind == FindingKind::MisspelledStage);
+        .find(|finding| finding.kind == FindingKind::MisspelledStage);
     insta::assert_snapshot!(finding.unwrap().text, @r#"stage `tried` (a transaction with `insert into tries`) was never reached, but the system called "insert into trie"; fix the spelling, or add a separate stage if these are different calls"#);
     for other in ["insert into tries (job)", "insert into labels (job)"] {
         assert!(ambiguities(&shipped_after(other)).is_empty(), "{other}");

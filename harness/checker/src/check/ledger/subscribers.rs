@@ -47,7 +47,10 @@ struct Origin {
 impl Subscribers {
     pub(super) fn init(&mut self, manifest: &Manifest) {
         if self.names.is_empty() {
-            let names = manifest.subscribers.iter().map(|it| it.name.clone());
+            let names = manifest
+                .subscribers
+                .iter()
+                .map(|subscriber| subscriber.name.clone());
             self.names = names.collect();
         }
     }
@@ -69,7 +72,7 @@ impl Subscribers {
             let (dependency, queue) = manifest.find_queue(dependency, queue)?;
             let named = (dependency.clone(), queue.clone());
             let mut all = manifest.subscribers.iter();
-            all.position(|it| it.queues.contains(&named))
+            all.position(|subscriber| subscriber.queues.contains(&named))
         })
     }
 
@@ -136,10 +139,10 @@ impl Subscribers {
         let shared = SubscriberAccount {
             message,
             subscriber: None,
-            account: split.map_or(job, |it| &it.shared),
-            is_fanned_out: split.is_some_and(|it| it.is_fanned_out),
+            account: split.map_or(job, |split| &split.shared),
+            is_fanned_out: split.is_some_and(|split| split.is_fanned_out),
         };
-        let parts = split.map_or(&[][..], |it| &it.parts).iter();
+        let parts = split.map_or(&[][..], |split| &split.parts).iter();
         std::iter::once(shared).chain(parts.map(move |(index, account)| SubscriberAccount {
             message,
             subscriber: Some(&self.names[*index]),
@@ -199,7 +202,10 @@ fn split_account(
     job: &Account,
 ) -> Option<Split> {
     let sent = job.sent.pairs().map(|(id, at)| (*at, Step::Sent(id)));
-    let deleted = job.deletions.iter().map(|it| (it.at, Step::Deleted(it)));
+    let deleted = job
+        .deletions
+        .iter()
+        .map(|deletion| (deletion.at, Step::Deleted(deletion)));
     let stage_hits = subscribers.stage_hits.get(message).into_iter().flatten();
     let stage_hits = stage_hits.filter_map(|at| Some((*at, Step::Stage(evidence.at(*at)?))));
     let delivered = job.delivered.iter();
@@ -316,7 +322,10 @@ impl<'a> Splitter<'a> {
             return;
         };
         let manifest = self.evidence.manifest;
-        let terminal = manifest.terminal.iter().rfind(|(_, it)| it.stage == *stage);
+        let terminal = manifest
+            .terminal
+            .iter()
+            .rfind(|(_, terminal)| terminal.stage == *stage);
         let owner = terminal
             .and_then(|(_, terminal)| terminal.subscriber)
             .or_else(|| {
@@ -400,7 +409,7 @@ impl<'a> Splitter<'a> {
         }
         if !self.may_skip_subscribers() {
             let all = self.evidence.manifest.subscribers.iter().enumerate();
-            for (owner, _) in all.filter(|(_, it)| it.every_job) {
+            for (owner, _) in all.filter(|(_, subscriber)| subscriber.every_job) {
                 self.account(Some(owner));
             }
         }

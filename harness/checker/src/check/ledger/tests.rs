@@ -304,7 +304,7 @@ fn multi_job_message_can_arrive_before_send_reply() {
     let mut events = multi_job_message().events().to_vec();
     let sent = events
         .iter()
-        .position(|it| matches!(it, Event::Sent { .. }));
+        .position(|event| matches!(event, Event::Sent { .. }));
     let sent = events.remove(sent.unwrap());
     let entries = HistoryBuilder::from_events(events).then(sent).entries();
     for account in Ledger::new(evidence(&entries)).accounts.values() {

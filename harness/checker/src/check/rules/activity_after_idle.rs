@@ -27,7 +27,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 .flat_map(|name| ledger.subscriber_accounts_of(name));
             let mut views = views.filter(filter).peekable();
             views.peek().is_some()
-                && views.all(|it| it.account.terminals.iter().any(|(at, _)| *at < since))
+                && views.all(|view| view.account.terminals.iter().any(|(at, _)| *at < since))
         };
         all_finished(&|view| !view.is_fanned_out) || all_finished(&|view| concerns(view.account))
     };
@@ -48,7 +48,10 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 incarnation,
                 message,
                 ..
-            } if is_finished(message, &|it| is_deleted_by(it, &incarnation.role)) => {
+            } if is_finished(message, &|account| {
+                is_deleted_by(account, &incarnation.role)
+            }) =>
+            {
                 format!("{} reached stage `{stage}`", message_name(message.as_ref()))
             }
             Event::Sent {
@@ -56,7 +59,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 message_id,
                 message,
                 ..
-            } if is_finished(message, &|it| it.sent.get(message_id).is_some()) => {
+            } if is_finished(message, &|account| account.sent.get(message_id).is_some()) => {
                 format!("{} was sent to `{queue}`", message_name(message.as_ref()))
             }
             _ => return None,
@@ -79,7 +82,7 @@ fn is_deleted_by(account: &Account, role: &RoleName) -> bool {
     let mut deleters = account
         .deletions
         .iter()
-        .filter_map(|it| it.deleter.as_ref());
+        .filter_map(|deletion| deletion.deleter.as_ref());
     deleters.any(|deleters| deleters.role == *role)
 }
 

@@ -23,7 +23,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         let receiver = ledger
             .deliveries()
             .at(*at)
-            .and_then(|it| it.receiver.incarnation());
+            .and_then(|delivery| delivery.receiver.incarnation());
         receiver.is_some_and(|receiver| roles.contains(&receiver.role))
     };
     // Collect the entries at which an attempt started. The first tuple field is the message's index

@@ -48,7 +48,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
         .into_iter()
         .filter(|incarnation| incarnation.role == consumption.role)
         .filter_map(|incarnation| {
-            let own = overridden.iter().find(|(it, _)| *it == incarnation.instance);
+            let own = overridden.iter().find(|(instance, _)| *instance == incarnation.instance);
             let configured = own.map_or(configured, |(_, limit)| limit);
             let poll = in_flight
                 .polls

@@ -12,7 +12,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let mut violations = Vec::new();
     for view in ledger
         .subscriber_accounts()
-        .filter(|it| it.account.terminals.len() > 1)
+        .filter(|view| view.account.terminals.len() > 1)
     {
         let account = view.account;
         // A job may finish several times because it has subscribers that the manifest does not

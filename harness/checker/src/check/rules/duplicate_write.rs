@@ -18,10 +18,13 @@ use crate::history::Event;
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let mut violations = Vec::new();
     let routes = routes(evidence);
-    let digests = evidence.entries.iter().filter_map(|it| match &it.event {
-        Event::Performed { digest, .. } => Some((it.seq, digest.as_deref()?)),
-        _ => None,
-    });
+    let digests = evidence
+        .entries
+        .iter()
+        .filter_map(|entry| match &entry.event {
+            Event::Performed { digest, .. } => Some((entry.seq, digest.as_deref()?)),
+            _ => None,
+        });
     let digests: FxHashMap<u64, &str> = digests.collect();
     for (message, account) in &ledger.accounts {
         let all = 0..account.generations.len().max(1);
@@ -92,8 +95,9 @@ fn missing_writes(
                 .iter()
                 .filter(move |write| *write < finished_at)
         };
-        let is_missing =
-            |route: &&String| !before().any(|at| routes.get(at).is_some_and(|it| it.0 == *route));
+        let is_missing = |route: &&String| {
+            !before().any(|at| routes.get(at).is_some_and(|written| written.0 == *route))
+        };
         let missing = terminal.writes.iter().filter(is_missing);
         let mut suffixes: Vec<String> = missing.map(|route| format!(" to `{route}`")).collect();
         if suffixes.is_empty() && terminal.requires_write && before().next().is_none() {

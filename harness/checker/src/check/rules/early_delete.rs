@@ -24,15 +24,17 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
     let is_finished = |view: &SubscriberAccount<'_>, deletion: &Deletion| {
         let subscribers = || ledger.subscriber_accounts_of(view.message).skip(1);
         has_finished(view.account, deletion)
-            || (view.is_fanned_out && subscribers().all(|it| has_finished(it.account, deletion)))
+            || (view.is_fanned_out
+                && subscribers().all(|subscriber| has_finished(subscriber.account, deletion)))
     };
     let is_early = |view: &SubscriberAccount<'l>, deletion: &Deletion| {
         let mut subscribers = ledger.subscriber_accounts_of(view.message).skip(1);
         !is_finished(view, deletion)
             && (!hops.is_forwarded(view.message, forwarding_account(view), deletion)
                 || view.is_fanned_out
-                    && subscribers
-                        .any(|it| hops.is_fanned_out_late(it, forwarding_account(view), deletion)))
+                    && subscribers.any(|subscriber| {
+                        hops.is_fanned_out_late(subscriber, forwarding_account(view), deletion)
+                    }))
     };
     let is_forwarded_late = |view: &SubscriberAccount<'l>, deletion: &Deletion| {
         hops.is_forwarded_late(view.message, forwarding_account(view), deletion)

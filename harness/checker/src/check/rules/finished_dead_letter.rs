@@ -25,22 +25,26 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     };
     let is_finished = |view: &SubscriberAccount<'_>| {
         let subscribers = || ledger.subscriber_accounts_of(view.message).skip(1);
-        let has_received = |name: &str| subscribers().any(|it| it.subscriber == Some(name));
+        let has_received =
+            |name: &str| subscribers().any(|account| account.subscriber == Some(name));
         let mut required = evidence
             .manifest
             .subscribers
             .iter()
-            .filter(|it| it.every_job);
+            .filter(|subscriber| subscriber.every_job);
         view.account.is_finished()
             || (view.is_fanned_out
-                && subscribers().all(|it| it.account.is_finished())
-                && required.all(|it| has_received(&it.name)))
+                && subscribers().all(|subscriber| subscriber.account.is_finished())
+                && required.all(|subscriber| has_received(&subscriber.name)))
     };
     let finished: Vec<SubscriberAccount<'_>> = ledger
         .subscriber_accounts()
         .filter(|view| is_finished(view) && !view.account.undeleted().is_empty())
         .collect();
-    let finished_count: usize = finished.iter().map(|it| it.account.undeleted().len()).sum();
+    let finished_count: usize = finished
+        .iter()
+        .map(|view| view.account.undeleted().len())
+        .sum();
     let finished_count = i64::try_from(finished_count).unwrap_or(i64::MAX);
     let (_, remaining) = ledger.remaining_queue_messages();
     let certain = (dead_letters - (remaining - finished_count)).min(finished_count);

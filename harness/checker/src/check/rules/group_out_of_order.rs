@@ -34,14 +34,17 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let calls = stage_calls(evidence);
     let first_terminal = |position: &GroupPosition<'_>| {
         let mut views = ledger.subscriber_accounts_of(position.message);
-        let own = views.find(|it| it.account.sent.get(position.message_id).is_some())?;
+        let own = views.find(|view| view.account.sent.get(position.message_id).is_some())?;
         let terminals = own.account.terminals.iter();
         terminals.min_by_key(|(seq, _)| *seq)
     };
     let mut violations = Vec::new();
     for ((queue, group), positions) in groups(evidence) {
-        let numbers: FxHashMap<&str, usize> =
-            positions.iter().map(|it| it.message_id).zip(0..).collect();
+        let numbers: FxHashMap<&str, usize> = positions
+            .iter()
+            .map(|position| position.message_id)
+            .zip(0..)
+            .collect();
         for (number, later) in positions.iter().enumerate() {
             let Some((finished_at, terminal)) = first_terminal(later) else {
                 continue;

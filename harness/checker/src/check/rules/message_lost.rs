@@ -49,8 +49,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 let original_deletions = views
                     .next()
                     .into_iter()
-                    .flat_map(|it| &it.account.deletions);
-                cited.extend(views.flat_map(|it| it.account.sent.values()));
+                    .flat_map(|original| &original.account.deletions);
+                cited.extend(views.flat_map(|subscriber| subscriber.account.sent.values()));
                 cited.extend(original_deletions.map(|deletion| deletion.at));
             }
             violations.push(Violation {

@@ -168,7 +168,8 @@ impl<'e> Tracker<'e> {
                 call, dependency, ..
             } => {
                 let declared = manifest.dependencies.get(dependency);
-                if declared.and_then(|it| it.protocol.receive_mode()) == Some(ReceiveMode::Claimed)
+                if declared.and_then(|declared| declared.protocol.receive_mode())
+                    == Some(ReceiveMode::Claimed)
                 {
                     self.table_reads.insert(*call);
                 }
@@ -193,7 +194,10 @@ impl<'e> Tracker<'e> {
                 seconds: 0,
                 ..
             } if self.table_reads.contains(call) => {
-                let id = self.table.get(receipt).map(|it| it.message_id.as_str());
+                let id = self
+                    .table
+                    .get(receipt)
+                    .map(|delivery| delivery.message_id.as_str());
                 if let Some(hold) = id.and_then(|id| self.holds.get_mut(id)) {
                     hold.lease_expired =
                         self.last_failures.get(hold.owner) < Some(&hold.delivery.at);
@@ -232,7 +236,10 @@ impl<'e> Tracker<'e> {
             .iter()
             .any(|action| action.starts_with("ChangeMessageVisibility"));
         for receipt in receipts {
-            let id = self.table.get(receipt).map(|it| it.message_id.as_str());
+            let id = self
+                .table
+                .get(receipt)
+                .map(|delivery| delivery.message_id.as_str());
             let hold = id.and_then(|id| self.holds.get_mut(id));
             if let Some(hold) = hold.filter(|hold| hold.owner == process) {
                 hold.mark_used(entry.seq, sets_timeout);

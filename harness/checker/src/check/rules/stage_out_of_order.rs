@@ -43,7 +43,11 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
                 });
             }
         }
-        let is_prerequisite = evidence.manifest.order.iter().any(|it| it.after == *stage);
+        let is_prerequisite = evidence
+            .manifest
+            .order
+            .iter()
+            .any(|order| order.after == *stage);
         if let Some(message) = message.as_ref().filter(|_| is_prerequisite) {
             reached.insert((stage, message));
         }

@@ -30,11 +30,13 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             continue;
         };
         for receipt in receipts {
-            let delivery = table.by_receipt(receipt).rfind(|it| it.at < entry.seq);
+            let delivery = table
+                .by_receipt(receipt)
+                .rfind(|delivery| delivery.at < entry.seq);
             let mut settling = table.settling_calls(receipt);
             if let Some((settled_at, _)) = settling.find(|(_, call)| !lost_replies.contains(call))
                 && settled_at < entry.seq
-                && delivery.is_some_and(|it| it.receiver == *caller)
+                && delivery.is_some_and(|delivery| delivery.receiver == *caller)
             {
                 let (_, uses) = late_uses.entry(receipt).or_insert((settled_at, Vec::new()));
                 uses.push(entry.seq);

@@ -23,7 +23,11 @@ struct Ownership<'e> {
 }
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
-    if ledger.accounts.values().all(|it| it.delivered.len() < 2) {
+    if ledger
+        .accounts
+        .values()
+        .all(|account| account.delivered.len() < 2)
+    {
         return Vec::new();
     }
     let mut ownerships = Vec::from_iter(ownerships(evidence, ledger));
@@ -35,7 +39,12 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         // a dead-letter queue.
         let subscriber = |ownership: &Ownership<'_>| {
             let mut views = ledger.subscriber_accounts_of(message);
-            views.position(|it| it.account.delivered.binary_search(&ownership.from).is_ok())
+            views.position(|view| {
+                view.account
+                    .delivered
+                    .binary_search(&ownership.from)
+                    .is_ok()
+            })
         };
         let overlaps = ownerships.iter().enumerate().find_map(|(index, one)| {
             let other = ownerships[index + 1..].iter().find(|other| {

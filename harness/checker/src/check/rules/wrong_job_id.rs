@@ -117,11 +117,15 @@ impl<'e> Durable<'e> {
     /// A commit is durable before its reply reaches the proxy. If `commit` has begun, another
     /// request with the same key can therefore find the job and answer its client first.
     fn may_have_read(&self, message: &MessageName, commit: CallId, seq: u64) -> bool {
-        let earlier = self.evidence.entries.iter().take_while(|it| it.seq < seq);
+        let earlier = self
+            .evidence
+            .entries
+            .iter()
+            .take_while(|entry| entry.seq < seq);
         let earlier = earlier.map(|entry| &entry.event);
-        let is_request =
-            |it: &&Event| matches!(it, Event::Submitting { message: own, .. } if own == message);
-        let is_commit = |it: &Event| matches!(it, Event::Called { call, .. } if *call == commit);
+        let is_request = |event: &&Event| matches!(event, Event::Submitting { message: own, .. } if own == message);
+        let is_commit =
+            |event: &Event| matches!(event, Event::Called { call, .. } if *call == commit);
         earlier.clone().filter(is_request).count() > 1 && earlier.clone().any(is_commit)
     }
 }

@@ -172,15 +172,18 @@ fn check_story(edits: Edits<'_>, history: &HistoryBuilder) -> CheckResult {
 fn ids(edits: Edits<'_>, history: HistoryBuilder) -> Vec<&'static str> {
     let result = check_story(edits, &history.idle());
     let found = result.violations.iter().chain(&result.warnings);
-    let errors = result.errors.iter().map(|it| it.kind.id());
-    found.map(|it| it.rule.id()).chain(errors).collect()
+    let errors = result.errors.iter().map(|error| error.kind.id());
+    found
+        .map(|violation| violation.rule.id())
+        .chain(errors)
+        .collect()
 }
 
 /// Like [`ids`], but includes the descriptions, because the IDs do not name the subscriber.
 fn report(edits: Edits<'_>, history: HistoryBuilder) -> String {
     let result = check_story(edits, &history.idle());
     let found = result.violations.iter().chain(&result.warnings);
-    let lines = found.map(|it| format!("{}: {}", it.rule, it.text));
+    let lines = found.map(|violation| format!("{}: {}", violation.rule, violation.text));
     let errors = result.errors.iter().map(ToString::to_string);
     lines.chain(errors).collect::<Vec<_>>().join("\n")
 }
@@ -197,8 +200,15 @@ fn assert_ambiguous(edits: Edits<'_>, history: HistoryBuilder, kind: FindingKind
     let mut result = check_story(edits, &history.idle());
     assert_eq!(result.verdict, Verdict::Error, "{result:?}");
     assert_eq!(result.ambiguities[0].kind, kind, "{result:?}");
-    let rules: Vec<Rule> = result.violations.iter().map(|it| it.rule).collect();
-    assert!(rules.iter().all(|it| *it == Rule::MessageLost), "{rules:?}");
+    let rules: Vec<Rule> = result
+        .violations
+        .iter()
+        .map(|violation| violation.rule)
+        .collect();
+    assert!(
+        rules.iter().all(|rule| *rule == Rule::MessageLost),
+        "{rules:?}"
+    );
     result.ambiguities.remove(0)
 }
 
@@ -208,7 +218,9 @@ fn assert_ambiguous(edits: Edits<'_>, history: HistoryBuilder, kind: FindingKind
 fn undeclared(edits: Edits<'_>, history: HistoryBuilder) -> String {
     let entries = history.entries();
     let finding = assert_ambiguous(edits, history, FindingKind::UndeclaredSubscriber);
-    let cited = entries.iter().find(|it| it.seq == finding.evidence[0]);
+    let cited = entries
+        .iter()
+        .find(|entry| entry.seq == finding.evidence[0]);
     let Event::Sent { message_id, .. } = &cited.unwrap().event else {
         panic!("{finding:?}");
     };

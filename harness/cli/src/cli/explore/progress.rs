@@ -153,7 +153,11 @@ impl<'a> ProgressPrinter<'a> {
             painter.dim(&time),
         );
         // One test shows only a part of a window. The summary at the end has all of it.
-        if verdict == Exit::Failed && !self.accepted.is_some_and(|it| it.lists(outcome)) {
+        if verdict == Exit::Failed
+            && !self
+                .accepted
+                .is_some_and(|accepted| accepted.lists(outcome))
+        {
             self.failed += 1;
             for finding in findings(&self.plan, std::slice::from_ref(outcome)) {
                 if !self.printed.contains(&finding.damage[0]) {

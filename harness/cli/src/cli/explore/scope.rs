@@ -87,7 +87,10 @@ impl ScopeArguments {
     }
 
     pub(super) fn processes(&self) -> Vec<RoleName> {
-        self.process.iter().map(|it| it.as_str().into()).collect()
+        self.process
+            .iter()
+            .map(|name| name.as_str().into())
+            .collect()
     }
 
     /// Returns the arguments that a single test needs, apart from its faults.

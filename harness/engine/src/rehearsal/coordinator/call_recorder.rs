@@ -221,7 +221,7 @@ impl CallRecorder {
     fn record_external_action(&self, call: &Call, reply: &Reply) {
         let services = self.observed_services.get();
         let service = services.and_then(|services| services.get(&call.dependency));
-        let performed = service.and_then(|it| it.observe_call(&call.request, reply));
+        let performed = service.and_then(|service| service.observe_call(&call.request, reply));
         if let Some(performed) = performed {
             let request = call.request.inner().describe();
             let subject = performed.job.clone().or_else(|| performed.message.clone());

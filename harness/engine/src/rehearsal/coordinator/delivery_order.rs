@@ -97,7 +97,8 @@ impl GateState {
         now: Instant,
     ) -> bool {
         let batch = self.batch.as_mut();
-        let Some(batch) = batch.filter(|it| it.process == *process && now < it.until) else {
+        let Some(batch) = batch.filter(|batch| batch.process == *process && now < batch.until)
+        else {
             return true;
         };
         // The worker library uses these connections for all jobs alike.
@@ -105,7 +106,10 @@ impl GateState {
             return true;
         }
         if target != Target::Service {
-            let owner = batch.owners.get(dependency).filter(|it| **it != connection);
+            let owner = batch
+                .owners
+                .get(dependency)
+                .filter(|owner| **owner != connection);
             if let Some(owner) = owner {
                 if !batch.open.is_empty()
                     || self.uncommitted.contains(owner)
@@ -132,12 +136,14 @@ impl GateState {
     /// `in_flight` has the calls whose messages are not acknowledged yet.
     fn may_deliver(&self, connection: ConnectionId, in_flight: &[CallId], now: Instant) -> bool {
         // A claim of a row is itself an uncommitted write.
-        let is_busy = self.uncommitted.iter().any(|it| *it != connection)
+        let is_busy = self.uncommitted.iter().any(|writer| *writer != connection)
             || self.last_work.is_some_and(|at| now - at < ACTOR_PAUSE);
         let must_wait = match self.order {
             DeliveryOrder::Natural | DeliveryOrder::Spread => false,
             DeliveryOrder::Spaced => is_busy,
-            DeliveryOrder::Serial => is_busy || in_flight.iter().any(|it| self.passed.contains(it)),
+            DeliveryOrder::Serial => {
+                is_busy || in_flight.iter().any(|call| self.passed.contains(call))
+            }
         };
         !(self.is_withholding || must_wait)
     }

@@ -223,7 +223,7 @@ impl FaultEffects {
             loop {
                 let is_finished = self.shared.history().tally(|tally| {
                     let mut terminal = manifest.terminal.values();
-                    terminal.any(|it| tally.last_hit(message, &it.stage) > 0)
+                    terminal.any(|state| tally.last_hit(message, &state.stage) > 0)
                 });
                 let (latest, deliveries) = {
                     let state = self.shared.state();
@@ -307,8 +307,8 @@ impl FaultEffects {
             }
             (Effect::RejectEntry(code), None | Some(RequestAction::ForwardWithBody(_))) => {
                 let decision = self.reject_entry(call, code, entry.message.as_ref());
-                decision.map(|it| {
-                    Injection::confirmed(it, format!("rejected the batch entry with {code}"))
+                decision.map(|decision| {
+                    Injection::confirmed(decision, format!("rejected the batch entry with {code}"))
                 })
             }
             (_, None) => inject::for_request(effect, call),
@@ -316,7 +316,7 @@ impl FaultEffects {
                 let is_shared = !matches!(effect, Effect::RejectEntry(_));
                 if let Some(same) = disposition
                     .as_ref()
-                    .filter(|it| is_shared && it.effect == *effect)
+                    .filter(|earlier| is_shared && earlier.effect == *effect)
                 {
                     return self.log.expect_confirmation(
                         call,

@@ -153,7 +153,7 @@ impl FaultLog {
         self.shared
             .state()
             .per_hit_faults()
-            .any(|(_, it)| it.pending > 0)
+            .any(|(_, progress)| progress.pending > 0)
     }
 
     /// Returns whether an active fault targets the submission of a message. If so, messages must be

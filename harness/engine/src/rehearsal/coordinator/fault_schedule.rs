@@ -97,7 +97,7 @@ impl FaultSchedule {
             let fault = &armed.fault;
             let named = armed.fault.scope.messages.named();
             let is_for_all =
-                named.is_empty() && fault.outage().is_some_and(|it| it.one_in.is_none());
+                named.is_empty() && fault.outage().is_some_and(|outage| outage.one_in.is_none());
             let is_unconfirmed = state.journal.fault_counts(armed.id).confirmed == 0;
             // A refusal is confirmed only at its end.
             if is_unconfirmed && !fault.optional && !armed.refuses_connections() {
@@ -113,11 +113,11 @@ impl FaultSchedule {
         }
         let held = state.interventions.held_at_stages();
         ends.stopped
-            .extend(held.map(|it| format!("{it} is still held")));
+            .extend(held.map(|caller| format!("{caller} is still held")));
         let suspended = state.lifecycles.in_state(Lifecycle::Suspended);
-        let suspended = suspended.filter(|it| !state.journal.is_left_suspended(it));
+        let suspended = suspended.filter(|process| !state.journal.is_left_suspended(process));
         ends.stopped
-            .extend(suspended.map(|it| format!("{it} is still suspended")));
+            .extend(suspended.map(|process| format!("{process} is still suspended")));
         ends
     }
 

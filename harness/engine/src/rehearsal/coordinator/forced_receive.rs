@@ -72,7 +72,7 @@ impl ForcedReceives {
                 }
                 let is_paused = state
                     .journal
-                    .read(|it| it.is_terminated(caller) || it.is_paused());
+                    .read(|model| model.is_terminated(caller) || model.is_paused());
                 is_paused.then_some(true)
             });
             let should_repeat = should_repeat.await;

@@ -212,7 +212,7 @@ impl Coordinator {
             return gate.wait_to_poll(process).await;
         }
         let dependency = self.manifest().dependencies.get(&call.dependency);
-        let target = match dependency.map(|it| it.protocol) {
+        let target = match dependency.map(|dependency| dependency.protocol) {
             Some(protocol) if protocol.is_database() => Target::Database,
             Some(protocol) if !protocol.is_service() => Target::Other,
             _ => Target::Service,
@@ -227,14 +227,15 @@ impl Coordinator {
             return;
         };
         let effects = call.confirmed_effects(self.manifest(), reply);
-        let is_delivery = |it: &&ConfirmedEffect| matches!(it, ConfirmedEffect::Delivered(..));
+        let is_delivery =
+            |effect: &&ConfirmedEffect| matches!(effect, ConfirmedEffect::Delivered(..));
         let delivered = effects.iter().filter(is_delivery).count();
         if delivered > 0 {
             // The message may have left its queue, so nothing else shows that work is pending.
             let _held = HeldGuard::new(&self.0.shared, call, Side::After);
             let in_flight = || {
                 let deliveries = self.0.shared.state().journal.in_flight(None);
-                deliveries.iter().map(|it| it.call).collect()
+                deliveries.iter().map(|delivery| delivery.call).collect()
             };
             gate.wait_to_deliver(process, call, in_flight).await;
             if delivered > 1 {
@@ -383,8 +384,8 @@ impl Coordinator {
         }
         let disposition = self.hold_and_apply_faults(call, Side::After, matched).await;
         let fault = disposition.as_ref().map(|disposition| disposition.fault);
-        let mut decision = disposition.map_or(ReplyAction::Deliver, |it| {
-            inject::for_reply(it.injection.decision)
+        let mut decision = disposition.map_or(ReplyAction::Deliver, |disposition| {
+            inject::for_reply(disposition.injection.decision)
         });
         match &decision {
             ReplyAction::Disconnect(_) => {
@@ -592,7 +593,7 @@ impl Interceptor for Coordinator {
 
     fn accepts_any_login(&self, dependency: &DependencyName) -> bool {
         let declared = self.manifest().dependencies.get(dependency);
-        declared.is_some_and(|it| !it.addresses.is_empty())
+        declared.is_some_and(|declared| !declared.addresses.is_empty())
     }
 
     fn on_position(&self, call: CallId, position: Position) {

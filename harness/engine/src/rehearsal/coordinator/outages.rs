@@ -105,7 +105,9 @@ impl Outages {
     ) {
         let mut restarted = server.restart().await;
         let injector = self.shared.injector().filter(|_| restarted.is_ok());
-        if let Some(answering) = injector.map(|it| it.wait_until_answering(name.clone())) {
+        if let Some(answering) =
+            injector.map(|injector| injector.wait_until_answering(name.clone()))
+        {
             restarted = answering.await;
         }
         if let Err(reason) = &restarted {
@@ -163,8 +165,13 @@ impl Outages {
             (calls.dependency.clone(), has_deliveries)
         };
         let processes = self.shared.manifest().processes.values();
-        let is_polled = (processes.flat_map(|it| &it.consumes)).any(|(it, _)| *it == dependency);
-        let has_worked = || self.shared.history().read(|it| has_worked_during(it, id));
+        let is_polled = (processes.flat_map(|process| &process.consumes))
+            .any(|(consumed, _)| *consumed == dependency);
+        let has_worked = || {
+            self.shared
+                .history()
+                .read(|entries| has_worked_during(entries, id))
+        };
         if has_deliveries || is_polled || has_worked() {
             let evidence = format!("`{dependency}` refused connections while the system had work");
             self.log.confirm(id, evidence);
@@ -258,9 +265,9 @@ impl Outages {
 
 /// Returns whether a message has moved, or a process has started, since `outage` began.
 fn has_worked_during(entries: &[Entry], outage: FaultId) -> bool {
-    let events = entries.iter().rev().map(|it| &it.event);
-    let mut during =
-        events.take_while(|it| !matches!(it, Event::Triggered { fault, .. } if *fault == outage));
+    let events = entries.iter().rev().map(|entry| &entry.event);
+    let mut during = events
+        .take_while(|event| !matches!(event, Event::Triggered { fault, .. } if *fault == outage));
     during.any(|event| {
         matches!(
             event,

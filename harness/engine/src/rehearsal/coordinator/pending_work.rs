@@ -63,7 +63,7 @@ impl PendingWorkTracker {
         // reached, the scenario is inconclusive.
         let pending = state
             .per_hit_faults()
-            .filter(|(armed, it)| armed.is_active() && it.pending > 0);
+            .filter(|(armed, progress)| armed.is_active() && progress.pending > 0);
         reasons.extend(pending.map(|(armed, progress)| Reason::FaultInProgress {
             fault: armed.fault.to_string(),
             confirmed: progress.confirmed,
@@ -265,7 +265,7 @@ impl PendingWorkTracker {
             .collect();
         let is_starting = |process: &Incarnation| {
             let declared = self.shared.manifest().processes.get(&process.role);
-            state.activity.is_silent(process) && declared.is_some_and(|it| !it.listens)
+            state.activity.is_silent(process) && declared.is_some_and(|declared| !declared.listens)
         };
         if running.iter().any(is_starting) {
             return true;
@@ -273,7 +273,7 @@ impl PendingWorkTracker {
         drop(state);
         running
             .iter()
-            .any(|it| !self.is_routine_for(it, idle_after))
+            .any(|process| !self.is_routine_for(process, idle_after))
     }
 
     fn has_been_idle(state: &State, incarnation: &Incarnation, duration: Duration) -> bool {
@@ -339,8 +339,8 @@ impl PendingWorkTracker {
         let repeating = state.per_hit_faults().filter(|(armed, progress)| {
             armed.is_active() && progress.confirmed > 0 && armed.fault.scope.times == Times::Every
         });
-        let repeating =
-            repeating.map(|(armed, it)| format!("{} ({} so far)", armed.fault, it.confirmed));
+        let repeating = repeating
+            .map(|(armed, progress)| format!("{} ({} so far)", armed.fault, progress.confirmed));
         held.chain(stopped).chain(repeating).collect()
     }
 

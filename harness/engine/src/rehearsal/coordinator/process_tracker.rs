@@ -155,9 +155,10 @@ impl ProcessTracker {
         let mut incarnations = state
             .lifecycles
             .incarnations()
-            .filter(|it| it.role == *role)
+            .filter(|incarnation| incarnation.role == *role)
             .peekable();
-        incarnations.peek().is_some() && incarnations.all(|it| state.journal.is_left_suspended(it))
+        incarnations.peek().is_some()
+            && incarnations.all(|incarnation| state.journal.is_left_suspended(incarnation))
     }
 
     /// Returns whether a process is suspended permanently.
@@ -239,16 +240,16 @@ impl ProcessTracker {
     pub(crate) fn crash_loop(&self) -> Option<RoleName> {
         let state = self.shared.state();
         let is_triggered = |id| state.journal.fault_counts(id).triggered > 0;
-        if state.faults.all().any(|it| is_triggered(it.id)) {
+        if state.faults.all().any(|armed| is_triggered(armed.id)) {
             return None;
         }
         let mut crashed: Vec<Incarnation> =
             (state.journal).deliveries(|all| all.unexpected_exits().cloned().collect());
         drop(state);
         // The supervisor reports a process that exits before its first call.
-        crashed.retain(|it| self.has_called(it));
+        crashed.retain(|process| self.has_called(process));
         let mut by_role = crashed.chunk_by(|one, other| one.role == other.role);
-        let looping = by_role.find(|it| it.len() >= CRASHES_OF_A_LOOP)?;
+        let looping = by_role.find(|crashes| crashes.len() >= CRASHES_OF_A_LOOP)?;
         Some(looping[0].role.clone())
     }
 

@@ -37,7 +37,10 @@ impl Redelivery {
         if deliveries.is_empty() {
             return Err(ExpireError::NotInFlight);
         }
-        if let Some(delivery) = deliveries.iter().find(|it| !self.can_expire(it)) {
+        if let Some(delivery) = deliveries
+            .iter()
+            .find(|delivery| !self.can_expire(delivery))
+        {
             let queue = format!("{}/{}", delivery.dependency, delivery.queue);
             return Err(ExpireError::NoVisibilityTimeout(queue));
         }
@@ -110,7 +113,10 @@ impl Redelivery {
     /// Records that these deliveries have no owner, although their consumer is still running.
     pub(crate) fn record_orphans(&self, orphans: &[Delivery]) {
         if !orphans.is_empty() {
-            let receipts = orphans.iter().map(|it| it.receipt.clone()).collect();
+            let receipts = orphans
+                .iter()
+                .map(|orphan| orphan.receipt.clone())
+                .collect();
             self.shared.history().append(Event::Orphaned { receipts });
         }
     }

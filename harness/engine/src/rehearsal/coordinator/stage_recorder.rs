@@ -165,7 +165,7 @@ impl StageRecorder {
                 .guessed
                 .then(|| entries.first().copied())
                 .flatten();
-            let hit_messages = recorded.iter().filter_map(|it| it.message.clone());
+            let hit_messages = recorded.iter().filter_map(|hit| hit.message.clone());
             let hit_messages: BTreeSet<MessageName> = hit_messages.collect();
             let kind = RecordKind::StageHit {
                 stage: stage.clone(),

@@ -65,12 +65,18 @@ impl Survey {
     /// Returns whether the survey needs to know if `call` comes from a child process.
     pub(super) fn lacks_origin(&self, call: &Call) -> bool {
         let entries = self.entries();
-        let origins = entries.as_ref().and_then(|it| it.origins.as_ref());
-        origins.is_some_and(|it| !it.contains_key(&call.connection))
+        let origins = entries
+            .as_ref()
+            .and_then(|entries| entries.origins.as_ref());
+        origins.is_some_and(|origins| !origins.contains_key(&call.connection))
     }
 
     pub(super) fn record_origin(&self, call: &Call, is_child: bool) {
-        if let Some(origins) = self.entries().as_mut().and_then(|it| it.origins.as_mut()) {
+        if let Some(origins) = self
+            .entries()
+            .as_mut()
+            .and_then(|entries| entries.origins.as_mut())
+        {
             origins.insert(call.connection, is_child);
         }
     }
@@ -78,7 +84,9 @@ impl Survey {
     /// Returns the answered calls, except for the first `skip`.
     pub(crate) fn answered(&self, skip: usize) -> Vec<AnsweredCall> {
         let entries = self.entries();
-        let later = entries.as_ref().and_then(|it| it.answered.get(skip..));
+        let later = entries
+            .as_ref()
+            .and_then(|entries| entries.answered.get(skip..));
         later.unwrap_or_default().to_vec()
     }
 
@@ -89,7 +97,7 @@ impl Survey {
             let new = entries.answered.split_off(*seen);
             entries
                 .answered
-                .extend(new.into_iter().filter(|it| keep(it)));
+                .extend(new.into_iter().filter(|call| keep(call)));
             *seen = entries.answered.len();
         }
     }
@@ -115,7 +123,9 @@ impl Survey {
     pub(crate) fn open(&self) -> Vec<SurveyedCall> {
         let mut calls: Vec<SurveyedCall> = {
             let entries = self.entries();
-            let unanswered = entries.iter().flat_map(|it| it.unanswered.values());
+            let unanswered = entries
+                .iter()
+                .flat_map(|entries| entries.unanswered.values());
             unanswered.cloned().collect()
         };
         let state = self.shared.state();
@@ -126,7 +136,7 @@ impl Survey {
     /// Returns the calls at which `fault` was triggered.
     pub(crate) fn hits(&self, fault: FaultId) -> Vec<Hit> {
         let entries = self.entries();
-        let hits = entries.iter().flat_map(|it| &it.hits);
+        let hits = entries.iter().flat_map(|entries| &entries.hits);
         hits.filter(|hit| hit.fault == fault).cloned().collect()
     }
 
@@ -173,7 +183,7 @@ impl Survey {
             let origin = entries
                 .origins
                 .as_ref()
-                .and_then(|it| it.get(&call.connection));
+                .and_then(|origins| origins.get(&call.connection));
             entries.answered.push(AnsweredCall {
                 call: surveyed,
                 is_from_child: origin == Some(&true),
@@ -187,11 +197,11 @@ impl Survey {
                     .and_then(ProtocolResponse::is_in_transaction)
                     == Some(true),
                 conflict: reply.response().and_then(ProtocolResponse::conflict),
-                sent: count(|it| matches!(it, ConfirmedEffect::Sent(_))),
-                received: count(|it| matches!(it, ConfirmedEffect::Delivered(..))),
-                settled: count(|it| {
+                sent: count(|effect| matches!(effect, ConfirmedEffect::Sent(_))),
+                received: count(|effect| matches!(effect, ConfirmedEffect::Delivered(..))),
+                settled: count(|effect| {
                     matches!(
-                        it,
+                        effect,
                         ConfirmedEffect::Deleted { .. }
                             | ConfirmedEffect::VisibilityChanged { seconds: 0, .. }
                     )
@@ -240,7 +250,7 @@ impl Survey {
         };
         for (fault, role, pattern) in untriggered {
             let calls = || {
-                let answered = entries.answered.iter().map(|it| &it.call);
+                let answered = entries.answered.iter().map(|answered| &answered.call);
                 answered
                     .chain(entries.unanswered.values())
                     .filter(|call| call.incarnation.role == role)
@@ -352,7 +362,8 @@ pub(super) fn value_digests(call: &Call) -> [u64; 2] {
 pub(super) fn reply_kind(manifest: &Manifest, call: &Call, reply: &Reply) -> Option<ReplyKind> {
     let response = reply.response()?;
     let effects = call.confirmed_effects(manifest, reply);
-    let is_observed = |it: &ConfirmedEffect| !matches!(it, ConfirmedEffect::Unobservable { .. });
+    let is_observed =
+        |effect: &ConfirmedEffect| !matches!(effect, ConfirmedEffect::Unobservable { .. });
     Some(if effects.iter().any(is_observed) {
         ReplyKind::Messages
     } else if response.is_empty() && !call.wrote(reply) {

@@ -65,7 +65,7 @@ impl Triggers {
         let stages = hits.iter().filter(|hit| is_awaited(&hit.stage));
         let mut targets: Vec<Target> = stages.cloned().map(Target::Stage).collect();
         hits.retain(|hit| is_bound_here(&manifest.stages[&hit.stage]));
-        if let Some(reply) = reply.filter(|it| it.took_effect()) {
+        if let Some(reply) = reply.filter(|reply| reply.took_effect()) {
             hits.extend(self.watched_hits(call, reply));
         }
         if awaited.call && !is_checkpoint(&call.dependency) {
@@ -98,7 +98,7 @@ impl Triggers {
         let normalized = call.normalize(manifest, self.shared.queues());
         let matching = watched
             .into_iter()
-            .filter(|(_, it)| it.matches(&normalized));
+            .filter(|(_, pattern)| pattern.matches(&normalized));
         let hits = matching.filter_map(|(stage, pattern)| {
             let mut subjects = call.subjects_after(manifest, reply)?;
             // A command without IDs belongs to the message in flight, but an empty poll does not.
@@ -253,15 +253,17 @@ impl Triggers {
         // the job ID. A guess about the message could then never be confirmed, so treat the guess
         // as certain.
         let caller = call.caller.incarnation().map(|caller| &caller.role);
-        let is_api = caller.is_some_and(|it| {
+        let is_api = caller.is_some_and(|role| {
             self.shared
                 .manifest()
                 .messages
-                .are_submitted_to(it.as_str())
+                .are_submitted_to(role.as_str())
         });
-        let is_submitted = |it: &MessageName| {
+        let is_submitted = |message: &MessageName| {
             let state = self.shared.state();
-            state.journal.read(|model| model.submitting().contains(it))
+            state
+                .journal
+                .read(|model| model.submitting().contains(message))
         };
         let is_own_submission = is_api && attribution.presumed.as_ref().is_some_and(is_submitted);
         let presumed = message.is_none() && !is_own_submission;
@@ -274,7 +276,7 @@ impl Triggers {
             return triggered;
         };
         let (triggered, _) = self.trigger(call, hit_point, side, Some(&message));
-        let targeted = triggered.iter().filter_map(|it| it.targeted.clone());
+        let targeted = triggered.iter().filter_map(|fault| fault.targeted.clone());
         let injections = targeted.map(|fault| ProvisionalInjection {
             fault,
             location: format!("{hit_point} ({})", call.id),
@@ -469,7 +471,10 @@ fn is_counted(state: &mut State, fault: FaultId, hit_point: HitPoint<'_>, call: 
     (kind == *reply || is_retry)
         && after.is_none_or(has_triggered)
         && only.is_none_or(|digest| value_digests(call).contains(&digest))
-        && (except.is_empty() || !value_digests(call).iter().any(|it| except.contains(it)))
+        && (except.is_empty()
+            || !value_digests(call)
+                .iter()
+                .any(|digest| except.contains(digest)))
 }
 
 /// Returns whether `fault` targets `message`, or `None` if that cannot be determined yet.
@@ -489,8 +494,10 @@ fn is_targeted(
         (MessageFilter::Only(_), None) => {
             let in_flight = state.journal.possibly_in_flight(&call.caller);
             let armed = state.faults.get(fault);
-            let is_possible =
-                in_flight.is_empty() || in_flight.iter().any(|it| armed.targets_message(it));
+            let is_possible = in_flight.is_empty()
+                || in_flight
+                    .iter()
+                    .any(|message| armed.targets_message(message));
             (!is_possible).then_some(false)
         }
     }

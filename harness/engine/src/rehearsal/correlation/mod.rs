@@ -433,7 +433,7 @@ impl Correlator {
             return self.journal.sole_in_flight(caller);
         }
         let is_consumer = (self.manifest.processes.get(&process.role))
-            .is_some_and(|it| !it.listens || !it.consumes.is_empty());
+            .is_some_and(|declared| !declared.listens || !declared.consumes.is_empty());
         let accepts = self
             .manifest
             .messages
@@ -478,7 +478,9 @@ impl Correlator {
         }
         let message = self.sole_message(ids);
         if let Some(message) = message.or_else(|| self.current_message(&call.caller)) {
-            let values = returned.iter().flat_map(|it| generated_ids(it.as_bytes()));
+            let values = returned
+                .iter()
+                .flat_map(|value| generated_ids(value.as_bytes()));
             self.link(values, Some(&message), Origin::Returned);
         }
     }
@@ -497,14 +499,17 @@ impl Correlator {
             return;
         }
         // Another process can act on a committed row before the proxy has seen the commit's reply.
-        let waiting = self.deferred.pending().filter_map(|it| match &it.kind {
-            RecordKind::QueueMessage { message_id, .. } => {
-                let texts = it.ids.iter().filter(|id| id.as_exact().is_none());
-                let texts: Vec<IdCandidate> = texts.cloned().collect();
-                Some((message_id.clone(), self.links.message(&texts)?))
-            }
-            _ => None,
-        });
+        let waiting = self
+            .deferred
+            .pending()
+            .filter_map(|record| match &record.kind {
+                RecordKind::QueueMessage { message_id, .. } => {
+                    let texts = record.ids.iter().filter(|id| id.as_exact().is_none());
+                    let texts: Vec<IdCandidate> = texts.cloned().collect();
+                    Some((message_id.clone(), self.links.message(&texts)?))
+                }
+                _ => None,
+            });
         for (message_id, message) in waiting.collect::<Vec<_>>() {
             self.learn(&message_id, &message);
         }
@@ -521,7 +526,7 @@ impl Correlator {
         let subjects = call.subjects_before(&self.manifest);
         let of_call = subjects
             .iter()
-            .flat_map(|it| it.ids.iter().chain(&*it.inherited));
+            .flat_map(|subject| subject.ids.iter().chain(&*subject.inherited));
         let mut of_call = self.aliases.messages(of_call);
         let of_call = of_call.pop_first().filter(|_| of_call.is_empty());
         of_call
@@ -615,7 +620,7 @@ impl Correlator {
         {
             let journal = &self.journal;
             self.anonymous_requests
-                .retain(|it| journal.open_calls(|open| open.contains(it.call)));
+                .retain(|request| journal.open_calls(|open| open.contains(request.call)));
             self.anonymous_requests
                 .extend((!by_id).then(|| AnonymousRequest {
                     call: call.id,
@@ -650,9 +655,9 @@ impl Correlator {
             requests
                 .iter()
                 .enumerate()
-                .filter(|(_, it)| it.dependency == *dependency)
+                .filter(|(_, request)| request.dependency == *dependency)
         };
-        let equal = to_service().rfind(|(_, it)| it.content == body);
+        let equal = to_service().rfind(|(_, request)| request.content == body);
         let only = to_service().next().filter(|_| to_service().count() == 1);
         let (index, _) = equal.or(only)?;
         requests.remove(index).message

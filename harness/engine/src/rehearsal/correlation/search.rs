@@ -144,7 +144,9 @@ impl Search<'_> {
     /// No selector can read a segment, so the matches are inexact.
     fn search_segments(&mut self, text: &str, pipeline: &mut Vec<PipelineStep>) {
         let first = self.matches.len();
-        let segments = text.split([':', '.']).filter(|it| it.len() < text.len());
+        let segments = text
+            .split([':', '.'])
+            .filter(|segment| segment.len() < text.len());
         for decoded in segments.filter_map(decode_likely_base64) {
             self.search_decoded(pipeline, PipelineStep::Base64, &decoded);
         }

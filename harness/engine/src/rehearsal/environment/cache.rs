@@ -190,8 +190,8 @@ fn remove_entries(directory: &Path, keep: usize) -> io::Result<Vec<PathBuf>> {
 }
 
 fn age(entry: &Path) -> Duration {
-    let written = fs::metadata(entry).and_then(|it| it.modified());
-    written.map_or(Duration::MAX, |it| it.elapsed().unwrap_or_default())
+    let written = fs::metadata(entry).and_then(|metadata| metadata.modified());
+    written.map_or(Duration::MAX, |time| time.elapsed().unwrap_or_default())
 }
 
 /// Renders a command. `values` has only the placeholders that are the same in every run.
@@ -367,7 +367,7 @@ mod tests {
         lock.unlock().unwrap();
         assert_eq!(
             remove(8),
-            ["new.run", "expired"].map(|it| root.path().join(it))
+            ["new.run", "expired"].map(|name| root.path().join(name))
         );
         assert_eq!(remove(1), [root.path().join("b")]);
     }

@@ -63,7 +63,7 @@ pub enum EnvironmentError {
         source: UnknownPlaceholder,
     },
     /// A `prepare` command was refused an address or a call. `error` says how it ended, if it failed.
-    #[error("{refusals}{}", error.as_ref().map(|it| format!("\n{it}")).unwrap_or_default())]
+    #[error("{refusals}{}", error.as_ref().map(|error| format!("\n{error}")).unwrap_or_default())]
     Refused {
         refusals: String,
         error: Option<Box<Self>>,

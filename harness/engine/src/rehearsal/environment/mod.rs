@@ -136,9 +136,12 @@ impl Environment {
             .driver
             .unwrap_or_else(|| DriverKind::from_manifest(manifest.driver));
         let addresses = Arc::new(StableAddresses::bind(&manifest, kind).await?);
-        let mut provisions = manifest.dependencies.values().map(|it| &it.provide);
-        let needs_engine =
-            kind.needs_engine || provisions.any(|it| matches!(it, Provide::Container { .. }));
+        let mut provisions = manifest
+            .dependencies
+            .values()
+            .map(|dependency| &dependency.provide);
+        let needs_engine = kind.needs_engine
+            || provisions.any(|provision| matches!(provision, Provide::Container { .. }));
         sweep(&options, needs_engine, &*report);
         let toolchain = toolchain_variables(&options.env);
         let guard = RunGuard::begin(RunOptions {
@@ -212,7 +215,7 @@ impl Environment {
             Err("--no-cache".to_owned())
         } else {
             let format = self.servers.data_format();
-            format.and_then(|it| Cache::open(&self.manifest, self.registry(), &it, &values))
+            format.and_then(|format| Cache::open(&self.manifest, self.registry(), &format, &values))
         };
         let restored = match &cache {
             Ok(cache) => self.restore(cache).await,
@@ -364,7 +367,7 @@ impl Environment {
         let number = self.rehearsals.fetch_add(1, Ordering::Relaxed) + 1;
         let time = if plan.has_clock() {
             let clock = self.new_clock(number);
-            clock.map_or_else(Time::Blocked, |it| Time::Skipping(Arc::new(it)))
+            clock.map_or_else(Time::Blocked, |clock| Time::Skipping(Arc::new(clock)))
         } else {
             Time::Real
         };
@@ -549,9 +552,9 @@ async fn start(
     let processes = manifest
         .processes
         .values()
-        .map(|it| it.container.settings.clone());
-    let commands = manifest.commands().map(|it| ContainerSettings {
-        image: it.image.clone(),
+        .map(|process| process.container.settings.clone());
+    let commands = manifest.commands().map(|command| ContainerSettings {
+        image: command.image.clone(),
         ..ContainerSettings::default()
     });
     let settings: Vec<_> = processes.chain(commands).collect();

@@ -94,7 +94,7 @@ impl Preparation<'_> {
                     .await;
             }
         }
-        futures::future::join_all(provided.proxies.iter().map(|(it, _)| it.close())).await;
+        futures::future::join_all(provided.proxies.iter().map(|(proxy, _)| proxy.close())).await;
         let mut denied = provided
             .external
             .iter()
@@ -127,7 +127,7 @@ impl Preparation<'_> {
     ) -> Result<(), EnvironmentError> {
         let commands = &self.manifest.prepare;
         let encryption = &self.servers.encryption;
-        let listen_ip: IpAddr = if commands.iter().any(|it| self.is_in_image(it)) {
+        let listen_ip: IpAddr = if commands.iter().any(|command| self.is_in_image(command)) {
             self.driver.host_address()
         } else {
             Ipv4Addr::LOCALHOST.into()
@@ -136,8 +136,8 @@ impl Preparation<'_> {
             let has_address = !dependency.addresses.is_empty();
             let is_given = commands
                 .iter()
-                .flat_map(|it| self.manifest.given_to(it))
-                .any(|it| it == name);
+                .flat_map(|command| self.manifest.given_to(command))
+                .any(|given| given == name);
             if !has_address && !is_given || matches!(dependency.provide, Provide::Process { .. }) {
                 continue;
             }
@@ -154,11 +154,11 @@ impl Preparation<'_> {
                 dependency: name.clone(),
                 source,
             };
-            let shared = self.servers.templates().iter().map(|it| &**it);
+            let shared = self.servers.templates().iter().map(|template| &**template);
             let template = replacement
                 .into_iter()
                 .chain(shared)
-                .find(|it| it.dependency() == name);
+                .find(|template| template.dependency() == name);
             let (proxy, context, parts) = if let Some(template) = template {
                 let context = context(template.address());
                 let proxy = template.open_proxy(context.clone()).await.map_err(failed)?;
@@ -209,7 +209,7 @@ impl Preparation<'_> {
             let lookup = |name: &str| request.settings.get(name).cloned();
             let routes = stub_routes(self.manifest, name)
                 .into_iter()
-                .map(|it| StubRoute::new(it, &lookup));
+                .map(|route| StubRoute::new(route, &lookup));
             let routes = routes
                 .collect::<Result<_, _>>()
                 .map_err(std::io::Error::other);
@@ -252,12 +252,12 @@ impl Preparation<'_> {
             is_isolated,
             proxies: &proxies
                 .clone()
-                .map(|(it, context)| (context.dependency.clone(), it.address()))
+                .map(|(proxy, context)| (context.dependency.clone(), proxy.address()))
                 .collect(),
             ports: &self
                 .addresses
                 .iter()
-                .map(|(_, it)| it.address().port())
+                .map(|(_, listener)| listener.address().port())
                 .collect::<Vec<_>>(),
             listen_port: None,
             fixed_port: None,

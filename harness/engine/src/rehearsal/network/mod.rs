@@ -408,8 +408,8 @@ impl Redirects {
         let observer = self.network.observer.as_ref();
         let process = &self.network.manifest.processes[role];
         let mut placeholders = process.command.placeholders();
-        let has_port =
-            process.fixed_port.is_some() || placeholders.any(|it| ["port", "listen"].contains(&it));
+        let has_port = process.fixed_port.is_some()
+            || placeholders.any(|placeholder| ["port", "listen"].contains(&placeholder));
         let is_obstacle = |sighting: &Sighting| match sighting {
             Sighting::Bind { role: owner, .. } => {
                 owner == role.as_str() && process.listens && !has_port
@@ -419,7 +419,7 @@ impl Redirects {
                 address, protocol, ..
             } => {
                 !address.starts_with("localhost:")
-                    || protocol.as_ref().is_some_and(|it| it != "http")
+                    || protocol.as_ref().is_some_and(|protocol| protocol != "http")
             }
             Sighting::MissingQueue { .. } => false,
         };
@@ -435,8 +435,8 @@ impl Redirects {
     /// Returns the fixed ports that `process` has asked for, other than the one in its `listens`.
     pub(super) fn fixed_ports(&self, process: &str) -> Vec<u16> {
         let reports = self.scope.reports().into_iter();
-        let ports = reports.filter_map(|it| match it.event {
-            Event::Bind { port } if it.process == process => Some(port),
+        let ports = reports.filter_map(|report| match report.event {
+            Event::Bind { port } if report.process == process => Some(port),
             _ => None,
         });
         ports.collect()
@@ -451,7 +451,7 @@ impl Redirects {
         let writes = self
             .recorder
             .as_ref()
-            .map(|it| it.read(process))
+            .map(|recorder| recorder.read(process))
             .unwrap_or_default();
         calls
             .iter()

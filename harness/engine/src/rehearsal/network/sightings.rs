@@ -107,13 +107,13 @@ impl Observer {
     pub(super) fn save(&self, sightings: &BTreeSet<Sighting>) {
         let lines = sightings
             .iter()
-            .filter_map(|it| Some(serde_json::to_string(it).ok()? + "\n"));
+            .filter_map(|sighting| Some(serde_json::to_string(sighting).ok()? + "\n"));
         let file = fs::OpenOptions::new()
             .create(true)
             .append(true)
             .open(&self.file);
         // If this fails, the run's error still names each address.
-        let _ = file.and_then(|mut it| it.write_all(lines.collect::<String>().as_bytes()));
+        let _ = file.and_then(|mut file| file.write_all(lines.collect::<String>().as_bytes()));
     }
 }
 
@@ -150,7 +150,7 @@ fn classify(start: &[u8]) -> Opening {
 fn guess_protocol(address: &Endpoint, opening: Opening) -> Option<&'static str> {
     let by_address = match address.port {
         _ if address.host.starts_with("sqs.") => Some("sqs"),
-        _ if address.host.split(['.', '-']).any(|it| it == "s3") => Some("s3"),
+        _ if address.host.split(['.', '-']).any(|label| label == "s3") => Some("s3"),
         None if address.host.contains("mysql") => Some("mysql"),
         Some(3306) => Some("mysql"),
         None if address.host.contains(".s.PGSQL.") => Some("postgres"),
@@ -167,7 +167,7 @@ fn guess_protocol(address: &Endpoint, opening: Opening) -> Option<&'static str> 
         Opening::Tls => by_address.or(Some("http")),
         Opening::Nothing => by_address,
         // A MySQL client waits for the server, and may answer our wrong greeting with anything.
-        Opening::Other => by_address.filter(|it| *it == "mysql"),
+        Opening::Other => by_address.filter(|protocol| *protocol == "mysql"),
     }
 }
 
@@ -276,7 +276,7 @@ pub(super) fn describe_refusals(
             return None;
         };
         described.insert(address.clone()).then_some(())?;
-        let listener = sightings.iter().find_map(|it| match it {
+        let listener = sightings.iter().find_map(|other| match other {
             Sighting::Bind { role, port } => {
                 let names = [format!("localhost:{port}"), format!("{role}:{port}")];
                 names.contains(address).then_some((role, port))
@@ -285,9 +285,9 @@ pub(super) fn describe_refusals(
         });
         let port = address
             .strip_prefix("localhost:")
-            .and_then(|it| it.parse().ok());
+            .and_then(|port| port.parse().ok());
         let owners = manifest.processes.iter();
-        let owners = owners.filter(|(_, it)| port.is_some() && it.fixed_port == port);
+        let owners = owners.filter(|(_, process)| port.is_some() && process.fixed_port == port);
         let owners: Vec<String> = owners
             .map(|(owner, _)| address.replace("localhost", owner.as_str()))
             .collect();

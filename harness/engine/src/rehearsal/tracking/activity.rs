@@ -157,7 +157,7 @@ impl Activity {
         dependency: &DependencyName,
     ) {
         let declared = self.manifest.processes.get(&process.role);
-        if declared.is_some_and(|it| it.ready.is_first_receive(dependency)) {
+        if declared.is_some_and(|declared| declared.ready.is_first_receive(dependency)) {
             self.subscribed.insert(process.clone());
         }
     }

@@ -49,7 +49,7 @@ impl Connections {
         self.last_connection += 1;
         let connection = ConnectionId(self.last_connection);
         self.routes
-            .extend(from.map(|it| (connection, (it.clone(), to.clone()))));
+            .extend(from.map(|from| (connection, (from.clone(), to.clone()))));
         connection
     }
 

@@ -80,7 +80,10 @@ impl TerminalStages {
                 }
             }
         }
-        let is_global = manifest.stages.get(stage).is_some_and(|it| it.global);
+        let is_global = manifest
+            .stages
+            .get(stage)
+            .is_some_and(|declared| declared.global);
         if is_global || !manifest.is_terminal(stage) {
             return candidates;
         }
@@ -281,10 +284,11 @@ impl TerminalStages {
                             .next();
                         first
                             .filter(|(hit_stage, _)| hit_stage == terminal)
-                            .map(|(_, it)| it.clone())
+                            .map(|(_, message)| message.clone())
                     } else {
                         let mut messages = messages.into_iter();
-                        messages.find(|it| finished.contains(&(terminal.clone(), it.clone())))
+                        messages
+                            .find(|message| finished.contains(&(terminal.clone(), message.clone())))
                     }
                 };
                 if let Some(message) = deleted {

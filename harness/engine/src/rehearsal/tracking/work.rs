@@ -121,7 +121,8 @@ mod tests {
             dependency: "database".into(),
             signature: Signature::Statements(sql.to_owned()),
         };
-        let latest = |tracker: &WorkTracker| tracker.latest_work(&packer(1)).map_or(0, |it| it.seq);
+        let latest =
+            |tracker: &WorkTracker| tracker.latest_work(&packer(1)).map_or(0, |work| work.seq);
         let seq = latest(tracker) + 1;
         tracker.record_call(&packer(1), (CallId(seq), &call), has_id, seq);
         latest(tracker) == seq

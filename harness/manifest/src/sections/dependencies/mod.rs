@@ -333,7 +333,7 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
     });
     let recovery = match table.get(DependencyKeys::RECOVERY) {
         Some(_) => table.duration(cx, DependencyKeys::RECOVERY).map(Some),
-        None => Some(preset.as_ref().and_then(|it| it.library.recovery())),
+        None => Some(preset.as_ref().and_then(|preset| preset.library.recovery())),
     };
     uses?;
     let addresses = table.or_default(cx, DependencyKeys::ADDRESS, |cx, node, path| {
@@ -343,7 +343,8 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
     let is_at_least_once = table.or_default(cx, DependencyKeys::DELIVERY, |cx, node, key_path| {
         let written = text(cx, node, key_path)?;
         let known = table.words(DependencyKeys::DELIVERY);
-        choice(cx, node.span, key_path.to_owned(), written, &known).map(|it| it == "at-least-once")
+        choice(cx, node.span, key_path.to_owned(), written, &known)
+            .map(|delivery| delivery == "at-least-once")
     });
     let extensions = read_texts(cx, &table, DependencyKeys::EXTENSIONS, |_, _, _| Some(()));
     Some(Dependency {

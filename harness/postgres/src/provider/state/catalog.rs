@@ -84,8 +84,8 @@ impl Catalog {
     /// Returns the objects that differ from `template`, and the `extra` ones.
     pub(super) fn to_store(&self, template: &Self, extra: &[Object]) -> Store {
         let mut surplus: BTreeMap<&Object, isize> = BTreeMap::new();
-        let current = self.0.iter().chain(extra).map(|it| (it, 1));
-        for (object, change) in current.chain(template.0.iter().map(|it| (it, -1))) {
+        let current = self.0.iter().chain(extra).map(|object| (object, 1));
+        for (object, change) in current.chain(template.0.iter().map(|object| (object, -1))) {
             *surplus.entry(object).or_default() += change;
         }
         let records = |sign: isize| {

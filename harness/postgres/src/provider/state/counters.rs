@@ -103,7 +103,7 @@ impl Counters {
         let positions = self.generators.iter().filter_map(|(key, generator)| {
             let Generator { last, sign, .. } = *generator;
             let (table, column) = key;
-            let rows = &tables.iter().find(|it| it.name == *table)?.records;
+            let rows = &tables.iter().find(|store| store.name == *table)?.records;
             let mut ids = rows
                 .iter()
                 .filter_map(|row| row.fields.get(column)?.as_i64());
@@ -125,10 +125,13 @@ impl Counters {
     pub(super) fn stores(&self, start: &Self, rows: &[&str]) -> Vec<Store> {
         let counters = self.values.iter().filter_map(|(name, counter)| {
             let Counter { last, unused, step } = *counter;
-            let first = start.values.get(name).map_or(unused, |it| it.last);
+            let first = start
+                .values
+                .get(name)
+                .map_or(unused, |initial| initial.last);
             let words = rows
                 .iter()
-                .flat_map(|it| it.split(|c: char| !c.is_ascii_digit()));
+                .flat_map(|row| row.split(|c: char| !c.is_ascii_digit()));
             let numbers = words.filter_map(|word| word.parse::<i64>().ok());
             let mut numbers = numbers.flat_map(|number| [number, -number]);
             // A client may take the numbers on either side of a value as a block of IDs.

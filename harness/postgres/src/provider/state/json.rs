@@ -24,9 +24,9 @@ fn parse(json: &str, depth: usize) -> Value {
     let parsed = match json.as_bytes().first() {
         _ if depth > MAX_DEPTH => return json.into(),
         Some(b'{') => serde_json::from_str::<BTreeMap<String, &RawValue>>(json)
-            .map(|it| (it.into_iter().map(|(name, raw)| (name, nested(raw)))).collect()),
+            .map(|object| (object.into_iter().map(|(name, raw)| (name, nested(raw)))).collect()),
         Some(b'[') => serde_json::from_str::<Vec<&RawValue>>(json)
-            .map(|it| it.into_iter().map(nested).collect()),
+            .map(|array| array.into_iter().map(nested).collect()),
         Some(b'-' | b'0'..=b'9') => Ok(number(json)),
         _ => serde_json::from_str(json),
     };

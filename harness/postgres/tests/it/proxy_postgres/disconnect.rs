@@ -55,7 +55,7 @@ async fn lock_is_free_when_mid_call_disconnect_is_reported() {
             .wait_until(|events| {
                 events
                     .iter()
-                    .find(|it| matches!(it, ProxyEvent::After(..)))
+                    .find(|event| matches!(event, ProxyEvent::After(..)))
                     .map(|_| ())
             })
             .await;

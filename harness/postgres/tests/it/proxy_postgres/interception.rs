@@ -64,7 +64,7 @@ async fn closed_gate_blocks_killed_client() {
         .wait_until(|events| {
             events
                 .iter()
-                .find(|it| matches!(it, ProxyEvent::Forwarded(..)))
+                .find(|event| matches!(event, ProxyEvent::Forwarded(..)))
                 .map(|_| ())
         })
         .await;
@@ -138,7 +138,7 @@ async fn disconnect_abandons_held_reply() {
         .wait_until(|events| {
             events
                 .iter()
-                .find(|it| matches!(it, ProxyEvent::After(..)))
+                .find(|event| matches!(event, ProxyEvent::After(..)))
                 .map(|_| ())
         })
         .await;
@@ -252,7 +252,7 @@ async fn pipelined_call_waits_for_previous_reply() {
         .wait_until(|events| {
             events
                 .iter()
-                .find(|it| matches!(it, ProxyEvent::After(..)))
+                .find(|event| matches!(event, ProxyEvent::After(..)))
                 .map(|_| ())
         })
         .await;

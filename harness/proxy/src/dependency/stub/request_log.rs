@@ -97,7 +97,7 @@ impl HandledRequest {
         let is_generic = |(name, _): &(String, String)| {
             GENERIC_HEADERS
                 .iter()
-                .any(|it| it.eq_ignore_ascii_case(name))
+                .any(|generic| generic.eq_ignore_ascii_case(name))
         };
         request.body.is_empty()
             && request.query.as_ref().is_none_or(String::is_empty)

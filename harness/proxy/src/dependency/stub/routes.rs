@@ -132,8 +132,8 @@ impl Routes {
     pub(super) fn new(mut routes: Vec<StubRoute>, contents: Arc<dyn ContentSource>) -> Self {
         let store_paths: Vec<String> = routes
             .iter()
-            .filter(|it| it.route.store)
-            .map(|it| it.route.path.clone())
+            .filter(|stub_route| stub_route.route.store)
+            .map(|stub_route| stub_route.route.path.clone())
             .collect();
         for stub_route in &mut routes {
             let path = &stub_route.route.path;

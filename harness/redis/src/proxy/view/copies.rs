@@ -17,7 +17,11 @@ pub(super) fn is_copy(original: &[u8], copy: &[u8]) -> bool {
 
 /// Returns the words of a text, without numbers and timestamps.
 fn words(text: &[u8]) -> HashSet<&[u8]> {
-    let letters = |word: &[u8]| word.iter().filter(|it| it.is_ascii_alphabetic()).count();
+    let letters = |word: &[u8]| {
+        word.iter()
+            .filter(|byte| byte.is_ascii_alphabetic())
+            .count()
+    };
     text.split(|byte| !byte.is_ascii_alphanumeric() && *byte != b'-')
         .filter(|word| letters(word) >= 3 || letters(word) == word.len() && word.len() == 2)
         .collect()

@@ -84,7 +84,7 @@ impl QueueView {
             request
                 .commands
                 .iter()
-                .any(|it| it.touches_key(queue.key()))
+                .any(|command| command.touches_key(queue.key()))
         };
         if self.database.get().is_none() && self.queues.values().any(uses) {
             self.database.get_or_init(|| database);
@@ -496,7 +496,9 @@ impl QueueView {
         let mut altered = kept.clone();
         altered.retain(|kept| matches_no_removed(&kept.name) && matches_no_removed(&kept.value));
         let has_altered = !altered.is_empty();
-        let pops = removed.iter().filter(|it| self.queue_at(&it.key).is_some());
+        let pops = removed
+            .iter()
+            .filter(|member| self.queue_at(&member.key).is_some());
         let is_only_pop = pops.count() == 1;
         let kept_texts =
             TextIndex::from_texts(kept.iter().flat_map(|kept| [&kept.name, &kept.value]));
@@ -1316,7 +1318,7 @@ impl ViewState {
             let index_key = IndexKey::Queue(queue.name());
             while let Some(number) = self
                 .elements
-                .find(&index_key, |it| it.location == *location)
+                .find(&index_key, |element| element.location == *location)
             {
                 self.finished(number, effects);
             }

@@ -49,7 +49,10 @@ pub(super) fn take_copy<'m>(
     let is_only_pair = is_only_pop && altered.len() == 1;
     let position = altered.iter().position(|member| {
         let key = String::from_utf8_lossy(&member.key);
-        queue.processing.iter().any(|it| it.matches(&key).is_some())
+        queue
+            .processing
+            .iter()
+            .any(|pattern| pattern.matches(&key).is_some())
             && (is_only_pair || is_copy(element, &member.name) || is_copy(element, &member.value))
     })?;
     Some(altered.remove(position))

@@ -23,24 +23,28 @@ const PENDING: &str = "stream-pending";
 
 /// Splits snapshots into the members of streams and all others.
 pub(super) fn separate(snapshots: &Snapshots) -> (Snapshots, Snapshots) {
-    let [before, after] = [&snapshots.before, &snapshots.after].map(|it| {
-        it.iter()
+    let [before, after] = [&snapshots.before, &snapshots.after].map(|snapshot| {
+        snapshot
+            .iter()
             .cloned()
-            .partition(|it| it.kind.starts_with(ENTRY.as_bytes()))
+            .partition(|member| member.kind.starts_with(ENTRY.as_bytes()))
     });
     let pair = |before, after| Snapshots { before, after };
     (pair(before.0, after.0), pair(before.1, after.1))
 }
 
 pub(super) fn diff_to_commands(Snapshots { before, after }: &Snapshots) -> Executions {
-    let entries = before.iter().chain(after).filter(|it| it.kind == ENTRY);
+    let entries = before
+        .iter()
+        .chain(after)
+        .filter(|member| member.kind == ENTRY);
     let entries: HashMap<_, _> = entries
-        .map(|it| ((&it.key[..], &it.name[..]), &it.value))
+        .map(|entry| ((&entry.key[..], &entry.name[..]), &entry.value))
         .collect();
     let fields = |key: &[u8], id: &[u8]| {
         let fields = entries
             .get(&(key, id))
-            .and_then(|it| RespValue::parse(it).ok());
+            .and_then(|encoded| RespValue::parse(encoded).ok());
         fields.unwrap_or(RespValue::List(Vec::new()))
     };
     let text = |bytes: &[u8]| RespValue::Text(Bytes::copy_from_slice(bytes));
@@ -67,7 +71,7 @@ pub(super) fn diff_to_commands(Snapshots { before, after }: &Snapshots) -> Execu
         if kind == ENTRY {
             let fields = fields(key, name);
             let mut args = vec![&b"XADD"[..], key, name];
-            args.extend(fields.texts().into_iter().map(|it| &it[..]));
+            args.extend(fields.texts().into_iter().map(|field| &field[..]));
             steps.push((Command::new(&args), text(name)));
         } else if kind == PENDING {
             let (id, group) = split(name);
@@ -75,18 +79,18 @@ pub(super) fn diff_to_commands(Snapshots { before, after }: &Snapshots) -> Execu
             steps.push(read(key, id, &[group, consumer]));
         } else if let Some(old) = before
             .iter()
-            .find(|it| it.kind == CURSOR && it.key == key && it.name == name)
+            .find(|member| member.kind == CURSOR && member.key == key && member.name == name)
         {
             // An entry that the cursor has passed, and that is not pending, is done already.
             let is_pending = |id: &[u8]| {
-                after
-                    .iter()
-                    .any(|it| it.kind == PENDING && it.key == key && split(&it.name) == (id, name))
+                after.iter().any(|member| {
+                    member.kind == PENDING && member.key == key && split(&member.name) == (id, name)
+                })
             };
             let mut passed: Vec<&[u8]> = entries
                 .keys()
-                .filter(|it| it.0 == key)
-                .map(|it| it.1)
+                .filter(|entry| entry.0 == key)
+                .map(|entry| entry.1)
                 .collect();
             passed.retain(|id| {
                 order(&old.value) < order(id) && order(id) <= order(value) && !is_pending(id)
@@ -99,7 +103,7 @@ pub(super) fn diff_to_commands(Snapshots { before, after }: &Snapshots) -> Execu
             );
         }
     }
-    let identity = |it: &Member| (it.key.clone(), it.kind.clone(), it.name.clone());
+    let identity = |member: &Member| (member.key.clone(), member.kind.clone(), member.name.clone());
     for Member {
         key, kind, name, ..
     } in difference(before, after, identity).into_iter().rev()

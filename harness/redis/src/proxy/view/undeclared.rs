@@ -75,7 +75,7 @@ impl UndeclaredKeys {
     }
 
     pub(crate) fn is_job(&self, member: &[u8]) -> bool {
-        self.delivered.iter().any(|it| is_copy(it, member))
+        self.delivered.iter().any(|job| is_copy(job, member))
     }
 
     /// If a member of the sorted set `key` is a scheduled job, returns the number of seconds until

@@ -29,8 +29,9 @@ pub(in crate::steps) fn check(
         .zip(&scenario.steps)
         .map_while(|((expression, arguments), step)| {
             let mut definitions = definitions.iter();
-            let definition =
-                definitions.find(|it| it.expression == *expression && it.allows(step.kind))?;
+            let definition = definitions.find(|definition| {
+                definition.expression == *expression && definition.allows(step.kind)
+            })?;
             Some(Used {
                 definition,
                 arguments,
@@ -69,7 +70,7 @@ impl Used<'_> {
         let values = self.arguments.values();
         let searches = [" logged ", " contains ", " warned "]
             .iter()
-            .any(|it| expression.contains(it));
+            .any(|verb| expression.contains(verb));
         let is_always_true = |value: &Value| match value {
             Value::Text(text) => searches && text.trim().is_empty(),
             Value::Int(0) => expression.contains("{int} time") || expression.contains("next {int}"),
@@ -85,7 +86,7 @@ impl Used<'_> {
 
     fn is_too_early(&self, earlier: &[Self], later: &[Self]) -> Option<Mistake> {
         let definition = self.definition;
-        let has = |steps: &[Self], category| steps.iter().any(|it| it.is(category));
+        let has = |steps: &[Self], category| steps.iter().any(|step| step.is(category));
         let is_about_work =
             definition.group == TOTALS_GROUP || self.arguments.messages().next().is_some();
         // Without any submission, the scenario as a whole gets an error.
@@ -103,11 +104,11 @@ impl Used<'_> {
         let ends_fault = self.is(StepCategory::FaultFollowUp)
             && definition.kind == StepKind::When
             && !definition.expression.ends_with("is started");
-        let is_outage = |it: &Self| it.definition.expression.contains("{dependency}");
-        let is_its_fault = |it: &Self| {
-            it.is(StepCategory::Fault)
+        let is_outage = |step: &Self| step.definition.expression.contains("{dependency}");
+        let is_its_fault = |step: &Self| {
+            step.is(StepCategory::Fault)
                 && (!is_outage(self)
-                    || is_outage(it) && it.arguments.values()[0] == self.arguments.values()[0])
+                    || is_outage(step) && step.arguments.values()[0] == self.arguments.values()[0])
         };
         (ends_fault && !earlier.iter().any(is_its_fault)).then_some((
             "this step ends a fault that no earlier step starts",
@@ -144,7 +145,11 @@ impl Used<'_> {
 
     fn is_too_late(&self, earlier: &[Self], later: &[Self]) -> Option<Mistake> {
         let definition = self.definition;
-        let submissions = || earlier.iter().filter(|it| it.is(StepCategory::Submission));
+        let submissions = || {
+            earlier
+                .iter()
+                .filter(|step| step.is(StepCategory::Submission))
+        };
         if definition.kind != StepKind::Given || submissions().next().is_none() {
             return None;
         }
@@ -155,16 +160,18 @@ impl Used<'_> {
             ));
         }
         let submitted: BTreeSet<&MessageName> = submissions()
-            .flat_map(|it| it.arguments.messages())
+            .flat_map(|step| step.arguments.messages())
             .collect();
-        let submits_all = submissions().any(|it| it.arguments.messages().next().is_none());
+        let submits_all = submissions().any(|step| step.arguments.messages().next().is_none());
         let mut targets = self.arguments.messages().peekable();
         // An earlier fault can hold the message back, and a later action can bring it back.
         let is_past = self.is(StepCategory::Fault)
             && targets.peek().is_some()
-            && targets.all(|it| submits_all || submitted.contains(it))
-            && !earlier.iter().any(|it| it.is(StepCategory::Fault))
-            && later.iter().all(|it| it.definition.kind == StepKind::Then);
+            && targets.all(|target| submits_all || submitted.contains(target))
+            && !earlier.iter().any(|step| step.is(StepCategory::Fault))
+            && later
+                .iter()
+                .all(|step| step.definition.kind == StepKind::Then);
         is_past.then_some((
             "the message is already submitted, so it can pass this point before the fault is set",
             "move the fault above the step that submits the message",

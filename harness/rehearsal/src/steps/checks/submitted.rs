@@ -9,7 +9,11 @@ pub(in crate::steps) fn check(
     submissions: &[String],
     steps: &[(&str, &Arguments)],
 ) -> Vec<ScenarioIssue> {
-    let submits = |expression: &str| submissions.iter().any(|it| it == expression);
+    let submits = |expression: &str| {
+        submissions
+            .iter()
+            .any(|submission| submission == expression)
+    };
     let mut declared = false;
     for (step, (expression, arguments)) in steps.iter().enumerate() {
         // A custom step may submit messages, so `ScenarioWorld` does this check at the end of the

@@ -112,7 +112,8 @@ mod tests {
             )
         };
         let mut bytes = Bytes::from(body("http://ä/1/jobs"));
-        let parsed = to_server(|it| it.rewrite_request("SendMessage", &mut bytes)).unwrap();
+        let parsed =
+            to_server(|rewriter| rewriter.rewrite_request("SendMessage", &mut bytes)).unwrap();
         assert_eq!(bytes, body("http://127.0.0.1:9/1/run-1-jobs"));
         assert_eq!(parsed, serde_json::from_slice::<Value>(&bytes).unwrap());
     }
@@ -151,9 +152,9 @@ mod tests {
             let members = members.iter().map(|(name, value)| format!(r#""{name}": {value}"#));
             let body = Bytes::from(format!("{{{}{end}", members.collect::<Vec<_>>().join(", ")));
             let (mut once, mut twice) = (body.clone(), body);
-            let parsed = to_server(|it| it.rewrite_request(action, &mut once));
-            let expected = to_server(|it| it.rewrite_any_request(action, &mut twice));
-            let comparable = |it: serde_json::Result<Value>| it.map_err(|error| error.to_string());
+            let parsed = to_server(|rewriter| rewriter.rewrite_request(action, &mut once));
+            let expected = to_server(|rewriter| rewriter.rewrite_any_request(action, &mut twice));
+            let comparable = |result: serde_json::Result<Value>| result.map_err(|error| error.to_string());
             let parsed = comparable(parsed);
             prop_assert_eq!(&parsed, &comparable(expected));
             prop_assert_eq!(parsed.ok(), serde_json::from_slice::<Value>(&once).ok());
