@@ -49,6 +49,8 @@ struct QueueEvidence {
     is_mentioned: bool,
     /// Whether the queue is mentioned outside a plain `INSERT`.
     has_non_insert: bool,
+    /// The most certain among the statements.
+    insertion: Insertion,
     /// The bind values and literals in the statements that mention the queue.
     values: HashSet<String>,
     /// Whether any reply had a column with the same name as the queue's ID column.
@@ -58,6 +60,32 @@ struct QueueEvidence {
     ids: HashSet<String>,
     /// The row IDs in the replies to `FOR UPDATE`.
     locked_ids: BTreeSet<String>,
+}
+
+/// Whether a statement adds rows to a queue's table.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Insertion {
+    #[default]
+    None,
+    /// It may do so in a function or a `WITH` clause.
+    Possible,
+    Plain,
+}
+
+impl Insertion {
+    pub(super) fn of(statement: &Statement, queue: &TableQueue) -> Self {
+        if !crate::table::is_mentioned_in(queue, statement) {
+            Self::None
+        } else if is_plain_insert(statement) {
+            Self::Plain
+        } else if !queue.calls.is_empty() && statement.calls_function()
+            || statement.sql.to_lowercase().contains("insert")
+        {
+            Self::Possible
+        } else {
+            Self::None
+        }
+    }
 }
 
 impl QueueEvidence {
@@ -75,6 +103,7 @@ impl QueueEvidence {
             .filter(|statement| crate::table::is_mentioned_in(&self.queue, statement))
         {
             self.is_mentioned = true;
+            self.insertion = self.insertion.max(Insertion::of(statement, &self.queue));
             locks |= statement.sql.to_lowercase().contains(" for update");
             self.has_non_insert = self.has_non_insert || !is_plain_insert(statement);
             self.values.extend(statement.values());
@@ -150,6 +179,11 @@ impl Evidence {
         self.for_queue(queue)
             .into_iter()
             .flat_map(|evidence| &evidence.locked_ids)
+    }
+
+    pub(super) fn insertion(&self, queue: &TableQueue) -> Insertion {
+        self.for_queue(queue)
+            .map_or(Insertion::None, |evidence| evidence.insertion)
     }
 
     /// Returns whether the transaction has only read data so far.

@@ -287,3 +287,18 @@ fn attributes_early_claim_to_consumer() {
         "the first call must send the row and the second must receive it"
     );
 }
+
+#[test]
+fn a_concurrent_poll_is_not_the_sender_of_a_new_row() {
+    let insertion = |sql: &&str| evidence_from(sql, &[]).insertion(&queue());
+    let sender = |ended: &[&str], running: &[&str]| {
+        super::watcher::sole_inserter(ended.iter().map(insertion), running.iter().map(insertion))
+    };
+    let insert = "insert into jobs (name) values ($1)";
+    let poll = "update jobs set state = 'taken' where state = 'new'";
+    let nested = "with new as (insert into jobs (name) values ($1)) select 1";
+    assert_eq!(sender(&[poll, insert], &[poll]), Some(1));
+    assert_eq!(sender(&[insert, insert], &[]), None);
+    assert_eq!(sender(&[insert], &[nested]), None);
+    assert_eq!(sender(&[poll], &[]), None);
+}

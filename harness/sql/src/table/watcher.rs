@@ -21,7 +21,7 @@ use rehearsal_proxy::intercept::{Call, ConnectionContext, Interceptor};
 use tokio::time::Instant;
 
 use super::change::{self, Actor};
-use super::evidence::{Evidence, ReturnedValues, may_write};
+use super::evidence::{Evidence, Insertion, ReturnedValues, may_write};
 use super::message_id;
 use super::mirror::Mirror;
 use super::short_lived::{Mention, ShortLivedRows};
@@ -56,8 +56,8 @@ pub struct TableWatcher {
     consumers: HashMap<String, BTreeSet<RoleName>>,
     tables: Option<Box<dyn QueueTables>>,
     /// The calls that may be changing the tables. A call is added when it is forwarded, and removed
-    /// after the scan that follows its reply.
-    in_flight: Mutex<HashSet<CallId>>,
+    /// after the scan that follows its reply. Each comes with what its transaction inserts.
+    in_flight: Mutex<HashMap<CallId, Insertion>>,
     /// The open transaction of each connection.
     open: Mutex<HashMap<ConnectionId, Evidence>>,
     /// The PID of the server process for each connection.
@@ -157,7 +157,7 @@ impl TableWatcher {
         !self.queues.is_empty()
     }
 
-    fn in_flight(&self) -> MutexGuard<'_, HashSet<CallId>> {
+    fn in_flight(&self) -> MutexGuard<'_, HashMap<CallId, Insertion>> {
         self.in_flight
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -196,9 +196,24 @@ impl TableWatcher {
 
     /// Records that a call is about to be forwarded.
     pub fn on_forward(&self, call: &Call) {
-        if self.has_queues() && sql_request(call).is_some_and(may_affect_tables) {
-            self.in_flight().insert(call.id);
+        let Some(request) =
+            sql_request(call).filter(|request| self.has_queues() && may_affect_tables(request))
+        else {
+            return;
+        };
+        let mut insertion = Insertion::None;
+        for queue in self.queues.values() {
+            let earlier = self
+                .open()
+                .get(&call.connection)
+                .map(|evidence| evidence.insertion(queue));
+            let own = request
+                .statements
+                .iter()
+                .map(|statement| Insertion::of(statement, queue));
+            insertion = own.chain(earlier).fold(insertion, Insertion::max);
         }
+        self.in_flight().insert(call.id, insertion);
     }
 
     /// Removes a call from the set of calls that may be changing the tables.
@@ -326,7 +341,7 @@ impl TableWatcher {
         self.backend_pids().remove(&connection);
         let mut changes = Vec::new();
         let mut state = self.state.lock().await;
-        if let Some(call) = last.filter(|call| self.in_flight().remove(&call.id)) {
+        if let Some(call) = last.filter(|call| self.in_flight().remove(&call.id).is_some()) {
             let mut evidence = self.take_evidence(connection);
             if let Some(request) = sql_request(call) {
                 evidence.add(&request.statements, &ReturnedValues::default());
@@ -416,7 +431,8 @@ impl TableWatcher {
             .iter()
             .map(|transaction| (&transaction.last_call, &transaction.evidence));
         let candidates: Vec<Candidate<'_>> = unscanned.chain(ended).collect();
-        let in_flight = Arc::new(self.in_flight().clone());
+        let running = self.in_flight().clone();
+        let in_flight: Arc<HashSet<CallId>> = Arc::new(running.keys().copied().collect());
         let mut changes: CallEffects = Vec::new();
         for (name, queue) in &self.queues {
             let (rows, mirror) = state.queues.entry(name.clone()).or_default();
@@ -434,7 +450,15 @@ impl TableWatcher {
                     continue;
                 }
                 let key = (name.clone(), id.clone());
-                let identified = find_by_evidence(&possible, queue, id, rows.tracked.get(id), row);
+                let tracked = rows.tracked.get(id);
+                let identified =
+                    find_by_evidence(&possible, queue, id, tracked, row).or_else(|| {
+                        let ended = possible
+                            .iter()
+                            .map(|(_, evidence)| evidence.insertion(queue));
+                        sole_inserter(ended, running.values().copied())
+                            .filter(|_| tracked.is_none())
+                    });
                 let mut others: Vec<Caller> = Vec::new();
                 let attributed = if let Some(at) = identified {
                     possible.swap_remove(at)
@@ -768,6 +792,26 @@ fn find_by_evidence(
             .position(|(call, _)| Some(&call.caller) == owner);
         by_owner.filter(|_| is_no_longer_in_flight)
     })
+}
+
+/// Returns the index of the only transaction that can have inserted a row, if it has `ended`.
+///
+/// An insert without `RETURNING` never names its row, and its `NOTIFY` makes a worker poll at once.
+/// That poll must not be taken for the sender.
+pub(super) fn sole_inserter(
+    ended: impl Iterator<Item = Insertion>,
+    mut running: impl Iterator<Item = Insertion>,
+) -> Option<usize> {
+    let inserters: Vec<_> = ended
+        .enumerate()
+        .filter(|(_, insertion)| *insertion != Insertion::None)
+        .collect();
+    let [(index, Insertion::Plain)] = inserters[..] else {
+        return None;
+    };
+    running
+        .all(|insertion| insertion == Insertion::None)
+        .then_some(index)
 }
 
 fn actor<'a>(call: &'a Call, evidence: &'a Evidence) -> Actor<'a> {
