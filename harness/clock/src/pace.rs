@@ -50,6 +50,9 @@ const LEAP: Duration = Duration::from_hours(1);
 /// The steps after which a careful wait becomes a fast one. They cover an hour with a heartbeat of
 /// two seconds.
 const MAX_CAREFUL_STEPS: u32 = 4500;
+/// The same for calls, of which a library with many plugins makes a dozen in each step. An idle Celery
+/// worker needs about half as many for two hours.
+const MAX_CAREFUL_CALLS: u32 = 7000;
 /// A system with a faster heartbeat than this has had its timers shortened. Its steps are too short
 /// to get far, and its recovery is quick too. Each counts [`HASTY_COST`] times.
 const FAST_HEARTBEAT: Duration = Duration::from_millis(900);
@@ -137,6 +140,8 @@ pub struct Pace<K> {
     latest_new: Instant,
     /// The same, among the calls that move messages.
     latest_message: Instant,
+    /// The number of calls so far.
+    total: u32,
 }
 
 impl<K: Eq + Hash> Pace<K> {
@@ -145,11 +150,13 @@ impl<K: Eq + Hash> Pace<K> {
             calls: HashMap::new(),
             latest_new: now,
             latest_message: now,
+            total: 0,
         }
     }
 
     /// Records a call, and returns whether it is routine.
     pub fn record(&mut self, call: K, occurrence: Occurrence) -> bool {
+        self.total += 1;
         let seen = self.calls.entry(call).or_insert(Recurrence {
             count: 1,
             last: occurrence.at,
@@ -215,6 +222,8 @@ pub struct Course {
     awaits_timeout: bool,
     /// The cost of the steps so far, or `None` if the wait may take any number of them.
     cost: Option<u32>,
+    /// The number of calls before the first step.
+    earlier_calls: Option<u32>,
     exact_steps: u32,
     /// The start of the current [`Stretch`], and its steps so far.
     stretch_start: Instant,
@@ -242,6 +251,7 @@ impl Course {
             is_idle,
             awaits_timeout: false,
             cost: None,
+            earlier_calls: None,
             exact_steps: 0,
             stretch_start: now,
             stretch_steps: 0,
@@ -285,7 +295,8 @@ impl Course {
             self.stretch_steps = 0;
         }
         let heartbeat = pace.heartbeat(now);
-        self.pay(heartbeat, now)?;
+        let calls = pace.total - *self.earlier_calls.get_or_insert(pace.total);
+        self.pay(heartbeat, calls, now)?;
         let quiet = (now - pace.latest_new).saturating_sub(self.exact);
         if quiet.is_zero() {
             self.exact_steps += 1;
@@ -308,7 +319,7 @@ impl Course {
     }
 
     /// Counts a step. Returns `None` if the wait must end.
-    fn pay(&mut self, heartbeat: Duration, now: Instant) -> Option<()> {
+    fn pay(&mut self, heartbeat: Duration, calls: u32, now: Instant) -> Option<()> {
         let Some(cost) = &mut self.cost else {
             return Some(());
         };
@@ -317,7 +328,10 @@ impl Course {
         } else {
             1
         };
-        if *cost > MAX_CAREFUL_STEPS {
+        let is_chatty = self.stride == Stride::Careful
+            && calls > MAX_CAREFUL_CALLS
+            && now - self.started >= SHORT_TIMERS;
+        if *cost > MAX_CAREFUL_STEPS || is_chatty {
             if self.stride == Stride::Fast || now - self.started < SHORT_TIMERS {
                 return None;
             }
@@ -466,5 +480,22 @@ mod tests {
         let (steps, is_complete) = wait(Stride::Careful, Loop::Heartbeat, 200);
         assert!(!is_complete && steps.len() < 1000);
         assert_eq!(leaps(&steps), 0);
+    }
+
+    #[test]
+    fn a_careful_wait_leaps_once_its_calls_are_used_up() {
+        let start = Instant::now();
+        let mut pace = Pace::<()>::new(start);
+        let mut course = Course::new(Stride::Careful, start, HORIZON, EXACT, true);
+        course.limit();
+        assert_eq!(
+            course.next_step(&pace, start + SHORT_TIMERS),
+            Some(Step::AtLeast(MAX_STEP))
+        );
+        pace.total += MAX_CAREFUL_CALLS + 1;
+        assert_eq!(
+            course.next_step(&pace, start + SHORT_TIMERS),
+            Some(Step::Leap(LEAP))
+        );
     }
 }

@@ -151,8 +151,11 @@ pub fn decode_base64(text: &[u8]) -> Option<Vec<u8>> {
         .with_decode_allow_trailing_bits(true);
     static STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, LENIENT);
     static URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, LENIENT);
-    // Every value of every call is tried, and most of the long ones are JSON.
-    if let [b'{' | b'[', ..] = text {
+    // Every value of every call is tried, and most are JSON or SQL, which this rejects early.
+    if text
+        .iter()
+        .any(|byte| matches!(byte, b'{' | b'[' | b'(' | b'"' | b',' | b'.' | b':'))
+    {
         return None;
     }
     let text: Vec<u8> = text
