@@ -133,6 +133,12 @@ struct Recurrence {
     period: Duration,
 }
 
+impl Recurrence {
+    fn is_recurring_write(&self, now: Instant) -> bool {
+        self.is_write && self.count >= ROUTINE && now - self.last < 3 * self.period
+    }
+}
+
 /// The calls of one rehearsal, each identified by a `K`.
 pub struct Pace<K> {
     calls: HashMap<K, Recurrence>,
@@ -195,18 +201,24 @@ impl<K: Eq + Hash> Pace<K> {
         self.latest_new
     }
 
-    /// Returns the writes that still recur, each with its period.
-    pub fn heartbeats(&self, now: Instant) -> impl Iterator<Item = (&K, Duration)> {
-        self.calls
-            .iter()
-            .filter(|(_, seen)| seen.is_write && seen.count >= ROUTINE)
-            .filter(move |(_, seen)| now - seen.last < 3 * seen.period)
-            .map(|(call, seen)| (call, seen.period))
+    /// Returns the writes that may be renewing a lease.
+    pub fn heartbeats(&self, now: Instant) -> impl Iterator<Item = &K> {
+        let beating = self.calls.iter().filter(move |(_, seen)| {
+            // The writes of jobs recur too, but only along with messages.
+            let has_recurred_alone = seen.last - self.latest_message > seen.period / 2;
+            seen.is_recurring_write(now) && has_recurred_alone
+        });
+        beating.map(|(call, _)| call)
     }
 
+    /// Returns the shortest period of the writes that still recur.
     fn heartbeat(&self, now: Instant) -> Duration {
-        self.heartbeats(now)
-            .map(|(_, period)| period)
+        let beating = self
+            .calls
+            .values()
+            .filter(|seen| seen.is_recurring_write(now));
+        beating
+            .map(|seen| seen.period)
             .min()
             .unwrap_or(Duration::MAX)
     }
@@ -497,5 +509,25 @@ mod tests {
             course.next_step(&pace, start + SHORT_TIMERS),
             Some(Step::Leap(LEAP))
         );
+    }
+
+    #[test]
+    fn the_write_of_a_job_is_not_a_heartbeat() {
+        let mut at = Instant::now();
+        let mut pace = Pace::new(at);
+        for _ in 0..ROUTINE {
+            for (call, seconds) in [("receive", 5), ("job", 1), ("beat", 50)] {
+                at += Duration::from_secs(seconds);
+                pace.record(
+                    call,
+                    Occurrence {
+                        at,
+                        is_write: true,
+                        moves_messages: call == "receive",
+                    },
+                );
+            }
+        }
+        assert_eq!(Vec::from_iter(pace.heartbeats(at)), [&"beat"]);
     }
 }

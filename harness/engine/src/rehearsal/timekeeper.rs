@@ -440,7 +440,7 @@ impl System for LongWait<'_> {
         if let Some(Step::Leap(_)) = step {
             let heartbeats = state.pace.heartbeats(now);
             self.paused_heartbeats
-                .extend(heartbeats.map(|((_, call, _), _)| Arc::clone(call)));
+                .extend(heartbeats.map(|(_, call, _)| Arc::clone(call)));
         }
         self.result = step.is_none().then_some(Passed::CutShort);
         step
