@@ -85,13 +85,23 @@ impl Baseline {
             });
         }
         let libraries = libraries(manifest);
-        let queue_bookkeeping = queue_bookkeeping(manifest, &libraries, &first.calls);
+        let calls: Vec<_> = controls
+            .fault_free
+            .values()
+            .flat_map(|runs| runs[0].calls.clone())
+            .collect();
+        let queue_bookkeeping = queue_bookkeeping(manifest, &libraries, &calls);
         let ignore = manifest.explore.ignore.iter().chain(&queue_bookkeeping);
         // The state names a Redis key outside database 0 with a prefix such as `db2:`.
         let keys = queue_bookkeeping.iter().filter(|entry| entry.contains('/'));
         let prefixed = keys.map(|key| key.replacen('/', "/db*:", 1));
         let ignore: Vec<String> = ignore.cloned().chain(prefixed).collect();
-        let filter = Filter::new(&ignore, &controls.idle, &controls.restarted, &first.state);
+        let worked: Vec<_> = controls
+            .fault_free
+            .values()
+            .map(|runs| &runs[0].state)
+            .collect();
+        let filter = Filter::new(&ignore, &controls.idle, &controls.restarted, &worked);
         let filter = Arc::new(filter);
         let mut workloads = BTreeMap::new();
         let mut generated_names = GeneratedNames::default();

@@ -38,21 +38,22 @@ impl Filter {
     /// Creates a filter from the entries of `explore.ignore` and from the control runs.
     ///
     /// `idle` has states of systems that did nothing. `restarted` has states of systems that did
-    /// nothing but restart. `worked` is the state after a fault-free run.
+    /// nothing but restart. `worked` has the state after each workload, and is not empty.
     pub(crate) fn new(
         ignore: &[String],
         idle: &[State],
         restarted: &[State],
-        worked: &State,
+        worked: &[&State],
     ) -> Self {
-        let prepared = prepared_rows(idle.iter().chain(restarted).chain([worked]));
+        let prepared = prepared_rows(idle.iter().chain(restarted).chain(worked.iter().copied()));
+        let first = worked[0];
         let all_items = |state: &State| {
             let mut items = state.items_with(&prepared);
             items.extend(state.expiring.iter().cloned());
             items
         };
         let runs: Vec<Vec<Item>> = idle.iter().chain(restarted).map(all_items).collect();
-        let worked_items = all_items(worked);
+        let worked_items: Vec<Item> = worked.iter().copied().flat_map(all_items).collect();
         let mut by_key: HashMap<Item, Vec<Vec<&Item>>> = HashMap::new();
         for (run, items) in runs.iter().enumerate() {
             for item in items {
@@ -72,8 +73,11 @@ impl Filter {
             }
             let versions: Vec<&Item> = versions.into_iter().flatten().collect();
             let mut leaves = varying_leaves(&versions);
+            if leaves.is_empty() {
+                continue;
+            }
             // If both the workload and a restart change a leaf, ignoring it could hide a bug.
-            if let Some(worked) = worked_items.iter().find(|item| identity(item) == key) {
+            for worked in worked_items.iter().filter(|item| identity(item) == key) {
                 let while_idle = varying_leaves(&versions[..idle.len()]);
                 let by_workload = varying_leaves(&[versions[0], worked]);
                 leaves.retain(|path| while_idle.contains(path) || !by_workload.contains(path));
@@ -82,8 +86,8 @@ impl Filter {
                 filter.volatile.insert(key, leaves);
             }
         }
-        filter.transient = shapes(&transient, &worked.period);
-        filter.idle = filter.apply(&idle[0].items_with(&prepared), &worked.period);
+        filter.transient = shapes(&transient, &first.period);
+        filter.idle = filter.apply(&idle[0].items_with(&prepared), &first.period);
         filter.prepared = prepared;
         let count = |state: &State, store| {
             state
@@ -92,7 +96,7 @@ impl Filter {
                 .filter(|record| record.store == store)
                 .count()
         };
-        for store in worked.stores.iter().filter(|store| !store.key.is_empty()) {
+        for store in first.stores.iter().filter(|store| !store.key.is_empty()) {
             let most = idle
                 .iter()
                 .map(|state| count(state, Arc::clone(store)))

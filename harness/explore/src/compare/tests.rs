@@ -34,7 +34,7 @@ fn expect_with(ignore: &[&str], idle: &[Value], runs: &[Value]) -> Expected {
     let ignore: Vec<String> = ignore.iter().map(ToString::to_string).collect();
     let idle: Vec<State> = idle.iter().map(state).collect();
     let runs: Vec<State> = runs.iter().map(state).collect();
-    let filter = Arc::new(Filter::new(&ignore, &idle, &[], &runs[0]));
+    let filter = Arc::new(Filter::new(&ignore, &idle, &[], &[&runs[0]]));
     Expected::new(&filter, &runs.iter().collect::<Vec<_>>(), None).unwrap()
 }
 
@@ -173,7 +173,7 @@ fn a_value_that_all_messages_share_may_change() {
     let mut later = run(41_000, 41_000);
     let rows = later["t"].as_array_mut().unwrap();
     rows.push(json!({"id": 3, "pid": 41_000}));
-    let filter = Arc::new(Filter::new(&[], &[state(&json!({}))], &[], &runs[0]));
+    let filter = Arc::new(Filter::new(&[], &[state(&json!({}))], &[], &[&runs[0]]));
     let expected = Expected::new(&filter, &[&runs[0], &runs[1]], Some(&state(&later))).unwrap();
     assert_eq!(directions(&expected, &run(63_000, 64_000)), []);
 }
@@ -253,7 +253,7 @@ fn a_randomly_chosen_row_may_differ() {
         }
     };
     let runs = [take(&[17]), take(&[42])];
-    let filter = Arc::new(Filter::new(&[], &[take(&[])], &[], &runs[0]));
+    let filter = Arc::new(Filter::new(&[], &[take(&[])], &[], &[&runs[0]]));
     let expected = Expected::new(&filter, &[&runs[0], &runs[1]], None).unwrap();
     let is_correct = |seats: &[u32]| expected.compare(&take(seats)).differences.is_empty();
     assert!(is_correct(&[99]) && is_correct(&[17]));
@@ -270,7 +270,7 @@ fn recovery_may_change_the_record_of_a_dead_process() {
     };
     let idle = [workers(&[(10, "up")]), workers(&[(20, "up")])];
     let restarted = [workers(&[(20, "up"), (21, "up")])];
-    let filter = Arc::new(Filter::new(&[], &idle, &restarted, &idle[0]));
+    let filter = Arc::new(Filter::new(&[], &idle, &restarted, &[&idle[0]]));
     let expected = Expected::new(&filter, &[&idle[0], &idle[1]], None).unwrap();
     let is_correct = |rows: &[(u32, &str)]| {
         let actual = workers(rows).since(&workers(&[(30, "up")]));
@@ -299,7 +299,7 @@ fn ignores_only_the_named_column() {
 #[test]
 fn rejects_fault_free_runs_that_disagree() {
     let runs = [state(&row(&json!(1))), state(&json!({}))];
-    let filter = Arc::new(Filter::new(&[], &runs[1..], &[], &runs[0]));
+    let filter = Arc::new(Filter::new(&[], &runs[1..], &[], &[&runs[0]]));
     assert!(Expected::new(&filter, &[&runs[0], &runs[1]], None).is_err());
 }
 
@@ -393,7 +393,7 @@ fn suggests_a_wildcard_only_for_a_generated_table_name() {
         json!({"events_9f3c": [{"id": 1}], "log_v2": [{"id": 1}]}),
     ];
     let runs = tables.each_ref().map(state);
-    let filter = Arc::new(Filter::new(&[], &[state(&json!({}))], &[], &runs[0]));
+    let filter = Arc::new(Filter::new(&[], &[state(&json!({}))], &[], &[&runs[0]]));
     let differences = Expected::new(&filter, &runs.each_ref(), None).unwrap_err();
     let mut ignore: Vec<String> = differences
         .into_iter()
@@ -420,7 +420,7 @@ fn names_a_key_that_has_lost_its_expiry() {
     };
     let idle = state(&json!({}));
     let run = keys("1", Some(3600));
-    let filter = Arc::new(Filter::new(&[], &[idle], &[], &run));
+    let filter = Arc::new(Filter::new(&[], &[idle], &[], &[&run]));
     let expected = Expected::new(&filter, &[&run, &run], None).unwrap();
     let differences = expected.compare(&keys("2", None)).differences;
     assert_eq!(differences[0].kind, DifferenceKind::MissingExpiry);
@@ -437,7 +437,7 @@ fn state_or_count_that_varies_is_not_masked() {
             let runs: Vec<_> = values
                 .map(|value| state(&json!({"t": [{"id": 1, column: value}]})))
                 .collect();
-            let filter = Arc::new(Filter::new(&[], &[state(&json!({}))], &[], &runs[0]));
+            let filter = Arc::new(Filter::new(&[], &[state(&json!({}))], &[], &[&runs[0]]));
             let runs: Vec<_> = runs.iter().collect();
             let mut results = [2, 4, 6]
                 .into_iter()
@@ -463,4 +463,25 @@ fn a_base64_text_that_varies_is_masked_as_a_whole() {
     assert!(accepts(&*one, &*other, encoded("Nzg5", "ZWxs")));
     assert!(!accepts(&*one, &*other, "pending"));
     assert!(!accepts(&*one, &*one, other));
+}
+
+#[test]
+fn knows_the_prepared_value_that_only_the_second_workload_changes() {
+    let untouched = state(&json!({"t": []}));
+    let with_stock = |copies: u32| {
+        let mut changed = state(&row(&json!(copies)));
+        changed.removed = state(&row(&json!(100))).items;
+        changed
+    };
+    let run = with_stock(98);
+    let filter = Filter::new(
+        &[],
+        std::slice::from_ref(&untouched),
+        &[],
+        &[&untouched, &run],
+    );
+    let expected = Expected::new(&Arc::new(filter), &[&run, &run], None).unwrap();
+    let direction = |copies| expected.compare(&with_stock(copies)).differences[0].direction();
+    assert_eq!(direction(99), Direction::TooLittle);
+    assert_eq!(direction(97), Direction::TooMuch);
 }
