@@ -55,6 +55,8 @@ pub(crate) struct FlowCall {
     pub(crate) call: NormalizedCall,
     pub(crate) reply: ReplyKind,
     pub(crate) kind: CallKind,
+    /// See [`AnsweredCall::is_awaited`].
+    pub(crate) is_awaited: bool,
     /// Only people read this. It affects no verdict and no ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) source: Option<Source>,
@@ -191,6 +193,7 @@ impl FlowCall {
             call: (*answered.call.normalized).clone(),
             reply: answered.kind,
             kind: CallKind::of(answered, manifest),
+            is_awaited: answered.is_awaited,
             source: None,
         }
     }

@@ -96,6 +96,7 @@ fn kind_of(name: &str) -> CallKind {
 /// Returns the flow of a worker that makes these calls, which are separated by commas.
 pub(crate) fn flow(names: &str) -> Flow {
     let calls = names.split(", ").map(|name| FlowCall {
+        is_awaited: true,
         process: "worker".into(),
         call: normalized(name),
         reply: ReplyKind::Data,

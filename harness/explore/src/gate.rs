@@ -345,7 +345,9 @@ impl AcceptedFindings {
                     });
                     (
                         Status::Unchecked,
-                        format!("{effect}, which the fault-free runs no longer {verb}"),
+                        format!(
+                            "{effect}, which the fault-free runs no longer {verb}; check whether this work was removed on purpose"
+                        ),
                     )
                 }
             };

@@ -331,7 +331,10 @@ impl<'a, 'w> Suspects<'a, 'w> {
             && !(is_polling && opening.is_some())
         {
             let target = self.flow.target(&self.window.example().test)?;
-            return Some((Shape::ErrorNotRetried, target));
+            // A caller that awaits no reply, as after a publish without confirms, sees no error.
+            return target
+                .is_awaited
+                .then_some((Shape::ErrorNotRetried, target));
         }
         let opening = opening?;
         // Each of the remaining shapes says that this call never follows.
@@ -637,5 +640,17 @@ mod tests {
         let outcomes = ["receive", "ack"].map(|call| failed(after(Kill, call), &[(Missing, "a")]));
         let diagnosis = Diagnosis::new(&calls, &windows(&calls, &outcomes)[0]);
         assert_eq!(diagnosis.cause.unwrap().1.kind, CallKind::Acknowledge);
+    }
+
+    #[test]
+    fn a_caller_that_sees_no_error_is_not_told_to_retry() {
+        let mut flow = flow("select, send");
+        let lost = failed(test(Rejected, "send"), &[(Missing, "a")]);
+        assert_eq!(
+            diagnose(&flow, lost.clone()),
+            "error-not-retried send (application)"
+        );
+        flow.calls[1].is_awaited = false;
+        assert_eq!(diagnose(&flow, lost), " (application)");
     }
 }

@@ -505,7 +505,7 @@ fn describe(finding: &Finding, example: &Outcome) -> Vec<Fact> {
             ),
             Fact::new(
                 "fix",
-                format!("use the service's idempotency keys, or set `delivery: at-least-once` on `{service}` to accept this repeat"),
+                format!("set `delivery: at-least-once` on `{service}` to accept this repeat, or send an idempotency key if the service supports one"),
             ),
         ]),
     }
