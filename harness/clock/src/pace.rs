@@ -528,6 +528,6 @@ mod tests {
                 );
             }
         }
-        assert_eq!(Vec::from_iter(pace.heartbeats(at)), [&"beat"]);
+        assert_eq!(pace.heartbeats(at).collect::<Vec<_>>(), [&"beat"]);
     }
 }

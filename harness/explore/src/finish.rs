@@ -441,8 +441,7 @@ mod tests {
 
     #[test]
     fn a_crash_loop_ends_the_wait_early() {
-        let starts = |second: usize| u32::try_from(10 * second).unwrap();
-        let (second, is_progressing) = expiry(|second| (vec![], starts(second), second));
+        let (second, is_progressing) = expiry(|second| (vec![], 10 * second, second));
         assert!(second < 5 && !is_progressing);
     }
 }
