@@ -145,6 +145,18 @@ static void cancels_many(void) {
     sleep_once();
 }
 
+static void show_handler(void) { printf(" handler"); }
+
+static void forks_with_handlers(void) {
+    pthread_atfork(NULL, show_handler, NULL);
+    /* Only a scout may act on this variable. */
+    setenv("REHEARSE_CANDIDATE", "1", true);
+    pid_t parent = getpid();
+    pid_t child = fork();
+    if (child) show_exit(child);
+    else _exit(getppid() == parent ? 7 : 8);
+}
+
 static void forks_without_handlers(void) {
     sleep_once();
     pid_t child = _Fork();
@@ -200,6 +212,7 @@ void check_others(void) {
     check("sleep", "a signal arrives with the harness's", gets_signal_with_wake);
     check("sigsuspend", "keeps its mask", keeps_mask);
     check("pthread_cancel", "many threads", cancels_many);
+    check("fork", "handlers", forks_with_handlers);
     check("usleep", "_Fork", forks_without_handlers);
     check("listen connect write writev send sendto sendmsg", "TCP", writes_to_tcp);
     check("fopen fopen64", "results", opens_files);
