@@ -326,6 +326,7 @@ fn json_page_describes_every_field() {
                 .map_or(field.name.as_str(), |captures| &captures[1]);
             assert!(
                 field.attributes.contains("flatten")
+                    || field.attributes.contains("serde(skip)")
                     || section.contains(&format!("`{prefix}{key}`")),
                 "json.md does not describe `{prefix}{key}` under {heading}"
             );
