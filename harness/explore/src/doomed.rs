@@ -87,6 +87,35 @@ impl Writes {
         self.0.iter().filter(may_write).collect()
     }
 
+    /// Returns the names of the Redis commands that have written the key of `difference`.
+    pub(crate) fn commands_on(&self, difference: &Difference) -> Vec<&str> {
+        let mut names = Vec::new();
+        for call in &self.0 {
+            let Signature::Commands(commands) = &call.signature else {
+                continue;
+            };
+            let is_key = |key: &str| {
+                // An ID stands in the place of `{}`, and the field of a hash follows a dot.
+                let (fixed, has_id) = key
+                    .split_once("{}")
+                    .map_or((key, false), |(fixed, _)| (fixed, true));
+                let rest = difference
+                    .address
+                    .strip_prefix(&format!("{}/{fixed}", call.dependency));
+                rest.is_some_and(|rest| has_id || rest.is_empty() || rest.starts_with('.'))
+            };
+            for (name, keys) in commands
+                .iter()
+                .filter_map(|command| command.split_once(' '))
+            {
+                if keys.split(' ').any(is_key) {
+                    names.push(name);
+                }
+            }
+        }
+        names
+    }
+
     /// Treats the numbers of a row as codes if a single statement without arithmetic has written it.
     /// A status of 3 instead of 1 then shows another outcome, and not more work.
     fn clear_directions(&self, row: &mut Difference) {

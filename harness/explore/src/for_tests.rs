@@ -59,12 +59,18 @@ pub(crate) fn worker(instance: u32, start: u32) -> Incarnation {
     }
 }
 
+fn is_redis_write(name: &str) -> bool {
+    name.starts_with("INCR ") || name.starts_with("SET ")
+}
+
 /// Returns the call with this name. See [`kind_of`] for the names that are not SQL.
 pub(crate) fn normalized(name: &str) -> NormalizedCall {
     let (dependency, signature) = if let Some((method, path)) = name.split_once(" /") {
         let method = method.to_owned();
         let path = format!("/{path}");
         ("partner", Signature::Request { method, path })
+    } else if is_redis_write(name) {
+        ("redis", Signature::Commands(vec![name.to_owned()]))
     } else {
         let dependency = match name {
             "receive" | "take" | "ack" | "send" => "queue",
@@ -142,7 +148,7 @@ pub(crate) fn call(name: &str, millis: u64) -> AnsweredCall {
         },
         answered: at(millis + 1),
         kind: ReplyKind::Data,
-        is_durable: name.chars().all(char::is_uppercase),
+        is_durable: is_redis_write(name) || name.chars().all(char::is_uppercase),
         is_awaited: true,
         wrote: false,
         is_in_transaction: false,

@@ -77,6 +77,16 @@ impl<'a> RetryTraces<'a> {
         self.made.update(row, change) && !is_data
     }
 
+    /// Returns whether only the error path has counted in `key`. Any other kind of key could be a lock
+    /// or a job that is left behind.
+    fn is_error_counter(&self, key: &Difference) -> bool {
+        let mut commands = self.made.commands_on(key);
+        commands.retain(|name| !name.contains("EXPIRE"));
+        self.fault_free.commands_on(key).is_empty()
+            && !commands.is_empty()
+            && commands.iter().all(|name| name.contains("INCR"))
+    }
+
     fn is_trace(&self, difference: &Difference) -> bool {
         match (difference.store_kind, difference.kind) {
             (StoreKind::Table, DifferenceKind::Unexpected) => {
@@ -91,12 +101,13 @@ impl<'a> RetryTraces<'a> {
                     })
             }
             (StoreKind::Keys, DifferenceKind::Unexpected) => {
-                self.flow.libraries.iter().any(|library| {
-                    let key = difference
-                        .address
-                        .strip_prefix(&format!("{}/", library.dependency));
-                    key.is_some_and(|key| library.owns(key))
-                })
+                self.is_error_counter(difference)
+                    || self.flow.libraries.iter().any(|library| {
+                        let key = difference
+                            .address
+                            .strip_prefix(&format!("{}/", library.dependency));
+                        key.is_some_and(|key| library.owns(key))
+                    })
             }
             _ => false,
         }
@@ -167,5 +178,20 @@ mod tests {
         let is_trace = |key| is_excused("insert into a", "HSET", vec![damaged(Unexpected, key)]);
         assert!(is_trace("redis/courier:stalled"));
         assert!(!is_trace("redis/lock"));
+    }
+
+    #[test]
+    fn a_counter_of_errors_is_a_trace() {
+        let is_trace =
+            |usual, on_error, key| is_excused(usual, on_error, vec![damaged(Unexpected, key)]);
+        assert!(is_trace("INCR jobs", "INCR errors", "redis/errors"));
+        assert!(is_trace(
+            "INCR jobs",
+            "INCR attempts:{}",
+            "redis/attempts:7"
+        ));
+        assert!(!is_trace("INCR jobs", "INCR errors", "redis/errors-lock"));
+        assert!(!is_trace("INCR jobs", "SET lock", "redis/lock"));
+        assert!(!is_trace("SET slots", "INCR slots", "redis/slots"));
     }
 }
