@@ -29,6 +29,12 @@ static int channel;
 /* The files that the scout has inherited, which fresh processes share too. */
 static struct open_files inherited_files;
 static nanos next_candidate = MIN_SAVING;
+static bool is_importing_early;
+
+static void run_python(const char *code) {
+    int (*run)(const char *) = dlsym(RTLD_DEFAULT, "PyRun_SimpleString");
+    if (run) run(code);
+}
 
 static bool is_scout(void) { return scout && scout == getpid(); }
 
@@ -118,11 +124,9 @@ static void join_rehearsal(const char *marker) {
      * has no quotes. */
     static char code[PATH_MAX + 64];
     snprintf(code, sizeof code, "__import__('os').environ['REHEARSE_CLOCK'] = \"%s\"", clock);
-    int (*run)(const char *) = dlsym(RTLD_DEFAULT, "PyRun_SimpleString");
-    if (!run) return;
-    run(code);
+    run_python(code);
     /* Otherwise the first full collection writes to every object, which copies most of the memory. */
-    run("__import__('gc').freeze()");
+    run_python("__import__('gc').freeze()");
 }
 
 /* Returns only in a copy. */
@@ -148,15 +152,48 @@ static bool leave_candidate(void) {
     return true;
 }
 
+/* Returns the path of a file beside this library. It has no quotes or spaces. */
+static const char *hook_path(const char *name) {
+    static char path[PATH_MAX];
+    Dl_info library;
+    if (!dladdr(&scout, &library)) _exit(1);
+    int directory_length = strrchr(library.dli_fname, '/') - library.dli_fname;
+    snprintf(path, sizeof path, "%.*s/%s", directory_length, library.dli_fname, name);
+    return path;
+}
+
+static bool imports_django_server(void *arguments) {
+    void *(*item)(void *, ssize_t) = dlsym(RTLD_DEFAULT, "PyTuple_GetItem");
+    int (*compare)(void *, const char *) = dlsym(RTLD_DEFAULT, "PyUnicode_CompareWithASCIIString");
+    return !compare(item(arguments, 0), "django.core.wsgi");
+}
+
+static void load_django_hook(void) {
+    static char code[PATH_MAX + 64];
+    if (*code) return;
+    snprintf(code, sizeof code, "exec(open(\"%s\").read(), {})", hook_path("snapshot.py"));
+    run_python(code);
+}
+
 /* Between two imports, Python holds no lock that records its thread's ID. */
-static int on_audit_event(const char *event, void *arguments, void *data) {
-    (void)arguments;
-    (void)data;
-    if (!scout || strcmp(event, "import") || !is_scout()) return 0;
+static void on_import(void *arguments) {
+    if (imports_django_server(arguments)) return load_django_hook();
     nanos used = read_clock(CLOCK_PROCESS_CPUTIME_ID);
-    if (used < next_candidate) return 0;
+    /* A copy must not resume an early import, which could fail or connect. */
+    if (used < next_candidate || is_importing_early) return;
     next_candidate = used + CANDIDATE_INTERVAL;
     leave_candidate();
+}
+
+static int on_audit_event(const char *event, void *arguments, void *data) {
+    (void)data;
+    if (!scout) return 0;
+    if (!strcmp(event, "import") && is_scout()) on_import(arguments);
+    /* `snapshot.py` sends these two around its early imports. */
+    if (!strcmp(event, "rehearse.importing") || !strcmp(event, "rehearse.imported")) {
+        is_importing_early = !is_importing_early;
+        if (!is_importing_early) leave_candidate();
+    }
     return 0;
 }
 
@@ -172,12 +209,8 @@ pid_t fork(void) {
 }
 
 static void load_ruby_hook(void) {
-    Dl_info library;
-    if (!dladdr(&scout, &library)) return;
-    const char *path = library.dli_fname;
-    int directory_length = strrchr(path, '/') - path;
     char *options;
-    if (asprintf(&options, "-r%.*s/snapshot.rb %s", directory_length, path, getenv("RUBYOPT") ?: "") < 0) return;
+    if (asprintf(&options, "-r%s %s", hook_path("snapshot.rb"), getenv("RUBYOPT") ?: "") < 0) return;
     setenv("RUBYOPT", options, true);
     free(options);
 }

@@ -12,7 +12,8 @@ use nix::unistd::{AccessFlags, access};
 /// The characters that separate, expand or quote in `LD_PRELOAD`, `PYTHONPATH` or `NODE_OPTIONS`.
 const SPECIAL: [char; 7] = [' ', '\t', '\n', ':', '$', '"', '\\'];
 const CONTENT: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/preload.so"));
-/// The library looks for this file beside itself.
+/// The library looks for these two files beside itself.
+const PYTHON_HOOK: &[u8] = include_bytes!("../hooks/snapshot.py");
 const RUBY_HOOK: &[u8] = include_bytes!("../hooks/snapshot.rb");
 
 /// Environment variables, by name.
@@ -50,6 +51,7 @@ impl Library {
         }
         write(&library.file(), CONTENT, 0o755)?;
         access(&library.file(), AccessFlags::X_OK).map_err(|_| unusable("is mounted `noexec`"))?;
+        write(&library.directory.join("snapshot.py"), PYTHON_HOOK, 0o644)?;
         write(&library.directory.join("snapshot.rb"), RUBY_HOOK, 0o644)?;
         create_directory(&library.private_directory(), 0o700)?;
         create_directory(&library.database_directory(), 0o700)?;
