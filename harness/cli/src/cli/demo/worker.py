@@ -9,7 +9,7 @@ import urllib.request
 
 def main():
     while True:
-        for message in sqs("ReceiveMessage", WaitTimeSeconds=1).get("Messages", []):
+        for message in sqs("ReceiveMessage", WaitTimeSeconds=20).get("Messages", []):
             sqs("DeleteMessage", ReceiptHandle=message["ReceiptHandle"])
             ship(json.loads(message["Body"]))
 
@@ -30,7 +30,7 @@ def request(method, url, body, headers):
     headers = {"Content-Type": "application/json", **headers}
     prepared = urllib.request.Request(url, json.dumps(body).encode(), headers, method=method)
     ignore_proxy_settings = urllib.request.ProxyHandler({})
-    with urllib.request.build_opener(ignore_proxy_settings).open(prepared, timeout=10) as response:
+    with urllib.request.build_opener(ignore_proxy_settings).open(prepared, timeout=30) as response:
         return json.loads(response.read() or "{}")
 
 
