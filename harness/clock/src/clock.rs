@@ -37,6 +37,8 @@ const MAX_REAL_TURN: Duration = Duration::from_secs(2);
 /// A poll or a heartbeat is over within this time, so it is awaited without Tokio's timer, which
 /// would round each pause up to a millisecond.
 const BRIEF: Duration = Duration::from_millis(4);
+/// The longest time between two looks at a busy system. A look costs about 0.3 ms of CPU time.
+const MAX_PAUSE: Duration = Duration::from_millis(12);
 /// A thread that is preempted inside the kernel can look asleep although it has work. A step of this
 /// length could then end a whole test, so the system must stay quiet for [`CONFIRMATION`] first.
 const LONG_STEP: Duration = Duration::from_mins(1);
@@ -277,13 +279,13 @@ impl Skipping<'_> {
     /// Waits a little for a system that has been `busy` for some time.
     async fn pause(&mut self, busy: Duration) {
         if busy < BRIEF {
-            return std::thread::sleep(busy / 4);
+            return std::thread::sleep(busy / 2);
         }
         // Real time passes now, so the other threads need the right timeouts.
         if std::mem::take(&mut self.has_stale_waits) {
             self.wake_after(self.reached);
         }
-        tokio::time::sleep((busy / 8).min(BRIEF)).await;
+        tokio::time::sleep((busy / 4).min(MAX_PAUSE)).await;
     }
 
     /// Returns the waits whose threads can react to a deadline.

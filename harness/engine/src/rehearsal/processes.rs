@@ -322,7 +322,7 @@ impl Processes {
         let slots = locked(&self.0.slots);
         slots
             .values()
-            .filter_map(|slot| Some(slot.handle()?.child.pid()))
+            .filter_map(|slot| Some(slot.current.borrow().as_ref()?.child.pid()))
             .collect()
     }
 
