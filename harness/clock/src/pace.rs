@@ -121,6 +121,8 @@ pub struct Occurrence {
     pub is_write: bool,
     /// Whether the call sent, received or settled a message.
     pub moves_messages: bool,
+    /// Whether other runs have shown that the call recurs without any work.
+    pub is_housekeeping: bool,
 }
 
 struct Recurrence {
@@ -181,13 +183,12 @@ impl<K: Eq + Hash> Pace<K> {
                 seen.period = seen.period.min(seen.gaps.into_iter().max().unwrap_or(gap));
             }
         }
-        if seen.count
-            > if occurrence.moves_messages {
-                RETRY_LOOP
-            } else {
-                ROUTINE
-            }
-        {
+        let is_routine = if occurrence.moves_messages {
+            seen.count > RETRY_LOOP
+        } else {
+            seen.count > ROUTINE || occurrence.is_housekeeping
+        };
+        if is_routine {
             return true;
         }
         self.latest_new = self.latest_new.max(occurrence.at);
@@ -293,6 +294,10 @@ impl Course {
             self.stretch_start = now;
             self.stretch_steps = 0;
         }
+    }
+
+    pub fn stride(&self) -> Stride {
+        self.stride
     }
 
     pub fn has_leaped(&self) -> bool {
@@ -415,6 +420,7 @@ mod tests {
                         at: now,
                         is_write,
                         moves_messages: kind == Loop::Retry,
+                        is_housekeeping: false,
                     },
                 );
             }
@@ -455,6 +461,7 @@ mod tests {
                     at: after(seconds),
                     is_write: true,
                     moves_messages: false,
+                    is_housekeeping: false,
                 },
             );
         }
@@ -524,10 +531,30 @@ mod tests {
                         at,
                         is_write: true,
                         moves_messages: call == "receive",
+                        is_housekeeping: false,
                     },
                 );
             }
         }
         assert_eq!(pace.heartbeats(at).collect::<Vec<_>>(), [&"beat"]);
+    }
+
+    #[test]
+    fn known_housekeeping_is_routine_at_once_unless_it_moves_messages() {
+        let is_routine = |is_housekeeping, moves_messages| {
+            let at = Instant::now();
+            Pace::new(at).record(
+                "sweep",
+                Occurrence {
+                    at,
+                    is_write: true,
+                    moves_messages,
+                    is_housekeeping,
+                },
+            )
+        };
+        assert!(is_routine(true, false));
+        assert!(!is_routine(true, true));
+        assert!(!is_routine(false, false));
     }
 }

@@ -43,6 +43,8 @@ pub(crate) struct Baseline {
     pub(crate) has_unawaited_job: bool,
     /// See [`Controls::startup`].
     pub(crate) startup: Vec<FlowCall>,
+    /// See [`Controls::afterward`].
+    pub(crate) afterward: Vec<AnsweredCall>,
     pub(crate) workloads: BTreeMap<Load, Workload>,
     /// The workloads of the race tests. Their controls run when the first test needs them.
     races: BTreeMap<Load, OnceLock<Result<Workload, ExploreError>>>,
@@ -143,6 +145,7 @@ impl Baseline {
                 .iter()
                 .map(|call| FlowCall::of(call, manifest))
                 .collect(),
+            afterward: controls.afterward,
             workloads,
             races: races.collect(),
         })

@@ -51,6 +51,8 @@ pub(crate) struct Controls {
     pub(crate) idle_exceptions: Vec<StackTrace>,
     /// The calls that the processes make only at startup.
     pub(crate) startup: Vec<AnsweredCall>,
+    /// The calls that a system has made in the minutes after all its work was done.
+    pub(crate) afterward: Vec<AnsweredCall>,
     /// Whether a job is waiting even without any message.
     pub(crate) has_recurring_job: bool,
     /// Two fault-free runs for each kind and number of messages.
@@ -163,6 +165,7 @@ async fn observe(
         other_starts,
         aging: Mutex::default(),
         rare_calls: RefCell::default(),
+        afterward: RefCell::default(),
         has_failed: Cell::new(false),
     };
     // The other runs need the routine to tell when they are finished. Without a clock, they cannot
@@ -199,6 +202,7 @@ async fn observe(
             .flat_map(Deployment::exceptions)
             .collect(),
         startup,
+        afterward: observer.afterward.into_inner(),
         has_recurring_job: !observer.aging.into_inner().pending.is_empty(),
         fault_free: loads.iter().cloned().zip(results).collect(),
     })
@@ -222,6 +226,8 @@ struct Observer<'a> {
     aging: Mutex<Aging>,
     /// See [`Routine::add_rare_calls`].
     rare_calls: RefCell<Vec<AnsweredCall>>,
+    /// See [`Controls::afterward`].
+    afterward: RefCell<Vec<AnsweredCall>>,
     has_failed: Cell<bool>,
 }
 
@@ -414,6 +420,10 @@ impl Observer<'_> {
             self.rare_calls
                 .replace(self.aging.lock().await.calls.clone());
             self.publish();
+        } else {
+            let mut calls = deployment.calls().answered.clone();
+            calls.retain(|answered| answered.call.began > silent);
+            self.afterward.replace(calls);
         }
         Ok(late)
     }

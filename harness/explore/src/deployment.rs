@@ -12,8 +12,9 @@ use rehearsal_checker::history::{Conclusion, Entry, Event};
 use rehearsal_core::ids::{Incarnation, MessageName};
 use rehearsal_core::state::{Record, Store, StoreKind};
 use rehearsal_engine::rehearsal::{
-    AnsweredCall, DependencyError, Environment, LongWait, Passed, Plan, Reason, Rehearsal,
-    RehearsalError, RehearsalInfo, RejectionCause, Snapshots, Stride, Submission, WaitOptions,
+    AnsweredCall, DependencyError, Environment, Housekeeping, LongWait, Passed, Plan, Reason,
+    Rehearsal, RehearsalError, RehearsalInfo, RejectionCause, Snapshots, Stride, Submission,
+    WaitOptions,
 };
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::ReceiveMode;
@@ -32,7 +33,6 @@ use crate::horizon::Age;
 use crate::point::Load;
 use crate::request::Request;
 use crate::routine::Routine;
-use crate::sweepers::Sweepers;
 use crate::timings::Timings;
 
 /// How long the client waits before it submits a rejected message again. Without a delay, its
@@ -59,8 +59,10 @@ pub(crate) struct Context {
     /// `None` if every process starts afresh.
     pub(crate) snapshots: Option<[Arc<Snapshots>; 2]>,
     pub(crate) timings: Timings,
-    /// Set if a careful wait may leap in a system without sweepers.
-    pub(crate) sweepers: Option<Sweepers>,
+    /// Empty until the first control runs are over.
+    pub(crate) housekeeping: Arc<Housekeeping>,
+    /// Whether a careful wait may leap once no work is pending. See [`crate::sweepers`].
+    pub(crate) has_no_sweeper: bool,
 }
 
 impl Context {
@@ -77,7 +79,7 @@ impl Context {
         Self {
             stride: Stride::Careful,
             snapshots: None,
-            sweepers: None,
+            has_no_sweeper: false,
             ..self.clone()
         }
     }
@@ -144,6 +146,7 @@ impl Context {
             has_repeated: Cell::new(false),
             withholding: RefCell::default(),
             stride: self.stride,
+            housekeeping: Arc::clone(&self.housekeeping),
             has_hurried: Cell::new(false),
             is_race: load.is_race,
             is_repeating: Cell::new(false),
@@ -175,6 +178,7 @@ pub(crate) struct Deployment {
     /// The messages for whose submissions the deliveries wait.
     withholding: RefCell<BTreeSet<u32>>,
     stride: Stride,
+    housekeeping: Arc<Housekeeping>,
     /// Whether a fast wait has begun.
     has_hurried: Cell<bool>,
     /// See [`Load::is_race`].
@@ -245,7 +249,8 @@ impl Deployment {
     }
 
     fn begin(&self, options: WaitOptions) -> Option<LongWait<'_>> {
-        let wait = self.rehearsal.timekeeper().begin(options)?;
+        let mut wait = self.rehearsal.timekeeper().begin(options)?;
+        wait.set_housekeeping(Arc::clone(&self.housekeeping));
         self.has_hurried.set(self.stride == Stride::Fast);
         Some(wait)
     }

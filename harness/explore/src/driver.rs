@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::num::NonZeroUsize;
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use rehearsal_engine::rehearsal::{Environment, RehearsalError, Stride};
@@ -38,7 +38,7 @@ use crate::results::{OutcomeLog, Outcomes};
 use crate::selection;
 use crate::serial::run_with_stacks;
 use crate::source::{self, Files};
-use crate::sweepers::Sweepers;
+use crate::sweepers::{self, housekeeping};
 use crate::timings::Timings;
 use crate::trace::Trace;
 use crate::trial::{Inspection, Suspicion, Trial, TrialResult};
@@ -275,7 +275,8 @@ struct Explorer {
     flows: Arc<Vec<Flow>>,
     interrupt: Interrupt,
     confirmations: Arc<Confirmations>,
-    sweepers: Sweepers,
+    /// Set by the first confirmation that needs to know.
+    has_no_sweeper: Arc<OnceLock<bool>>,
     suspicions: Sender<Suspicion>,
 }
 
@@ -291,7 +292,7 @@ impl Explorer {
         let mut explorer = Self {
             baseline: Arc::new(baseline),
             confirmations: Arc::default(),
-            sweepers: Sweepers::default(),
+            has_no_sweeper: Arc::default(),
             suspicions,
             context,
             traces: Arc::default(),
@@ -299,6 +300,8 @@ impl Explorer {
             interrupt: interrupt.clone(),
         };
         let mut flows = explorer.find_flows();
+        explorer.context.housekeeping =
+            Arc::new(housekeeping(&explorer.baseline.afterward, &flows[0]));
         let equivalent_kinds = merge_kinds(environment.manifest(), &mut flows);
         explorer.flows = Arc::new(flows.clone());
         explorer.traces = Arc::new(explorer.find_points()?);
@@ -545,7 +548,9 @@ impl Explorer {
         });
         // While tests wait and the CPU is idle, the next ones start.
         let slots = self.context.request.jobs;
-        let scheduler = Scheduler::new(slots, 2 * (slots.get() - 1));
+        // `--jobs 1` means that two deployments must not run at once.
+        let spare = if slots.get() == 1 { 0 } else { 2 * slots.get() };
+        let scheduler = Scheduler::new(slots, spare);
         let results = scheduler.run(jobs, move || {
             on_tick();
             is_canceled(&self.interrupt)
@@ -587,8 +592,9 @@ impl Explorer {
     ) -> Result<Outcome, RehearsalError> {
         let started = now();
         let (outcome, shortcut) = self.attempt(test, &self.context, inspect, slot)?;
+        let could_leap = outcome.awaited_sweeper && shortcut != Shortcut::Decisive;
         let rerun = || {
-            self.rerun(test, shortcut, slot)
+            self.rerun(test, could_leap && self.has_no_sweeper(slot), slot)
                 .unwrap_or_else(|error| Outcome::error(test, &error))
         };
         let mut outcome = match self.context.stride {
@@ -601,22 +607,31 @@ impl Explorer {
         Ok(outcome)
     }
 
-    /// Runs a test whose result has relied on `shortcut` again, on fresh processes.
+    /// The first call runs a control, for which the others wait.
+    fn has_no_sweeper(&self, slot: &Slot) -> bool {
+        *self.has_no_sweeper.get_or_init(|| {
+            let mut workloads = self.baseline.workloads.values();
+            let workload = workloads.find(|workload| !workload.has_late_work());
+            workload.is_some_and(|workload| {
+                let search = sweepers::rule_out(&self.context, workload, &self.flows[0]);
+                slot.block_on(search).unwrap_or(false)
+            })
+        })
+    }
+
+    /// Runs a test again, on fresh processes and in careful steps.
     fn rerun(
         &self,
         test: &TestCase,
-        shortcut: Shortcut,
+        may_leap: bool,
         slot: &Slot,
     ) -> Result<Outcome, RehearsalError> {
-        let may_leap = shortcut != Shortcut::Decisive;
         let context = Context {
-            sweepers: may_leap.then(|| self.sweepers.clone()),
+            has_no_sweeper: may_leap,
             ..self.context.careful()
         };
         match self.attempt(test, &context, None, slot)? {
-            (_, Shortcut::Decisive) if may_leap && self.sweepers.are_ruled_out() => {
-                self.rerun(test, Shortcut::Decisive, slot)
-            }
+            (_, Shortcut::Decisive) if may_leap => self.rerun(test, false, slot),
             (outcome, _) => Ok(outcome),
         }
     }
@@ -732,6 +747,7 @@ impl Explorer {
             history: Some(result.history),
             excerpt: result.excerpt,
             is_cut_short: result.is_cut_short,
+            awaited_sweeper: result.awaited_sweeper,
             sequence: result.sequence,
             second_faults: if has_pairs {
                 let scope = Scope {
@@ -775,7 +791,8 @@ fn find_baseline(
         snapshots: (may_hurry && may_fork)
             .then(|| std::array::from_fn(|_| Arc::new(environment.snapshots()))),
         timings: Timings::default(),
-        sweepers: None,
+        housekeeping: Arc::default(),
+        has_no_sweeper: false,
     };
     let own = context.clone();
     let job = move |slot: &Slot| {

@@ -41,6 +41,9 @@ pub struct Outcome {
     /// Whether a long wait has ended early.
     #[serde(skip)]
     pub(crate) is_cut_short: bool,
+    /// Whether the test went to the horizon with no work pending, in case a periodic task repairs it.
+    #[serde(skip)]
+    pub(crate) awaited_sweeper: bool,
     /// The work and the faults in order, if the test did not pass.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) sequence: Vec<Event>,
@@ -209,6 +212,7 @@ impl Outcome {
             history: None,
             excerpt: Vec::new(),
             is_cut_short: false,
+            awaited_sweeper: false,
             sequence: Vec::new(),
             second_faults: Vec::new(),
         }

@@ -188,11 +188,11 @@ fn trace(deployment: &Deployment, work: &[AnsweredCall]) -> Vec<TracedCall> {
     let mut answered = deployment.calls().answered.clone();
     answered.sort_by_key(|answered| answered.call.id);
     let mut by_process: BTreeMap<&Incarnation, Vec<_>> = BTreeMap::new();
-    for it in &answered {
+    for AnsweredCall { call, .. } in &answered {
         by_process
-            .entry(&it.call.incarnation)
+            .entry(&call.incarnation)
             .or_default()
-            .push(it.call.id);
+            .push(call.id);
     }
     let stacks = by_process
         .iter()

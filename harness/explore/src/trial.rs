@@ -28,9 +28,7 @@ use crate::error::ExploreError;
 use crate::fault_kind::FaultKind;
 use crate::finish::{Memory, Next, TICK, Unfinished, is_only_delayed, is_unusual_work};
 use crate::flow::{Event as FlowEvent, Flow, FlowCall};
-use crate::horizon::{
-    Age, LATE, discount, has_new_differences, has_same_differences, is_irreparable,
-};
+use crate::horizon::{Age, discount, has_new_differences, has_same_differences, is_irreparable};
 use crate::inject::{FaultPhase, Injected, prepare};
 use crate::mark::Mark;
 use crate::outcome::{FollowUp, ReasonId};
@@ -102,6 +100,8 @@ pub(crate) struct TrialResult {
     pub(crate) recovery: Option<Duration>,
     pub(crate) shortcut: Shortcut,
     pub(crate) is_cut_short: bool,
+    /// See [`Outcome::awaited_sweeper`](crate::Outcome).
+    pub(crate) awaited_sweeper: bool,
 }
 
 impl TrialResult {
@@ -385,6 +385,7 @@ impl<'a> Trial<'a> {
             recovery: None,
             shortcut: Shortcut::None,
             is_cut_short: false,
+            awaited_sweeper: false,
         };
         let mut fault_time = None;
         match observed {
@@ -951,31 +952,13 @@ impl<'a> Trial<'a> {
             before_leap: None,
         });
         // A job that a worker keeps in its memory can have timers of its own.
-        let sweepers = self
-            .context
-            .sweepers
-            .as_ref()
-            .filter(|_| age == Age::Horizon && !self.workload.has_late_work());
-        let mut idle_since = None;
+        let may_hurry =
+            self.context.has_no_sweeper && age == Age::Horizon && !self.workload.has_late_work();
         loop {
-            if let Some(sweepers) = sweepers
-                && settled.is_idle()
-            {
-                // A later start would leave too little of the horizon to show anything.
-                if wait.waited() < 2 * LATE {
-                    idle_since.get_or_insert(deployment.now());
-                }
-                if sweepers.are_ruled_out() {
-                    wait.hurry();
-                }
+            if may_hurry && settled.is_idle() {
+                wait.hurry();
             }
             let passed = wait.next().await;
-            if let Some((sweepers, since)) = sweepers.zip(idle_since)
-                && passed == Passed::End
-                && !wait.has_leaped()
-            {
-                sweepers.observe(&deployment.calls().answered, since, self.flow);
-            }
             let was_idle = settled.is_idle();
             let previous = std::mem::replace(
                 &mut settled.state,
@@ -1116,6 +1099,12 @@ impl<'a> Trial<'a> {
             .waits
             .iter()
             .any(|wait| wait.passed == Passed::CutShort);
+        result.awaited_sweeper = settled.is_idle()
+            && !self.workload.has_late_work()
+            && settled
+                .waits
+                .iter()
+                .any(|wait| wait.age == Age::Horizon && wait.passed == Passed::End);
         result.comparison = comparison;
     }
 

@@ -105,7 +105,7 @@ pub use rehearsal_clock::Stride;
 pub use rehearsal_preload::stacks::{Frame, Stack};
 pub use rehearsal_process::snapshot::Snapshots;
 pub use snapshot::Snapshot;
-pub use timekeeper::{LongWait, Passed, Timekeeper, WaitOptions};
+pub use timekeeper::{Housekeeping, LongWait, Passed, Timekeeper, WaitOptions};
 
 /// Sequences start after this value, so that a key from the database cannot be mistaken for another
 /// number.

@@ -3,7 +3,7 @@
 //! The clock sees whether the processes sleep. This module adds what only the harness knows: whether
 //! it owes a process an answer, and which calls are new.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
@@ -167,6 +167,7 @@ impl Timekeeper {
             restarts: Restarts::new(self.processes.ids()),
             crash_loop: Arc::default(),
             paused_heartbeats: Vec::new(),
+            housekeeping: Arc::default(),
             result: None,
         })
     }
@@ -283,8 +284,12 @@ pub struct LongWait<'a> {
     restarts: Restarts,
     crash_loop: Arc<Notify>,
     paused_heartbeats: Vec<Arc<NormalizedCall>>,
+    housekeeping: Arc<Housekeeping>,
     result: Option<Passed>,
 }
+
+/// The calls that a worker library repeats without any work, with their replies.
+pub type Housekeeping = HashSet<(Arc<NormalizedCall>, ReplyKind)>;
 
 /// Counts the processes that start during a wait.
 struct Restarts {
@@ -316,6 +321,11 @@ impl LongWait<'_> {
     /// Updates [`WaitOptions::is_idle`].
     pub fn set_idle(&mut self, is_idle: bool) {
         self.course.set_idle(is_idle);
+    }
+
+    /// Spares a fast wait the short steps that it would take after the first few of each of these calls.
+    pub fn set_housekeeping(&mut self, housekeeping: Arc<Housekeeping>) {
+        self.housekeeping = housekeeping;
     }
 
     /// Continues with [`Stride::Fast`].
@@ -388,6 +398,10 @@ impl LongWait<'_> {
                         && answered.kind != ReplyKind::Empty
                         && !is_broadcast(&answered.call.normalized),
                     moves_messages: answered.sent + answered.received + answered.settled > 0,
+                    is_housekeeping: self.course.stride() == Stride::Fast
+                        && self
+                            .housekeeping
+                            .contains(&(Arc::clone(&answered.call.normalized), answered.kind)),
                 };
                 let since = pace.latest_new().max(self.reported);
                 let is_routine = pace.record(key, occurrence);
