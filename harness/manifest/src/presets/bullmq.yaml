@@ -7,6 +7,7 @@ redis:
     "{queue}-failed": { sorted_set: "bull:{queue}:failed" }
   bookkeeping:
     - bull:{queue}:events
+    - bull:{queue}:id
     - bull:{queue}:marker
     - bull:{queue}:meta
     - bull:{queue}:metrics*
