@@ -49,6 +49,5 @@ jobs:
       - uses: actions/checkout@v5
       - uses: dtolnay/rust-toolchain@1.95
       - uses: Swatinem/rust-cache@v2
-      - run: cargo rehearse mutate --only controls,code --targeted-only --check
-      - run: cargo rehearse mutate --only protocol --check
+      - run: cargo rehearse mutate --targeted-only --check
         if: ${{ !cancelled() }}

@@ -62,6 +62,5 @@ pub(crate) fn code_mutant(
                 BTreeMap::new()
             },
         }),
-        needs_text: false,
     })
 }

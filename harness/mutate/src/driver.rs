@@ -14,7 +14,7 @@ use rehearsal_run::{Interrupt, Shard};
 use crate::code::code_mutant;
 use crate::control::controls;
 use crate::error::MutateError;
-use crate::mutant::{Mark, Mutant, MutantKind};
+use crate::mutant::{Mutant, MutantKind};
 use crate::progress::Progress;
 use crate::results::{MutantResult, Results};
 use crate::rounds::test_all;
@@ -75,11 +75,6 @@ pub fn mutate(
         runs: 0,
         baseline: BTreeMap::new(),
     };
-    if request.kinds.contains(&MutantKind::Protocol) {
-        let (scenario, protocol_mutants) = runner.protocol_mutants()?;
-        mutants.extend(protocol_mutants);
-        runner.scenarios.push(scenario);
-    }
     let all_keys = mutants.iter().map(Mutant::key).collect();
     mutants.retain(|mutant| request.names(mutant));
     if mutants.is_empty() {
@@ -93,19 +88,13 @@ pub fn mutate(
     done.retain(|result| mutants.iter().any(|mutant| mutant.key() == result.key()));
     mutants.retain(|mutant| done.iter().all(|result| result.key() != mutant.key()));
     let results = test_all(&mut runner, &mutants, request.try_other_scenarios)?;
-    let is_not_applicable = |(mutant, result): &(&Mutant, MutantResult)| {
-        mutant.needs_text && result.mark == Mark::Untested && !result.runs.is_empty()
-    };
-    let (skipped, results): (Vec<_>, Vec<_>) =
-        mutants.iter().zip(results).partition(is_not_applicable);
-    done.extend(results.into_iter().map(|(_, result)| result));
+    done.extend(results);
     let baseline = runner.baseline.iter();
     Ok(MutationRun {
         results: Results {
             system: suite.manifest().name.clone(),
             baseline: baseline.map(|(at, time)| (*at, time.is_some())).collect(),
             mutants: done,
-            not_applicable: skipped.into_iter().map(|(_, result)| result.name).collect(),
             incomplete: Vec::new(),
             duration: started.elapsed(),
         },
@@ -118,14 +107,10 @@ pub fn mutate(
 ///
 /// Before a shard can use a scenario, it must run that scenario once without mutations. To avoid
 /// repeating this run in every shard, mutants that start with the same scenario go to the same
-/// shard. Protocol mutants would all end up in one shard under this rule, so they are spread evenly
-/// instead.
+/// shard.
 fn for_shard(mutants: Vec<Mutant>, shard: Shard) -> Vec<Mutant> {
     let is_in_shard = |(index, mutant): &(usize, Mutant)| {
-        let first = mutant
-            .targeted
-            .first()
-            .filter(|_| mutant.kind != MutantKind::Protocol);
+        let first = mutant.targeted.first();
         first.unwrap_or(index) % shard.of == shard.number - 1
     };
     let numbered = mutants.into_iter().enumerate();
@@ -135,7 +120,7 @@ fn for_shard(mutants: Vec<Mutant>, shard: Shard) -> Vec<Mutant> {
         .collect()
 }
 
-/// Generates the mutants of these kinds, except protocol mutants.
+/// Generates the mutants of these kinds.
 fn generate(
     manifest: &Manifest,
     scenarios: &[Arc<Scenario>],
@@ -179,19 +164,11 @@ mod tests {
         };
         let code = MutantKind::Code;
         let control = MutantKind::Control;
-        let protocol = MutantKind::Protocol;
-        let all = [
-            (code, 4),
-            (control, 4),
-            (protocol, 9),
-            (protocol, 9),
-            (code, 7),
-        ]
-        .map(mutant);
+        let all = [(code, 4), (control, 4), (code, 7)].map(mutant);
         let targets_in = |number| -> Vec<usize> {
             let for_shard = for_shard(all.to_vec(), Shard { number, of: 2 });
             for_shard.iter().map(|mutant| mutant.targeted[0]).collect()
         };
-        assert_eq!((targets_in(1), targets_in(2)), (vec![4, 4, 9], vec![9, 7]));
+        assert_eq!((targets_in(1), targets_in(2)), (vec![4, 4], vec![7]));
     }
 }

@@ -88,7 +88,7 @@ fn update(list: &mut AcceptedMutants, current: AcceptedMutants, complete_kinds: 
 
 #[cfg(test)]
 mod tests {
-    use super::MutantKind::{Code, Protocol};
+    use super::MutantKind::{Code, Control};
     use super::*;
     use crate::mutant::Mark;
 
@@ -104,31 +104,31 @@ mod tests {
         let mut known = list(&[
             (Code, "a", Mark::Caught),
             (Code, "gone", Mark::Caught),
-            (Protocol, "b", Mark::TimedOut),
+            (Control, "b", Mark::TimedOut),
         ]);
         let current = list(&[(Code, "a", Mark::CaughtByRule)]);
         update(&mut known, current.clone(), &[]);
         assert_eq!(known.results.len(), 3);
         assert_eq!(known.results["code: a"].mark, Mark::CaughtByRule);
         update(&mut known, current, &[Code]);
-        assert!(known.results.keys().eq(["code: a", "protocol: b"]));
+        assert!(known.results.keys().eq(["code: a", "control: b"]));
     }
 
     #[test]
     fn new_gaps_and_missing_mutants_are_regressions() {
-        let accepted = list(&[(Protocol, "a", Mark::Caught), (Protocol, "b", Mark::Missed)]);
+        let accepted = list(&[(Control, "a", Mark::Caught), (Control, "b", Mark::Missed)]);
         let names = |current: &AcceptedMutants, required: MutantKind| -> Vec<String> {
             let all = accepted.regressions(current, |_, kind| *kind == required);
             all.into_iter().map(|regression| regression.name).collect()
         };
-        assert!(names(&accepted, Protocol).is_empty());
+        assert!(names(&accepted, Control).is_empty());
         let current = list(&[
-            (Protocol, "a", Mark::TimedOut),
-            (Protocol, "b", Mark::CaughtByRule),
-            (Protocol, "c", Mark::Untested),
+            (Control, "a", Mark::TimedOut),
+            (Control, "b", Mark::CaughtByRule),
+            (Control, "c", Mark::Untested),
         ]);
-        assert_eq!(names(&current, Protocol), ["protocol: a", "protocol: c"]);
-        assert_eq!(names(&list(&[]), Protocol), ["protocol: a", "protocol: b"]);
+        assert_eq!(names(&current, Control), ["control: a", "control: c"]);
+        assert_eq!(names(&list(&[]), Control), ["control: a", "control: b"]);
         assert!(names(&list(&[]), Code).is_empty());
     }
 }

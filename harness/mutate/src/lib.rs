@@ -2,7 +2,7 @@
 //!
 //! Each run takes a scenario from the suite and changes either the scenario or the system. A
 //! *control* removes the scenario's fault steps, to check that the scenario then stops passing. A
-//! *mutant* breaks the system: it enables a deliberate bug or alters a call.
+//! *mutant* enables a deliberate bug in the system.
 //!
 //! [`mutate`] generates the mutants, tests them and returns [`Results`]. A [`Journal`] saves the
 //! progress for `--resume`, and [`Coverage`] compares the results with the accepted ones.
@@ -24,7 +24,6 @@ mod gate;
 mod journal;
 mod mutant;
 mod progress;
-mod protocol;
 mod results;
 mod rounds;
 mod runner;

@@ -16,13 +16,11 @@ pub enum MutantKind {
     Line,
     /// A deliberate bug in the system's code.
     Code,
-    /// A call that the proxy skips, repeats or alters.
-    Protocol,
 }
 
 impl MutantKind {
     /// All kinds, in report order.
-    pub const ALL: [Self; 4] = [Self::Control, Self::Line, Self::Code, Self::Protocol];
+    pub const ALL: [Self; 3] = [Self::Control, Self::Line, Self::Code];
 
     /// Returns whether this kind changes the scenario instead of the system.
     pub fn is_control(self) -> bool {
@@ -35,7 +33,6 @@ impl MutantKind {
             Self::Control => "controls",
             Self::Line => "single-step controls",
             Self::Code => "code mutants",
-            Self::Protocol => "protocol mutants",
         }
     }
 }
@@ -49,7 +46,7 @@ pub struct Mutant {
     pub description: String,
     /// The steps to insert before a scenario's own steps.
     pub given: Vec<String>,
-    /// The names of the variables or calls that the mutant changes. Two mutants that
+    /// The names of the variables that the mutant changes. Two mutants that
     /// change the same item cannot be enabled in the same run.
     pub changes: Vec<String>,
     /// The indexes of the steps to remove.
@@ -60,9 +57,6 @@ pub struct Mutant {
     pub fallback_scenarios: Vec<usize>,
     /// The change to the build, if the mutant needs one.
     pub build_change: Option<BuildChange>,
-    /// Whether the mutant corrupts text in a call. Such a mutant is skipped if the call contains no
-    /// text.
-    pub needs_text: bool,
 }
 
 /// How to build the system with a code mutant. Mutants can be tested with the same build and
@@ -88,7 +82,6 @@ impl Mutant {
             targeted: Vec::new(),
             fallback_scenarios: Vec::new(),
             build_change: None,
-            needs_text: false,
         }
     }
 
@@ -180,7 +173,6 @@ impl fmt::Display for MutantKind {
             Self::Control => "control",
             Self::Line => "line",
             Self::Code => "code",
-            Self::Protocol => "protocol",
         })
     }
 }

@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::detection::Detection;
 use crate::mutant::{Mark, Mutant, MutantKind};
-use crate::protocol;
 
 const FILE: &str = "mutants.json";
 /// A mutant is not tested any further after it has caused this many timeouts. Without this limit, a
@@ -59,9 +58,6 @@ pub struct Results {
     #[serde(default)]
     pub baseline: BTreeMap<usize, bool>,
     pub mutants: Vec<MutantResult>,
-    /// The protocol mutants that were skipped because their call has no text to corrupt.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub not_applicable: Vec<String>,
     /// The shards that were missing or unfinished when the results were merged.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub incomplete: Vec<String>,
@@ -97,9 +93,7 @@ impl Results {
     /// Keeps the results that a resumed run can reuse. `scenarios` has the digests of the current
     /// scenarios.
     pub(crate) fn retain_reusable(&mut self, scenarios: &[String]) {
-        let discovery = protocol::discovery_scenario().fingerprint();
-        let is_current =
-            |run: &MutantRun| run.fingerprint == discovery || scenarios.contains(&run.fingerprint);
+        let is_current = |run: &MutantRun| scenarios.contains(&run.fingerprint);
         self.mutants
             .retain(|mutant| mutant.mark != Mark::Untested && mutant.runs.iter().all(is_current));
     }
@@ -119,7 +113,6 @@ impl Results {
             }
             merged.duration = merged.duration.max(shard.duration);
             merged.mutants.extend(shard.mutants);
-            merged.not_applicable.extend(shard.not_applicable);
         }
         merged
             .mutants

@@ -10,9 +10,8 @@ use rehearsal_run::Exit;
 
 use crate::detection::RunOutcome;
 use crate::error::MutateError;
-use crate::mutant::{BuildChange, Mark, Mutant, MutantKind};
+use crate::mutant::{BuildChange, Mark, Mutant};
 use crate::progress::Progress;
-use crate::protocol;
 use crate::results::{MutantResult, MutantRun};
 use crate::runner::{OnFinished, Runner};
 use crate::schedule::{Batch, Schedule};
@@ -162,16 +161,6 @@ impl Rounds<'_, '_> {
                     self.schedule.split(batch);
                     continue;
                 }
-                // Each protocol mutant alters a call that was seen in the discovery scenario (see
-                // `protocol.rs`). If the proxy could not alter the call in that scenario, it cannot
-                // do so in any other scenario.
-                let Mutant { kind, targeted, .. } = &mutants[mutant];
-                let is_discovery_run =
-                    *kind == MutantKind::Protocol && targeted.contains(&batch.scenario);
-                if is_discovery_run && run.mark == Mark::Untested {
-                    self.results[mutant]
-                        .mark_untested("this mutation cannot be applied to this call");
-                }
                 let result = &mut self.results[mutant];
                 result.runs.push(run);
                 if result.is_settled() {
@@ -203,8 +192,7 @@ impl Rounds<'_, '_> {
     }
 }
 
-/// Returns the result of a run for each mutant in the batch. If the proxy never applied a protocol
-/// mutant, that mutant counts as untested, even if the scenario failed.
+/// Returns the result of a run for each mutant in the batch.
 fn classify_run(
     batch: &Batch,
     mutants: &[Mutant],
@@ -212,16 +200,9 @@ fn classify_run(
     outcome: &ScenarioOutcome,
 ) -> Vec<(usize, MutantRun)> {
     let kind = mutants[batch.mutants[0]].kind;
-    let confirmed = (kind == MutantKind::Protocol)
-        .then(|| protocol::confirmed_faults(outcome.history.as_deref()));
-    let classify_one = |(position, mutant): (usize, &usize)| {
-        let mut result = RunOutcome::from_outcome(outcome);
-        let is_unconfirmed = |confirmed: &Vec<bool>| confirmed.get(position) != Some(&true);
-        let mark = if confirmed.as_ref().is_some_and(is_unconfirmed) {
-            result.detection = None;
-            result.error = Some("the mutation was not applied in this scenario".to_owned());
-            Mark::Untested
-        } else if kind.is_control() {
+    let classify_one = |mutant: &usize| {
+        let result = RunOutcome::from_outcome(outcome);
+        let mark = if kind.is_control() {
             result.control_mark()
         } else {
             result.mark()
@@ -238,5 +219,5 @@ fn classify_run(
         };
         (*mutant, run)
     };
-    batch.mutants.iter().enumerate().map(classify_one).collect()
+    batch.mutants.iter().map(classify_one).collect()
 }

@@ -2,7 +2,6 @@
 //! servers, as if it were a separate `rehearse run` command.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,16 +12,15 @@ use rehearsal::internal::suite::Suite;
 use rehearsal_core::private_dir::create_output_dir;
 use rehearsal_gherkin as gherkin;
 use rehearsal_gherkin::{
-    CompiledLibrary, Limits, PathFilter, Plan, Project as _, RunEvent, RunInfo, RunOptions,
-    Scenario, ScenarioOutcome, Selection, new_run_id,
+    CompiledLibrary, Limits, Plan, Project as _, RunEvent, RunInfo, RunOptions, Scenario,
+    ScenarioOutcome, new_run_id,
 };
 use rehearsal_manifest::{Command, Manifest, Template};
 use rehearsal_run::{Exit, Interrupt};
 
 use crate::error::MutateError;
-use crate::mutant::{BuildChange, Mutant};
+use crate::mutant::BuildChange;
 use crate::progress::Progress;
-use crate::protocol;
 
 /// A callback that is called whenever a scenario finishes.
 pub(crate) type OnFinished<'e> =
@@ -45,35 +43,6 @@ pub(crate) struct Runner<'a> {
 }
 
 impl Runner<'_> {
-    /// Runs a scenario without faults, and derives the protocol mutants from the calls that the
-    /// system makes. Also returns that scenario, which the caller must append to `self.scenarios`.
-    pub(crate) fn protocol_mutants(&mut self) -> Result<(Arc<Scenario>, Vec<Mutant>), MutateError> {
-        let directory = self.info.directory.join("protocol");
-        let to_error = |error: std::io::Error| MutateError::Harness {
-            reason: format!("cannot write {}: {error}", directory.display()),
-        };
-        create_output_dir(&directory).map_err(to_error)?;
-        let file = directory.join("protocol.feature");
-        fs::write(&file, protocol::DISCOVERY_FEATURE).map_err(to_error)?;
-        let selection = Selection {
-            paths: vec![PathFilter::Path(file)],
-            ..Selection::default()
-        };
-        let picked = selection.select();
-        let picked = picked.map_err(|error| MutateError::Invalid(error.to_string()))?;
-        let outcomes = self.run("protocol", &picked, None, None, &mut |_, _, _| {})?;
-        let history = outcomes.first().and_then(|outcome| outcome.history.clone());
-        let entries = history.and_then(|history| protocol::entries(&history));
-        let Some((entries, scenario)) = entries.zip(picked.into_iter().next()) else {
-            let reason =
-                "cannot generate protocol mutants: the run without faults produced no history"
-                    .to_owned();
-            return Err(MutateError::Harness { reason });
-        };
-        let mutants = protocol::protocol_mutants(self.suite.manifest(), &entries, &self.scenarios);
-        Ok((scenario, mutants))
-    }
-
     /// Returns the scenarios in `wanted` that pass without mutations, fastest first. Results are
     /// cached, so each scenario runs only once.
     pub(crate) fn passing(&mut self, wanted: &BTreeSet<usize>) -> Result<Vec<usize>, MutateError> {

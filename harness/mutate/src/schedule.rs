@@ -114,7 +114,7 @@ mod tests {
     fn changing(changes: &str) -> Mutant {
         Mutant {
             changes: vec![changes.to_owned()],
-            ..Mutant::new(MutantKind::Protocol)
+            ..Mutant::new(MutantKind::Code)
         }
     }
 

@@ -111,18 +111,6 @@ impl Summary<'_> {
         text
     }
 
-    /// Lists the protocol mutants that were skipped.
-    pub fn skipped(&self) -> String {
-        let mut text = String::new();
-        for name in &self.results.not_applicable {
-            let _ = writeln!(
-                text,
-                "skipped, because the call has no text to corrupt: {name}"
-            );
-        }
-        text
-    }
-
     /// Returns a one-line summary.
     pub fn score(&self) -> String {
         let Results {

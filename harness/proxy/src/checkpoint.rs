@@ -226,11 +226,7 @@ async fn handle_announcement(
         Some(
             RequestAction::Forward
             | RequestAction::ForwardTwice
-            | RequestAction::ForwardWithBody(_)
-            | RequestAction::ForwardAndReplay(_)
-            | RequestAction::RollBack
-            | RequestAction::AcknowledgeEarly(_)
-            | RequestAction::Corrupt,
+            | RequestAction::ForwardWithBody(_),
         ) => {
             let forwarded = context.proxy.gate.forward(async { Ok(()) }).await;
             let extent = forwarded.unwrap_or(Extent::Nothing);

@@ -221,18 +221,6 @@ impl ProtocolRequest for S3Request {
         self.invocation_id.as_deref()
     }
 
-    fn fake_success(&self) -> Result<Reply, String> {
-        match self.operation.action {
-            "PutObject" | "DeleteObject" => Ok(Reply::new(S3Reply {
-                status: 200,
-                error: None,
-            })),
-            action => Err(format!(
-                "fake success replies are not supported for {action}"
-            )),
-        }
-    }
-
     fn check_repeatable(&self) -> Result<(), &'static str> {
         S3.check_duplication(None).map_err(|error| error.reason)
     }

@@ -178,14 +178,6 @@ impl ProtocolRequest for SqlRequest {
         binds.chain(texts).map(Bytes::from).collect()
     }
 
-    fn fake_success(&self) -> Result<Reply, String> {
-        Err("only the proxy can fake a database reply".to_owned())
-    }
-
-    fn is_altered_by_proxy(&self) -> bool {
-        true
-    }
-
     fn query_text(&self) -> Option<String> {
         let is_control = |kind: &StatementKind| {
             matches!(

@@ -40,8 +40,3 @@ mod time;
 pub use callers::OWN_APPLICATION;
 pub use error::QueueError;
 pub use server::{QueueOptions, QueueServer};
-
-/// Returns the MD5 digest that clients use to verify a message body.
-pub fn md5_of(body: &[u8]) -> String {
-    content::body_md5(body)
-}

@@ -180,16 +180,6 @@ impl ProtocolRequest for AmqpRequest {
     fn is_awaited(&self) -> bool {
         self.method != PUBLISH && !method::is_settlement(self.method)
     }
-
-    fn fake_success(&self) -> Result<Reply, String> {
-        if self.method == PUBLISH || method::is_settlement(self.method) {
-            return Ok(Reply::new(AmqpReply::default()));
-        }
-        Err(format!(
-            "fake success replies are not supported for `{}`",
-            self.method
-        ))
-    }
 }
 
 impl ProtocolResponse for AmqpReply {

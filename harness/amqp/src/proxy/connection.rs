@@ -623,12 +623,6 @@ impl AmqpConnection {
             Decision::Before(before) => {
                 current.is_first_of_duplicate = matches!(before, RequestAction::ForwardTwice)
                     && current.command.id == id::PUBLISH;
-                if !current.is_first_of_duplicate && !matches!(before, RequestAction::Forward) {
-                    self.interceptor().on_mutation_result(
-                        &current.call,
-                        Err("this protocol mutation is not supported for this AMQP call"),
-                    );
-                }
                 return Ok(Some(current));
             }
         };

@@ -257,8 +257,6 @@ pub enum Event {
         /// The new timeout in seconds, counted from this event.
         seconds: i64,
     },
-    /// A fault overrode the visibility timeout that a call requested.
-    VisibilityExtended { call: CallId, seconds: u64 },
     /// A process is still running but can no longer work on the deliveries in `receipts`. Either
     /// the reply to its receive call was dropped, or one of its child processes was killed.
     Orphaned { receipts: Vec<String> },

@@ -708,11 +708,6 @@ fn describe_delivery(event: &Event, context: &Context<'_>) -> Option<LineBuilder
                 *call,
             )
         }
-        Event::VisibilityExtended { seconds, .. } => LineBuilder::new(
-            LineKind::Injected,
-            Notable,
-            format!("changed the call's visibility timeout to {seconds} s"),
-        ),
         Event::Orphaned { receipts } => LineBuilder::new(
             LineKind::Visible,
             Importance::Noise,

@@ -37,7 +37,7 @@ Examples:
 
 pub(super) const MUTATE: &str = "\
 Examples:
-  rehearse mutate --only protocol  Test the mutants that need no changes to your code
+  rehearse mutate --only controls  Check that each scenario depends on its faults
   rehearse mutate --accept         Test all mutants and save the results
   rehearse mutate --check          Fail if a result is worse than the saved one";
 

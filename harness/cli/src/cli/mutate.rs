@@ -29,8 +29,6 @@ enum Category {
     Controls,
     /// Enable the bugs listed under `mutants` in the manifest
     Code,
-    /// Make the proxy skip, repeat or corrupt the system's calls
-    Protocol,
 }
 
 impl Category {
@@ -38,7 +36,6 @@ impl Category {
         match self {
             Self::Controls => &[MutantKind::Control, MutantKind::Line],
             Self::Code => &[MutantKind::Code],
-            Self::Protocol => &[MutantKind::Protocol],
         }
     }
 }
@@ -140,12 +137,7 @@ fn apply_gate(
 fn report(results: &Results, run: &Path, console: &mut Console) -> Result<(), CommandError> {
     let file = results.save(run).map_err(CommandError::harness_error)?;
     let summary = Summary { results };
-    let mut text = format!(
-        "\n{}{}{}",
-        summary.gaps(),
-        summary.slow(),
-        summary.skipped()
-    );
+    let mut text = format!("\n{}{}", summary.gaps(), summary.slow());
     text += &summary.table();
     text += &summary.score();
     let _ = writeln!(text, "results: {}", file.display());

@@ -84,21 +84,6 @@ fn passes_with_manifest_only() {
 }
 
 #[test]
-fn catches_all_protocol_mutants() {
-    let Some(desk) = Desk::new() else { return };
-    let output = desk.rehearse(&["mutate", "--only", "protocol", "--check"]);
-    let printed = output_text(&output);
-    assert_eq!(output.status.code(), Some(0), "{printed}");
-    let results = latest_json(desk.root.path(), "mutants.json");
-    let mutants = results["mutants"].as_array().unwrap();
-    assert_eq!(mutants.len(), 18, "{printed}");
-    for mutant in mutants {
-        let mark = mutant["mark"].as_str().unwrap();
-        assert!(matches!(mark, "caught" | "caught-by-rule"), "{mutant}");
-    }
-}
-
-#[test]
 fn explore_without_stages_finds_set_aside_orders() {
     let Some(desk) = Desk::new() else { return };
     let manifest = "without-stages.yaml";

@@ -41,21 +41,6 @@ pub enum Effect {
     Pause(Duration),
     /// Forwards the request twice. The caller gets the second reply.
     Duplicate,
-    /// Replies with a fake success. The call has no effect on the dependency.
-    FakeSuccess,
-    /// Tells the caller immediately that its commit succeeded, but forwards the commit only after
-    /// this delay.
-    EarlyReply(Duration),
-    /// Changes one character of the data that the request stores.
-    Corrupt,
-    /// Repeats the process's last queue poll. This simulates a consumer that ignores a stop or a
-    /// pause.
-    KeepPolling,
-    /// Changes the visibility timeout in the request to twelve hours.
-    ExtendVisibility,
-    /// Sends the request again after this delay, and discards the second reply. This effect
-    /// supports only HTTP and SQS.
-    Replay(Duration),
     /// Removes one entry from a batch request, and reports that entry as failed with this error
     /// code. The other entries take effect.
     RejectEntry(String),
@@ -103,18 +88,12 @@ impl Effect {
             | Self::HoldForJob(_)
             | Self::Pause(_)
             | Self::Redeliver
-            | Self::KeepPolling
             | Self::Partition => None,
             Self::LoseReply | Self::ReplaceReply(_) | Self::HoldReply => Some(Side::After),
             Self::LoseRequest
             | Self::ErrorReply(_)
             | Self::Delay(_)
             | Self::Duplicate
-            | Self::FakeSuccess
-            | Self::EarlyReply(_)
-            | Self::Corrupt
-            | Self::ExtendVisibility
-            | Self::Replay(_)
             | Self::RejectEntry(_)
             | Self::Refuse
             | Self::Reset
@@ -162,12 +141,6 @@ impl fmt::Display for Effect {
             Self::Delay(delay) => write!(f, "delay of {delay:?}"),
             Self::Pause(pause) => write!(f, "pause of {pause:?}"),
             Self::Duplicate => write!(f, "duplicate request"),
-            Self::FakeSuccess => write!(f, "fake success reply"),
-            Self::EarlyReply(delay) => write!(f, "reply {delay:?} before the commit"),
-            Self::Corrupt => write!(f, "corrupted request"),
-            Self::KeepPolling => write!(f, "forced receive"),
-            Self::ExtendVisibility => write!(f, "excessive visibility timeout"),
-            Self::Replay(delay) => write!(f, "replay after {delay:?}"),
             Self::RejectEntry(code) => write!(f, "batch entry rejected with {code}"),
             Self::ReplaceReply(code) => write!(f, "applies requests but responds with {code}"),
             Self::HoldReply => write!(f, "applies requests but does not respond"),

@@ -1,15 +1,11 @@
 //! Translates a fault's effect into an instruction for the proxy.
 
-use rehearsal_proxy::call::Replayer;
 use rehearsal_proxy::intercept::{Call, CloseMode, ReplyAction, RequestAction};
 
 use super::Effect;
 
 /// The SQLSTATE for a write to a read-only server.
 const READ_ONLY: &str = "25006";
-
-/// The visibility timeout that [`Effect::ExtendVisibility`] sets. It is the maximum that SQS allows.
-pub(crate) const MAX_VISIBILITY_SECONDS: u64 = 43_200;
 
 /// An instruction for the proxy, and the condition that confirms that the fault took effect.
 pub(crate) struct Injection {
@@ -25,8 +21,6 @@ pub(crate) enum Confirmation {
     /// The fault is confirmed when the original request and its duplicate have both received a
     /// reply.
     BothCopies,
-    /// The fault is confirmed when the proxy reports that it has applied the fault.
-    ByProxy,
 }
 
 impl Injection {
@@ -37,20 +31,6 @@ impl Injection {
             confirmation,
         }
     }
-
-    fn confirmed_by_proxy(decision: RequestAction) -> Self {
-        let confirmation = Confirmation::ByProxy;
-        Self {
-            decision,
-            confirmation,
-        }
-    }
-}
-
-/// Returns whether `effect` is [`Effect::Replay`] and `call` is a request that the harness sent
-/// again. Such a call must not trigger the fault a second time.
-pub(crate) fn is_replayed_call(effect: &Effect, call: &Call) -> bool {
-    matches!(effect, Effect::Replay(_)) && call.request.inner().is_replay()
 }
 
 /// Returns the proxy instruction that applies `effect` to `call`. If the effect cannot be applied,
@@ -81,36 +61,6 @@ pub(crate) fn for_request(effect: &Effect, call: &Call) -> Result<Injection, Str
                 confirmation: Confirmation::BothCopies,
             }
         }
-        Effect::FakeSuccess if request.is_altered_by_proxy() => {
-            Injection::confirmed_by_proxy(RequestAction::RollBack)
-        }
-        Effect::FakeSuccess => Injection::confirmed(
-            RequestAction::Respond(request.fake_success()?),
-            "sent a fake success reply",
-        ),
-        Effect::EarlyReply(delay) => {
-            Injection::confirmed_by_proxy(RequestAction::AcknowledgeEarly(*delay))
-        }
-        Effect::Corrupt if request.is_altered_by_proxy() => {
-            Injection::confirmed_by_proxy(RequestAction::Corrupt)
-        }
-        Effect::Corrupt | Effect::ExtendVisibility => {
-            let body = match effect {
-                Effect::Corrupt => request.corrupted_body(),
-                _ => request.body_with_visibility_timeout(MAX_VISIBILITY_SECONDS),
-            };
-            let body = body.ok_or_else(|| {
-                format!("the fault `{effect}` does not apply to this kind of call")
-            })??;
-            Injection::confirmed(
-                RequestAction::ForwardWithBody(body),
-                "forwarded a modified request",
-            )
-        }
-        Effect::Replay(delay) if request.replayer() == Some(Replayer::Proxy) => {
-            Injection::confirmed_by_proxy(RequestAction::ForwardAndReplay(Some(*delay)))
-        }
-        Effect::Replay(_) => return Err("this kind of call cannot be replayed".to_owned()),
         _ => {
             return Err(format!(
                 "the fault `{effect}` does not apply to this kind of call"
@@ -137,10 +87,6 @@ pub(crate) fn describe(decision: &RequestAction) -> String {
         RequestAction::Forward => "forwarded",
         RequestAction::ForwardTwice => "forwarded twice",
         RequestAction::ForwardWithBody(_) => "forwarded with a modified body",
-        RequestAction::RollBack => "marked for rollback",
-        RequestAction::AcknowledgeEarly(_) => "marked for an early reply",
-        RequestAction::ForwardAndReplay(_) => "marked for replay",
-        RequestAction::Corrupt => "marked for corruption",
     };
     description.to_owned()
 }

@@ -73,10 +73,6 @@ impl CallPattern {
         self.signature.matches(&call.signature)
     }
 
-    pub fn is_commit(&self) -> bool {
-        matches!(self.signature, SignaturePattern::Commit(_))
-    }
-
     /// Returns the action name and the optional queue name of a pattern such as `DeleteMessage
     /// jobs`. Returns `None` for other kinds of pattern, such as SQL statements.
     pub fn action(&self) -> Option<(&str, Option<&str>)> {

@@ -26,7 +26,5 @@ pub use self::call_pattern::{CallPattern, CallPatternError};
 pub use self::config::{Config, DeadLetter, ManifestSyntax};
 pub use self::registry::queue_operation;
 pub use self::registry::{DuplicateProtocol, all, find, is_built_in, register};
-pub use self::spec::{
-    Capability, Protocol, ProtocolMutation, QueueOperation, ReceiveMode, Unsupported,
-};
+pub use self::spec::{Capability, Protocol, QueueOperation, ReceiveMode, Unsupported};
 pub use self::wording::ProtocolTerms;

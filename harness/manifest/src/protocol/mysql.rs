@@ -1,12 +1,8 @@
 //! Describes MySQL and MariaDB for manifests and scenarios.
 
-use rehearsal_core::normalized::Signature;
-
 use super::config::SERVER_PROVIDE_VALUES;
 use super::postgres::POSTGRES;
-use super::{
-    Capability, ManifestSyntax, Protocol, ProtocolMutation, ProtocolTerms, ReceiveMode, Unsupported,
-};
+use super::{Capability, ManifestSyntax, Protocol, ProtocolTerms, ReceiveMode, Unsupported};
 
 pub const MYSQL: &dyn Protocol = &MySql;
 
@@ -73,9 +69,5 @@ impl Protocol for MySql {
 
     fn is_database(&self) -> bool {
         true
-    }
-
-    fn mutations(&self, request: &Signature) -> &'static [ProtocolMutation] {
-        POSTGRES.mutations(request)
     }
 }

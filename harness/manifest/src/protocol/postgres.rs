@@ -2,10 +2,9 @@
 
 use crate::protocol::config::SERVER_PROVIDE_VALUES;
 use crate::protocol::{
-    CallPatternError, Capability, ManifestSyntax, Protocol, ProtocolMutation, ProtocolTerms,
-    ReceiveMode, Unsupported,
+    CallPatternError, Capability, ManifestSyntax, Protocol, ProtocolTerms, ReceiveMode, Unsupported,
 };
-use rehearsal_core::normalized::{Signature, SignaturePattern};
+use rehearsal_core::normalized::SignaturePattern;
 
 pub const POSTGRES: &dyn Protocol = &Postgres;
 
@@ -82,7 +81,6 @@ impl Protocol for Postgres {
             Capability::ErrorCode,
             Capability::StopServer,
             Capability::ReadOnly,
-            Capability::Corrupt,
         ]
     }
 
@@ -93,25 +91,4 @@ impl Protocol for Postgres {
     fn is_database(&self) -> bool {
         true
     }
-
-    /// Returns mutations only for inserts and commits. Losing a read or a lease renewal does not
-    /// break a correct system.
-    fn mutations(&self, request: &Signature) -> &'static [ProtocolMutation] {
-        match request {
-            Signature::Statements(statements) if has_insert(statements) => {
-                &[ProtocolMutation::FakeSuccess, ProtocolMutation::Corrupt]
-            }
-            Signature::Commit(written) if !written.is_empty() => {
-                &[ProtocolMutation::FakeSuccess, ProtocolMutation::EarlyReply]
-            }
-            _ => &[],
-        }
-    }
-}
-
-/// Returns whether any of the statements is an `INSERT`.
-fn has_insert(statements: &str) -> bool {
-    statements
-        .split("; ")
-        .any(|statement| statement.starts_with("insert into"))
 }

@@ -3,11 +3,8 @@
 use std::path::PathBuf;
 
 use indexmap::IndexMap;
-use rehearsal_core::normalized::Signature;
 
-use super::{
-    Capability, Config, ManifestSyntax, Protocol, ProtocolMutation, ProtocolTerms, Unsupported,
-};
+use super::{Capability, Config, ManifestSyntax, Protocol, ProtocolTerms, Unsupported};
 
 pub const S3: &dyn Protocol = &ObjectStore;
 
@@ -112,14 +109,5 @@ impl Protocol for ObjectStore {
 
     fn has_objects(&self) -> bool {
         true
-    }
-
-    fn mutations(&self, request: &Signature) -> &'static [ProtocolMutation] {
-        match request {
-            Signature::Action { action, .. } if action == "PutObject" => {
-                &[ProtocolMutation::FakeSuccess]
-            }
-            _ => &[],
-        }
     }
 }

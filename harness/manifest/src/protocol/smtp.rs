@@ -1,10 +1,6 @@
 //! Describes SMTP for manifests and scenarios.
 
-use rehearsal_core::normalized::Signature;
-
-use crate::protocol::{
-    Capability, ManifestSyntax, Protocol, ProtocolMutation, ProtocolTerms, Unsupported,
-};
+use crate::protocol::{Capability, ManifestSyntax, Protocol, ProtocolTerms, Unsupported};
 
 pub const SMTP: &dyn Protocol = &Smtp;
 
@@ -64,9 +60,5 @@ impl Protocol for Smtp {
 
     fn is_service(&self) -> bool {
         true
-    }
-
-    fn mutations(&self, _: &Signature) -> &'static [ProtocolMutation] {
-        &[ProtocolMutation::FakeSuccess]
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use rehearsal_core::normalized::{Signature, SignaturePattern};
+use rehearsal_core::normalized::SignaturePattern;
 
 use super::{CallPatternError, Config, ManifestSyntax, ProtocolTerms};
 
@@ -100,14 +100,6 @@ pub trait Protocol: Sync {
     fn has_objects(&self) -> bool {
         false
     }
-
-    /// Returns the mutations that `rehearse mutate` applies to a call.
-    ///
-    /// Implementations should return only mutations that would break a correct system. A harmless
-    /// mutation fails no scenario, so it would always be reported as missed.
-    fn mutations(&self, _request: &Signature) -> &'static [ProtocolMutation] {
-        &[]
-    }
 }
 
 impl dyn Protocol {
@@ -155,10 +147,6 @@ pub enum Capability {
     ReadOnly,
     /// The proxy can reject a single entry of a batch request.
     RejectEntry,
-    /// A call can be replayed later on a new connection.
-    Replay,
-    /// A request can be corrupted by changing one character.
-    Corrupt,
 }
 
 /// The way a consumer receives messages.
@@ -181,27 +169,6 @@ pub enum QueueOperation {
     Send,
     Receive,
     Delete,
-}
-
-/// A change to a call that simulates a bug in the system.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProtocolMutation {
-    /// The call is duplicated immediately.
-    Duplicate,
-    /// The call is replayed later.
-    Replay,
-    /// The call is dropped, and the caller gets a fake success reply.
-    FakeSuccess,
-    /// One byte of the request is changed.
-    Corrupt,
-    /// The visibility timeout is made much longer, so the queue does not redeliver the message in
-    /// time.
-    LongVisibility,
-    /// The caller gets its reply before the write is durable.
-    EarlyReply,
-    /// The consumer keeps polling the queue when it should have stopped: during a pause, or after
-    /// SIGTERM.
-    KeepPolling,
 }
 
 /// The reason why a protocol does not support a requested fault.

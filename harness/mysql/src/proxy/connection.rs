@@ -1,21 +1,18 @@
 //! Serves one connection, one command at a time.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::{Buf as _, BytesMut};
 use mysql_common::constants::StatusFlags;
 use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::sql::StatementKind;
-use rehearsal_proxy::call::DurableStatement;
 use rehearsal_proxy::intercept::socket::{self, BufferedSocket, Interrupted, close_reason};
 use rehearsal_proxy::intercept::{
     Call, CloseMode, ConnectionContext, Reply, ReplyAction, Request, RequestAction,
 };
-use rehearsal_proxy::protocol::corrupt;
 use rehearsal_proxy::tls::{Authority, Stream};
+use rehearsal_sql::SqlReply;
 use rehearsal_sql::table::TableWatcher;
-use rehearsal_sql::{SqlReply, SqlRequest};
 
 use super::Shared;
 use super::confinement::report_denial;
@@ -168,7 +165,7 @@ impl Connection {
     }
 
     /// Handles one command, and leaves its response in `output`.
-    async fn exchange(&mut self, mut exchange: Exchange) -> Result<(), End> {
+    async fn exchange(&mut self, exchange: Exchange) -> Result<(), End> {
         let Some(request) = self.session.request(&exchange) else {
             socket::wait_while_hanging(&self.context, &mut self.client, MAX_READ_AHEAD).await?;
             return self.perform(exchange, None).await.map(drop);
@@ -176,20 +173,15 @@ impl Connection {
         let call = self
             .context
             .new_call(Request::new(request), self.client.buffer.len());
-        let interceptor = Arc::clone(&self.context.proxy.interceptor);
         let is_commit = matches!(
             exchange.kinds().collect::<Vec<_>>()[..],
             [StatementKind::Commit { .. }]
         );
-        let mut undo = None;
         match socket::await_decision(&call, &self.context, &mut self.client, MAX_READ_AHEAD).await?
         {
             RequestAction::Forward
             | RequestAction::ForwardTwice
             | RequestAction::ForwardWithBody(_) => {}
-            RequestAction::ForwardAndReplay(_) => {
-                interceptor.on_mutation_result(&call, Err("database calls cannot be replayed"));
-            }
             RequestAction::Disconnect(mode) => return Err(End::Fault(mode)),
             RequestAction::Respond(reply) => {
                 self.session.withhold(&exchange);
@@ -201,63 +193,12 @@ impl Connection {
                 }
                 return self.respond(&reply, is_commit).await;
             }
-            RequestAction::Corrupt => {
-                let changed = call
-                    .request
-                    .get()
-                    .and_then(|request| change_letter(request, &mut exchange.payload));
-                let outcome = changed.map(|()| "was forwarded with one letter changed");
-                interceptor.on_mutation_result(
-                    &call,
-                    outcome.ok_or("the call has no text value that is long enough to corrupt"),
-                );
-            }
-            RequestAction::RollBack | RequestAction::AcknowledgeEarly(_)
-                if self.watcher.has_queues() =>
-            {
-                interceptor.on_mutation_result(
-                    &call,
-                    Err("this fault is not supported for a database with queue tables"),
-                );
-            }
-            RequestAction::RollBack if is_commit || exchange.is_reversible() => {
-                undo = self.prepare_rollback(is_commit).await?;
-                interceptor.on_mutation_result(&call, Ok("was acknowledged but rolled back"));
-            }
-            RequestAction::AcknowledgeEarly(delay) if is_commit => {
-                return self.acknowledge_early(exchange, call, delay).await;
-            }
-            RequestAction::RollBack | RequestAction::AcknowledgeEarly(_) => {
-                interceptor.on_mutation_result(
-                    &call,
-                    Err("this fault is not supported for such a statement"),
-                );
-            }
         }
-        self.forward(exchange, &call, undo).await
+        self.forward(exchange, &call).await
     }
 
-    /// Makes sure that the next statement leaves no change. Returns the statement to run after it.
-    async fn prepare_rollback(&mut self, is_commit: bool) -> Result<Option<&'static str>, End> {
-        let (before, undo) = match (is_commit, self.session.commits_by_itself()) {
-            (true, _) => ("rollback", None),
-            (_, true) => ("begin", Some("rollback")),
-            _ => (
-                "savepoint rehearsal_rollback",
-                Some("rollback to savepoint rehearsal_rollback"),
-            ),
-        };
-        self.run_own(before).await?;
-        Ok(undo)
-    }
-
-    /// Sends a call to the server, runs `undo`, and applies any fault to the reply.
-    async fn forward(
-        &mut self,
-        exchange: Exchange,
-        call: &Arc<Call>,
-        undo: Option<&str>,
-    ) -> Result<(), End> {
+    /// Sends a call to the server, and applies any fault to the reply.
+    async fn forward(&mut self, exchange: Exchange, call: &Arc<Call>) -> Result<(), End> {
         let (reply, end) = match self.perform(exchange, Some(call)).await {
             Ok(reply) => (Reply::new(reply), Ok(())),
             Err(End::Server(reason)) => (
@@ -268,9 +209,6 @@ impl Connection {
             ),
             Err(end) => return Err(end),
         };
-        if let Some(statement) = undo.filter(|_| end.is_ok()) {
-            self.run_own(statement).await?;
-        }
         match socket::await_reply_decision(
             call,
             reply,
@@ -312,30 +250,6 @@ impl Connection {
             }
         };
         self.output = packet::encode(self.sequence, &payload)[..].into();
-        Ok(())
-    }
-
-    async fn acknowledge_early(
-        &mut self,
-        exchange: Exchange,
-        call: Arc<Call>,
-        delay: Duration,
-    ) -> Result<(), End> {
-        let interceptor = Arc::clone(&self.context.proxy.interceptor);
-        interceptor.on_mutation_result(&call, Ok("was acknowledged before it was committed"));
-        let done = packet::ok(self.session.status - StatusFlags::SERVER_STATUS_IN_TRANS);
-        self.output = packet::encode(self.sequence, &done)[..].into();
-        self.deliver().await?;
-        let waited = self
-            .context
-            .closing
-            .run_until_cancelled(tokio::time::sleep(delay));
-        waited.await.ok_or(End::Closing)?;
-        let reply = self.perform(exchange, Some(&call)).await?;
-        self.output.clear();
-        interceptor
-            .after(call, Arc::new(Reply::new(reply)), false)
-            .await;
         Ok(())
     }
 
@@ -538,35 +452,4 @@ fn describe(number: u16, message: &str) -> String {
         ),
         _ => message.to_owned(),
     }
-}
-
-/// Changes one letter of the longest value that `payload` has for `request`.
-fn change_letter(request: &SqlRequest, payload: &mut [u8]) -> Option<()> {
-    let value = request
-        .statements
-        .iter()
-        .flat_map(DurableStatement::values)
-        .max_by_key(String::len)?
-        .into_bytes();
-    let changed = corrupt(&value).filter(|changed| changed.len() == value.len())?;
-    let at = value
-        .iter()
-        .zip(&changed)
-        .position(|(one, other)| one != other)?;
-    // The command may have escapes in other parts of the value, but not in a word.
-    let start = value[..at]
-        .iter()
-        .rposition(|byte| !byte.is_ascii_alphanumeric())
-        .map_or(0, |separator| separator + 1);
-    let end = at
-        + value[at..]
-            .iter()
-            .take_while(|byte| byte.is_ascii_alphanumeric())
-            .count()
-            .max(1);
-    let found = payload
-        .windows(end - start)
-        .rposition(|window| *window == value[start..end])?;
-    payload[found + at - start] = changed[at];
-    Some(())
 }

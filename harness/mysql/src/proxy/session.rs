@@ -77,11 +77,6 @@ impl Exchange {
     pub(super) fn kinds(&self) -> impl Iterator<Item = &StatementKind> {
         self.steps.iter().map(|(execution, _)| &execution.kind)
     }
-
-    /// Returns whether the command is one statement that a rollback can undo.
-    pub(super) fn is_reversible(&self) -> bool {
-        matches!(&self.steps[..], [(only, Class::Plain)] if !only.kind.is_control())
-    }
 }
 
 pub(super) struct Session {

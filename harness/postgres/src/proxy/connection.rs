@@ -25,20 +25,6 @@
 //! server. A later `COMMIT` would then commit work that the client believes has failed. The proxy
 //! therefore makes the transaction fail on the server too.
 //!
-//! # Protocol mutations
-//!
-//! To simulate a buggy system, the proxy can roll back a round trip without telling the client. It
-//! can also acknowledge a commit before performing it, or corrupt a value.
-//!
-//! The proxy performs the following steps to roll back or to acknowledge early:
-//!
-//! - To roll back an ordinary round trip, it sends `BEGIN` or `SAVEPOINT`, forwards the round trip,
-//!   and then sends `ROLLBACK` or `ROLLBACK TO SAVEPOINT`. The client gets the original reply.
-//! - To roll back a `COMMIT`, it sends `ROLLBACK` and `BEGIN` first. The client's `COMMIT` then
-//!   commits an empty transaction.
-//! - To acknowledge a `COMMIT` early, it sends the client a fake reply, waits, and then forwards
-//!   the `COMMIT`.
-//!
 //! # Closing
 //!
 //! The server releases a client's locks only after it notices that the connection has closed. When
@@ -252,20 +238,6 @@ impl PgConnection {
                 RequestAction::Forward
                 | RequestAction::ForwardTwice
                 | RequestAction::ForwardWithBody(_) => {}
-                RequestAction::ForwardAndReplay(_) => {
-                    let reason = "database calls cannot be replayed";
-                    self.context
-                        .proxy
-                        .interceptor
-                        .on_mutation_result(call, Err(reason));
-                }
-                RequestAction::RollBack => return self.roll_back(segment, round_trip, call).await,
-                RequestAction::AcknowledgeEarly(delay) => {
-                    return self
-                        .acknowledge_early(segment, round_trip, call, delay)
-                        .await;
-                }
-                RequestAction::Corrupt => return self.corrupt(segment, round_trip, call).await,
                 RequestAction::Disconnect(mode) => return Err(CloseReason::Discarded(mode)),
                 RequestAction::Respond(ref reply) if let Some(reply) = reply.get::<SqlReply>() => {
                     self.session.names.undo_from(0);
@@ -677,17 +649,12 @@ impl PgConnection {
         }
     }
 
-    /// Sends `reply` to the client without forwarding the round trip to the server.
+    /// Sends the error `reply` to the client without forwarding the round trip to the server.
     pub(super) async fn respond(
         &mut self,
         round_trip: RoundTrip,
         reply: &SqlReply,
     ) -> Result<(), CloseReason> {
-        if reply.error.is_none() {
-            return self
-                .deliver_instead(&round_trip.success_response(reply))
-                .await;
-        }
         let transaction = &self.session.transaction;
         let open = transaction.status() == TransactionStatus::Open || transaction.awaits_sync();
         if open || round_trip.end == SegmentEnd::Flush {
@@ -702,18 +669,13 @@ impl PgConnection {
         self.deliver_error(&round_trip, reply).await
     }
 
-    /// Sends `reply` to the client instead of the server's real reply. The server has already
+    /// Sends the error `reply` to the client instead of the server's real reply. The server has already
     /// executed the round trip.
     pub(super) async fn replace(
         &mut self,
         round_trip: &RoundTrip,
         reply: &SqlReply,
     ) -> Result<(), CloseReason> {
-        if reply.error.is_none() {
-            return self
-                .deliver_instead(&round_trip.success_response(reply))
-                .await;
-        }
         let failed = self.session.skipping;
         let open = self.session.transaction.status() == TransactionStatus::Open;
         if (open || round_trip.end == SegmentEnd::Flush) && !failed {
@@ -767,240 +729,6 @@ impl PgConnection {
             self.outstanding = None;
         }
         Ok(())
-    }
-
-    /// Runs a round trip, rolls it back, and replies as if it had taken effect.
-    async fn roll_back(
-        &mut self,
-        segment: &Segment,
-        round_trip: RoundTrip,
-        call: &Arc<Call>,
-    ) -> Result<(), CloseReason> {
-        let strategy = match self.rollback_strategy(&round_trip) {
-            Ok(strategy) => strategy,
-            Err(reason) => {
-                self.report_mutation(call, Err(reason));
-                let bytes = segment.bytes.clone();
-                let call = Arc::clone(call);
-                return self
-                    .forward_and_deliver(segment, bytes, round_trip, Some(call))
-                    .await;
-            }
-        };
-        match strategy {
-            RollbackStrategy::Commit => {
-                self.run_command("ROLLBACK").await?;
-                self.run_command("BEGIN").await?;
-            }
-            RollbackStrategy::Savepoint => {
-                self.run_command(&format!("SAVEPOINT {ROLLBACK_NAME}"))
-                    .await?;
-            }
-            RollbackStrategy::OwnTransaction => self.run_command("BEGIN").await?,
-        }
-        self.send(segment.bytes.clone(), round_trip, Some(Arc::clone(call)))
-            .await?;
-        if let Some(reason) = self.client.close_reason.take() {
-            return Err(CloseReason::Client(reason));
-        }
-        self.receive().await?;
-        let Some(Outstanding { round_trip, .. }) = self.outstanding.take() else {
-            return Ok(());
-        };
-        let mut response = self.take_scanned();
-        let failed = round_trip.error().is_some();
-        let status = match strategy {
-            RollbackStrategy::Commit => TransactionStatus::Idle,
-            // The statement really failed, so the client's transaction stays in the failed state.
-            RollbackStrategy::Savepoint if failed => TransactionStatus::Failed,
-            RollbackStrategy::Savepoint => {
-                let rollback = format!("ROLLBACK TO SAVEPOINT {ROLLBACK_NAME}");
-                self.run_command(&rollback).await?;
-                self.run_command(&format!("RELEASE SAVEPOINT {ROLLBACK_NAME}"))
-                    .await?;
-                TransactionStatus::Open
-            }
-            RollbackStrategy::OwnTransaction => {
-                self.run_command("ROLLBACK").await?;
-                TransactionStatus::Idle
-            }
-        };
-        set_status(&mut response, status);
-        self.report_mutation(
-            call,
-            if failed {
-                Err("the call failed anyway, so there was nothing to roll back")
-            } else {
-                Ok("was acknowledged but rolled back")
-            },
-        );
-        let reply = SqlReply {
-            status,
-            durable: Vec::new(),
-            ..round_trip.reply()
-        };
-        match self.intercept_reply(call, Reply::new(reply)).await? {
-            ReplyAction::Deliver => {}
-            ReplyAction::Disconnect(mode) => return Err(CloseReason::Discarded(mode)),
-            ReplyAction::Replace(ref reply) if let Some(reply) = reply.get::<SqlReply>() => {
-                return self.replace(&round_trip, reply).await;
-            }
-            ReplyAction::Replace(_) => return Err(CloseReason::Discarded(CloseMode::Close)),
-        }
-        self.deliver_instead(&response).await
-    }
-
-    /// Acknowledges a `COMMIT` immediately, but forwards it to the server only after `delay`. Later
-    /// messages from the client are not processed until the commit is done.
-    async fn acknowledge_early(
-        &mut self,
-        segment: &Segment,
-        round_trip: RoundTrip,
-        call: &Arc<Call>,
-        delay: Duration,
-    ) -> Result<(), CloseReason> {
-        let strategy = self.rollback_strategy(&round_trip);
-        if strategy != Ok(RollbackStrategy::Commit) {
-            let reason = strategy
-                .err()
-                .unwrap_or("only a COMMIT can be acknowledged early");
-            self.report_mutation(call, Err(reason));
-            let bytes = segment.bytes.clone();
-            let call = Arc::clone(call);
-            return self
-                .forward_and_deliver(segment, bytes, round_trip, Some(call))
-                .await;
-        }
-        let done = SqlReply {
-            tags: vec!["COMMIT".to_owned()],
-            error: None,
-            status: TransactionStatus::Idle,
-            durable: Vec::new(),
-            effects: Vec::new(),
-            is_in_doubt: false,
-        };
-        self.report_mutation(call, Ok("was acknowledged before it was committed"));
-        self.deliver_instead(&round_trip.success_response(&done))
-            .await?;
-        tokio::select! {
-            () = tokio::time::sleep(delay) => {}
-            () = self.context.closing.cancelled() => return Err(CloseReason::Closing),
-        }
-        let bytes = segment.bytes.clone();
-        self.send(bytes, round_trip, Some(Arc::clone(call))).await?;
-        self.receive().await?;
-        let Some(Outstanding { round_trip, .. }) = self.outstanding.take() else {
-            return Ok(());
-        };
-        let reply = Arc::new(Reply::new(round_trip.reply()));
-        let interceptor = Arc::clone(&self.context.proxy.interceptor);
-        interceptor.after(Arc::clone(call), reply, false).await;
-        self.deliver_instead(&[]).await
-    }
-
-    /// Changes one letter in the longest bind value of a round trip, and forwards the modified
-    /// round trip.
-    async fn corrupt(
-        &mut self,
-        segment: &Segment,
-        round_trip: RoundTrip,
-        call: &Arc<Call>,
-    ) -> Result<(), CloseReason> {
-        let corrupted = segment.corrupted();
-        self.report_mutation(
-            call,
-            match &corrupted {
-                Some(_) => Ok("was forwarded with one letter changed"),
-                None => Err("the call has no text value that is long enough to corrupt"),
-            },
-        );
-        let bytes = corrupted.unwrap_or_else(|| segment.bytes.clone());
-        self.forward_and_deliver(segment, bytes, round_trip, Some(Arc::clone(call)))
-            .await
-    }
-
-    fn report_mutation(&self, call: &Call, outcome: Result<&str, &str>) {
-        self.context
-            .proxy
-            .interceptor
-            .on_mutation_result(call, outcome);
-    }
-
-    /// Chooses how to roll back a round trip, or returns the reason that it cannot be rolled back.
-    fn rollback_strategy(&self, round_trip: &RoundTrip) -> Result<RollbackStrategy, &'static str> {
-        if !matches!(round_trip.end, SegmentEnd::Sync | SegmentEnd::Query) {
-            return Err("the call does not end with a Sync message, so it may be incomplete");
-        }
-        if self.watcher.has_queues() {
-            return Err("this fault is not supported for a database with queue tables");
-        }
-        let mut kinds = round_trip.executions().map(|executed| &executed.kind);
-        let first = kinds.next();
-        let more = kinds.next().is_some();
-        let Some(first) = first else {
-            return Err("the call executes no statement");
-        };
-        let transaction = &self.session.transaction;
-        let is_control = round_trip
-            .executions()
-            .any(|executed| executed.kind.is_control());
-        match (transaction.status(), first) {
-            (TransactionStatus::Open, StatementKind::Commit { chain: false }) if !more => {
-                Ok(RollbackStrategy::Commit)
-            }
-            _ if is_control => Err("the call begins or ends a transaction"),
-            (_, StatementKind::CopyIn(_)) => Err("the statement is a COPY FROM STDIN"),
-            (TransactionStatus::Open, _) => Ok(RollbackStrategy::Savepoint),
-            (TransactionStatus::Idle, _) if !transaction.awaits_sync() => {
-                Ok(RollbackStrategy::OwnTransaction)
-            }
-            _ => Err("the transaction has failed or is still waiting for a Sync message"),
-        }
-    }
-
-    /// Runs an SQL command that comes from the proxy instead of the client. The command is prepared
-    /// under a name, so that it does not replace the client's unnamed prepared statement.
-    async fn run_command(&mut self, text: &str) -> Result<(), CloseReason> {
-        let mut bytes = BytesMut::new();
-        frame::put(&mut bytes, b'P', |body| {
-            frame::put_text(body, ROLLBACK_NAME);
-            frame::put_text(body, text);
-            body.put_u16(0);
-        });
-        frame::put(&mut bytes, b'B', |body| {
-            frame::put_text(body, ROLLBACK_NAME);
-            frame::put_text(body, ROLLBACK_NAME);
-            body.put_u16(0);
-            body.put_u16(0);
-            body.put_u16(0);
-        });
-        frame::put(&mut bytes, b'E', |body| {
-            frame::put_text(body, ROLLBACK_NAME);
-            body.put_u32(0);
-        });
-        // Close the portal and the prepared statement, so that the next command can reuse their
-        // name.
-        for target in [b'P', b'S'] {
-            frame::put(&mut bytes, b'C', |body| {
-                body.put_u8(target);
-                frame::put_text(body, ROLLBACK_NAME);
-            });
-        }
-        frame::put(&mut bytes, b'S', |_| {});
-        let mut segmenter = Segmenter::default();
-        while let Some(segment) = segmenter.next_segment(&mut bytes)? {
-            let round_trip = RoundTrip::begin(&segment, &mut self.session)?;
-            self.send(segment.bytes.clone(), round_trip, None).await?;
-            self.receive().await?;
-            let done = self.outstanding.take();
-            let failure = done.as_ref().and_then(|done| done.round_trip.error());
-            if let Some(error) = failure {
-                let reason = format!("rejected the proxy's `{text}` command: {}", error.message);
-                return Err(CloseReason::Upstream(reason));
-            }
-        }
-        // Deliver any asynchronous messages that arrived.
-        self.deliver_instead(&[]).await
     }
 
     /// Closes the connections to the client and to the server. Returns a description of why they
@@ -1177,37 +905,6 @@ fn not_scram() -> CloseReason {
 const INJECTED_ERROR_NAME: &str = "rehearsal_injected_error";
 
 const INJECTED_ERROR_TEXT: &str = "rehearsal fails this transaction on purpose";
-
-/// The name of the proxy's own savepoint, prepared statement and portal. Applications are unlikely
-/// to use it.
-const ROLLBACK_NAME: &str = "rehearsal_rollback";
-
-/// A method of rolling back a round trip.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum RollbackStrategy {
-    /// The round trip is a `COMMIT`. Roll back the transaction first, so that the `COMMIT` has
-    /// nothing to commit.
-    Commit,
-    /// The round trip is inside a transaction. Create a savepoint first, and roll back to it
-    /// afterwards.
-    Savepoint,
-    /// The round trip is outside a transaction. Run it in a new transaction, and roll that
-    /// transaction back.
-    OwnTransaction,
-}
-
-/// Overwrites the status in the `ReadyForQuery` at the end of a reply.
-fn set_status(response: &mut BytesMut, status: TransactionStatus) {
-    let end = response.len();
-    if end < 6 || response[end - 6] != b'Z' {
-        return;
-    }
-    response[end - 1] = match status {
-        TransactionStatus::Idle => b'I',
-        TransactionStatus::Open => b'T',
-        TransactionStatus::Failed => b'E',
-    };
-}
 
 /// The reason that a connection ends.
 #[derive(Debug)]

@@ -7,7 +7,6 @@ mod tests;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
-use bytes::{BufMut, BytesMut};
 use rehearsal_core::sql::{CopyFormat, StatementKind, split};
 
 use super::columns::Columns;
@@ -75,22 +74,7 @@ pub(super) enum Step {
     Sync,
 }
 
-impl Step {
-    /// Returns the type byte of the server message that completes this step.
-    fn response_tag(&self) -> u8 {
-        match self {
-            Self::Parse => b'1',
-            Self::Bind => b'2',
-            Self::Close => b'3',
-            Self::DescribeStatement(_) => b't',
-            Self::DescribePortal => b'n',
-            Self::Execute(_) => b'C',
-            Self::Query(_) => b'Q',
-            Self::Function(_) => b'V',
-            Self::Sync => b'Z',
-        }
-    }
-}
+impl Step {}
 
 /// Indicates whether a reply is complete after its latest frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,8 +95,6 @@ pub(super) struct RoundTrip {
     answered: usize,
     /// The statements that the transaction executed before this round trip.
     earlier: Statements,
-    /// The type byte of each step's response, for building a fake success reply.
-    response_tags: Vec<u8>,
     tags: Vec<String>,
     error: Option<SqlError>,
     durable: Vec<Statement>,
@@ -137,7 +119,6 @@ impl RoundTrip {
         names.begin_segment();
         let mut steps = VecDeque::new();
         let mut described = HashMap::new();
-        let mut response_tags = Vec::with_capacity(8);
         for message in segment.messages() {
             let message = message?;
             if session.skipping && message != Message::Sync {
@@ -187,7 +168,6 @@ impl RoundTrip {
                 Message::Sync => Step::Sync,
                 Message::Other => continue,
             });
-            response_tags.extend(steps.back().map(Step::response_tag));
         }
         // The server does not respond to `Terminate` or to messages that it skips.
         let is_complete = steps.is_empty() || segment.end == SegmentEnd::Terminate;
@@ -196,7 +176,6 @@ impl RoundTrip {
             steps,
             answered: 0,
             earlier,
-            response_tags,
             tags: Vec::new(),
             error: None,
             durable: Vec::new(),
@@ -208,32 +187,6 @@ impl RoundTrip {
             kept_rows: Vec::new(),
             is_complete,
         })
-    }
-
-    /// Builds a success reply with the given command tags and no rows.
-    pub(super) fn success_response(&self, reply: &SqlReply) -> BytesMut {
-        let mut response = BytesMut::new();
-        let mut tags = reply.tags.iter().map(String::as_str);
-        let put_tag = |response: &mut BytesMut, tag: &str| {
-            frame::put(response, b'C', |body| frame::put_text(body, tag));
-        };
-        for part in &self.response_tags {
-            match part {
-                b't' => {
-                    frame::put(&mut response, b't', |body| body.put_u16(0));
-                    frame::put(&mut response, b'n', |_| {});
-                }
-                b'C' => put_tag(&mut response, tags.next().unwrap_or_default()),
-                b'Q' => tags.by_ref().for_each(|tag| put_tag(&mut response, tag)),
-                b'V' => frame::put(&mut response, b'V', |body| body.put_i32(-1)),
-                b'Z' => {}
-                tag => frame::put(&mut response, *tag, |_| {}),
-            }
-        }
-        if self.end != SegmentEnd::Flush {
-            frame::put_ready(&mut response, reply.status);
-        }
-        response
     }
 
     /// Returns the request for the interceptor, or `None` if the round trip executes nothing.

@@ -71,34 +71,6 @@ impl Segment {
         self.end = SegmentEnd::Sync;
         true
     }
-
-    /// Returns the byte ranges of all bind values.
-    pub(super) fn value_ranges(&self) -> Vec<Range<usize>> {
-        let start = self.bytes.as_ptr() as usize;
-        let bound = self.messages().filter_map(|message| match message {
-            Ok(Message::Bind { values, .. }) => Some(values),
-            _ => None,
-        });
-        let values = bound.flatten().filter_map(|value| value.bytes);
-        values
-            .map(|bytes| {
-                let at = bytes.as_ptr() as usize - start;
-                at..at + bytes.len()
-            })
-            .collect()
-    }
-
-    /// Returns the segment's bytes with one letter changed in the longest text value.
-    pub(super) fn corrupted(&self) -> Option<Bytes> {
-        let values = self.value_ranges().into_iter().filter_map(|at| {
-            let corrupted = rehearsal_proxy::protocol::corrupt(&self.bytes[at.clone()])?;
-            Some((at, corrupted))
-        });
-        let (longest, corrupted) = values.max_by_key(|(at, _)| at.len())?;
-        let mut bytes = BytesMut::from(&self.bytes[..]);
-        bytes[longest].copy_from_slice(&corrupted);
-        Some(bytes.freeze())
-    }
 }
 
 /// Extracts complete segments from a buffer as data arrives. It remembers its position, so that no

@@ -8,7 +8,6 @@ mod durable;
 mod fixture;
 mod injection;
 mod interception;
-mod mutation;
 mod protocol;
 mod raw;
 mod recorder;

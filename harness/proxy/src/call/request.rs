@@ -2,11 +2,9 @@
 
 use std::any::Any;
 use std::fmt::Debug;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use rehearsal_core::call::Payload;
 use rehearsal_core::redact::Redactor;
 
@@ -84,17 +82,6 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
         None
     }
 
-    /// Builds a success reply for a request that never reaches the dependency.
-    ///
-    /// # Errors
-    /// Fails if only the dependency can produce that reply.
-    fn fake_success(&self) -> Result<Reply, String> {
-        Err(format!(
-            "fake success replies are not supported for {}",
-            self.describe()
-        ))
-    }
-
     /// Returns the visibility timeout in seconds, if the request sets one.
     fn visibility_timeout(&self) -> Option<u64> {
         None
@@ -123,42 +110,6 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
         Ok(())
     }
 
-    /// Returns the body with one letter changed. Returns `Some(Err(_))` if this particular request
-    /// cannot be corrupted, and `None` if no request in this protocol can.
-    fn corrupted_body(&self) -> Option<Result<Bytes, String>> {
-        None
-    }
-
-    /// Returns the body with its visibility timeout set to `seconds`. Returns `Some(Err(_))` if
-    /// this request cannot set a visibility timeout, and `None` if the protocol has no visibility
-    /// timeouts.
-    fn body_with_visibility_timeout(&self, _seconds: u64) -> Option<Result<Bytes, String>> {
-        None
-    }
-
-    /// Returns whether the proxy itself must fake success or corrupt this request. This is
-    /// necessary if those faults depend on connection state. [`Self::fake_success`] and
-    /// [`Self::corrupted_body`] are then unused.
-    fn is_altered_by_proxy(&self) -> bool {
-        false
-    }
-
-    /// Returns the part of the harness that can send the request again later.
-    fn replayer(&self) -> Option<Replayer> {
-        None
-    }
-
-    /// Sends the request directly to `address` and ignores the outcome. See [`Replayer::Engine`].
-    fn resend(&self, _address: SocketAddr) -> BoxFuture<'_, ()> {
-        Box::pin(async {})
-    }
-
-    /// Returns whether a proxy sent this request as a copy of an earlier one. See
-    /// [`Replayer::Proxy`].
-    fn is_replay(&self) -> bool {
-        false
-    }
-
     /// Returns the request as a batch, if its entries can fail individually.
     fn batch(&self) -> Option<&dyn Batch> {
         None
@@ -183,14 +134,4 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
     fn query_text(&self) -> Option<String> {
         None
     }
-}
-
-/// The part of the harness that resends a request for a replay fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Replayer {
-    /// The proxy replays the request on behalf of the process. The replay is recorded as a new
-    /// call.
-    Proxy,
-    /// The engine calls [`ProtocolRequest::resend`], even if the process has died.
-    Engine,
 }

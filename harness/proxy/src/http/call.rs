@@ -1,15 +1,12 @@
 //! The parsed HTTP requests and responses that the proxy passes to the interceptor.
 
-use std::net::SocketAddr;
-
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use rehearsal_core::call::Payload;
 use rehearsal_core::redact::Redactor;
 use rehearsal_core::url::{decode, match_path};
 
 use super::HeaderList;
-use crate::call::{Announcement, IdCandidate, ProtocolRequest, ProtocolResponse, Replayer};
+use crate::call::{Announcement, IdCandidate, ProtocolRequest, ProtocolResponse};
 use crate::intercept::{Reply, Request};
 use crate::protocol::INJECTED_ERROR_TEXT;
 
@@ -91,57 +88,11 @@ impl ProtocolRequest for HttpRequest {
         vec![self.path.clone().into(), self.body.clone()]
     }
 
-    fn fake_success(&self) -> Result<Reply, String> {
-        Ok(Reply::new(HttpReply {
-            status: 200,
-            headers: Vec::new().into(),
-            body: Bytes::new(),
-        }))
-    }
-
     fn check_repeatable(&self) -> Result<(), &'static str> {
         if self.is_truncated {
             return Err("cannot send the request twice because its body is streamed");
         }
         Ok(())
-    }
-
-    fn corrupted_body(&self) -> Option<Result<Bytes, String>> {
-        if self.is_truncated {
-            return Some(Err(
-                "cannot corrupt the request because its body is streamed".to_owned(),
-            ));
-        }
-        let body = crate::protocol::corrupt(&self.body).map(Bytes::from);
-        Some(body.ok_or_else(|| {
-            "the request body has no text that is long enough to corrupt".to_owned()
-        }))
-    }
-
-    fn replayer(&self) -> Option<Replayer> {
-        Some(Replayer::Engine)
-    }
-
-    fn resend(&self, address: SocketAddr) -> BoxFuture<'_, ()> {
-        const CONNECTION_HEADERS: [&str; 4] =
-            ["host", "content-length", "connection", "transfer-encoding"];
-        Box::pin(async move {
-            let query = self.query.as_ref();
-            let query = query.map_or(String::new(), |query| format!("?{query}"));
-            let url = format!("http://{address}{}{query}", self.path);
-            let client = reqwest::Client::builder().no_proxy().build();
-            let (Ok(client), Ok(method)) = (client, self.method.parse()) else {
-                return;
-            };
-            let mut request = client.request(method, url);
-            for (name, value) in self.headers.iter() {
-                if !CONNECTION_HEADERS.contains(&name.as_str()) {
-                    request = request.header(name, value);
-                }
-            }
-            // Ignore errors, because the service may have stopped by now.
-            let _ = request.body(self.body.clone()).send().await;
-        })
     }
 
     fn is_service_request(&self) -> bool {

@@ -12,11 +12,8 @@
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use rehearsal_core::call::{Extent, Side};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
 use super::body::{BodyDecoder, BodyDigest};
 use super::client::{Client, ClientClose, Incoming, MAX_STREAM_READ_AHEAD};
@@ -205,17 +202,6 @@ impl<D: Dialect> Connection<D> {
             Some(RequestAction::Forward) => {}
             // A streamed body cannot be sent twice.
             Some(RequestAction::ForwardTwice) => forward_twice = rest.is_none(),
-            Some(RequestAction::ForwardAndReplay(delay)) => {
-                self.spawn_replay(&call, request, delay);
-            }
-            Some(
-                RequestAction::RollBack
-                | RequestAction::AcknowledgeEarly(_)
-                | RequestAction::Corrupt,
-            ) => {
-                let reason = "this fault only applies to database calls";
-                self.interceptor().on_mutation_result(&call, Err(reason));
-            }
             Some(RequestAction::ForwardWithBody(body)) => {
                 // From here on, report the body that the dependency actually receives.
                 let altered_request = self.dialect.with_body(&call.request, &body);
@@ -362,59 +348,6 @@ impl<D: Dialect> Connection<D> {
         }
         client.detach();
         client.unless_closed(&mut decision).await
-    }
-
-    /// Sends a call to this proxy again, on a new connection, as if the process had sent it. The
-    /// reply is discarded.
-    fn spawn_replay(&self, call: &Arc<Call>, request: &RequestMessage, delay: Option<Duration>) {
-        let context = self.context.clone();
-        let call = Arc::clone(call);
-        let mut request = request.clone();
-        // Use a new invocation ID. Otherwise the replay would look like a retry and get the same
-        // fault.
-        request.headers.remove(INVOCATION_HEADER);
-        let invocation = format!("{REPLAY_PREFIX}{}", call.id);
-        request
-            .headers
-            .push(INVOCATION_HEADER, invocation.into_bytes());
-        tokio::spawn(async move {
-            let interceptor = &context.proxy.interceptor;
-            let wait = async {
-                match delay {
-                    Some(delay) => {
-                        tokio::time::sleep(delay).await;
-                        true
-                    }
-                    None => interceptor.wait_for_replay(&call).await,
-                }
-            };
-            let is_due = tokio::select! {
-                is_due = wait => is_due,
-                () = context.closing.cancelled() => false,
-            };
-            if !is_due || context.proxy.gate.is_closed() {
-                return interceptor.on_mutation_result(
-                    &call,
-                    Err("the process exited before the call could be replayed"),
-                );
-            }
-            let sent = async {
-                let mut stream = TcpStream::connect(context.listen_address).await?;
-                stream.write_all(&request.encode_head()).await?;
-                stream.write_all(&request.body).await?;
-                interceptor.on_mutation_result(&call, Ok("was replayed"));
-                let mut response = Vec::new();
-                tokio::select! {
-                    read = stream.read_buf(&mut response) => read.map(|_| ()),
-                    () = context.closing.cancelled() => Ok(()),
-                }
-            };
-            let sent: std::io::Result<()> = sent.await;
-            if let Err(error) = sent {
-                let reason = format!("cannot replay the call: {error}");
-                interceptor.on_mutation_result(&call, Err(&reason));
-            }
-        });
     }
 
     /// Reports a reply that the client will not receive.
@@ -683,12 +616,6 @@ impl<D: Dialect> Connection<D> {
             .on_body_streamed(call, side, len, &sha256, is_complete);
     }
 }
-
-/// The header that holds the invocation ID. The AWS SDK uses the same ID for every retry of a call.
-const INVOCATION_HEADER: &str = "amz-sdk-invocation-id";
-
-/// The prefix that marks an invocation ID as belonging to a replayed call.
-pub const REPLAY_PREFIX: &str = "rehearsal-again-";
 
 /// A response. If its body is incomplete, the [`BodyDecoder`] is present and reads the rest.
 type StreamedResponse = (ResponseMessage, Option<BodyDecoder>);

@@ -179,19 +179,6 @@ pub trait Interceptor: Send + Sync + 'static {
         let _ = (call, effects);
     }
 
-    /// Reports the result of an action that alters a call, such as [`RequestAction::RollBack`].
-    /// `Ok` describes what was done. `Err` explains why the call was forwarded unchanged.
-    fn on_mutation_result(&self, call: &Call, outcome: Result<&str, &str>) {
-        let _ = (call, outcome);
-    }
-
-    /// Waits until it is time to replay `call`. Resolves to `false` if the call will never be
-    /// replayed.
-    fn wait_for_replay(&self, call: &Call) -> BoxFuture<'static, bool> {
-        let _ = call;
-        Box::pin(async { false })
-    }
-
     /// Reports that the client disconnected during a call. `side` is [`Side::Before`] if the call
     /// had not been forwarded yet. It is [`Side::After`] if the client was waiting for the reply.
     fn on_abandoned(&self, call: &Call, side: Side);
@@ -207,22 +194,6 @@ pub enum RequestAction {
     ForwardTwice,
     /// Forward an HTTP request with this body instead of its own.
     ForwardWithBody(bytes::Bytes),
-    /// Run the call, roll it back and report success to the client. For a commit, this rolls back
-    /// the whole transaction.
-    ///
-    /// Only the SQL proxies support this. A call that cannot be rolled back is forwarded
-    /// unchanged. The proxy reports whether it succeeded with [`Interceptor::on_mutation_result`].
-    RollBack,
-    /// Tell the client immediately that its commit succeeded, but perform the commit only after
-    /// this delay. Only the SQL proxies support this. The result is reported to
-    /// [`Interceptor::on_mutation_result`].
-    AcknowledgeEarly(std::time::Duration),
-    /// Change one letter in the request's longest value. Only the SQL proxies support this.
-    /// The result is reported to [`Interceptor::on_mutation_result`].
-    Corrupt,
-    /// Forward an HTTP request, and send it again on a new connection after the delay. If the delay
-    /// is `None`, wait for [`Interceptor::wait_for_replay`] instead.
-    ForwardAndReplay(Option<std::time::Duration>),
     /// Drop the request and disconnect the client.
     Disconnect(CloseMode),
     /// Drop the request and send this reply. If the reply is a PostgreSQL error, the proxy also

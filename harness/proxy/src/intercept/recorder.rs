@@ -34,7 +34,6 @@ pub enum ProxyEvent {
     InvalidAnnouncement(String),
     /// The channel and the payload of a pub/sub message.
     Notified(String),
-    MutationResult(Result<String, String>),
 }
 
 impl ProxyEvent {
@@ -56,7 +55,6 @@ impl ProxyEvent {
             Self::Streamed(side, _, _, false) => format!("truncated {side:?}"),
             Self::InvalidAnnouncement(_) => "invalid announcement".to_owned(),
             Self::Notified(_) => "notified".to_owned(),
-            Self::MutationResult(_) => "mutation result".to_owned(),
         }
     }
 }
@@ -301,12 +299,6 @@ impl Interceptor for Recorder {
 
     fn on_notify(&self, _: &Caller, _: &DependencyName, channel: &str, payload: &str) {
         self.record(ProxyEvent::Notified(format!("{channel} {payload}")));
-    }
-
-    fn on_mutation_result(&self, _: &Call, outcome: Result<&str, &str>) {
-        self.record(ProxyEvent::MutationResult(
-            outcome.map(str::to_owned).map_err(str::to_owned),
-        ));
     }
 
     fn on_abandoned(&self, call: &Call, side: Side) {

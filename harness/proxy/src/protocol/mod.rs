@@ -1,9 +1,5 @@
 //! Helpers that the proxies of all protocols share.
 
-mod corrupt;
-
-pub use self::corrupt::corrupt;
-
 /// The text in an error reply that the harness injects instead of the dependency's real reply.
 pub const INJECTED_ERROR_TEXT: &str = "rehearsal injected error";
 

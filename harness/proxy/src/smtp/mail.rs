@@ -150,10 +150,6 @@ impl ProtocolRequest for Mail {
         vec![self.to_json().into()]
     }
 
-    fn fake_success(&self) -> Result<Reply, String> {
-        Ok(Reply::new(MailReply::ACCEPTED))
-    }
-
     fn may_change_state(&self) -> bool {
         true
     }

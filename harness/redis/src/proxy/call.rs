@@ -100,37 +100,6 @@ impl RedisReply {
     }
 }
 
-/// Returns the reply that a server would send on success. Fails if the reply depends on the
-/// server's data.
-pub(super) fn fake_success_reply(request: &RedisRequest) -> Result<RedisReply, String> {
-    let [command] = request.commands.as_slice() else {
-        return Err("fake success replies are not supported for Redis transactions".to_owned());
-    };
-    if request.transaction {
-        return Err("fake success replies are not supported for Redis transactions".to_owned());
-    }
-    let count_after = |keys: usize| {
-        let items = command.arguments.len().saturating_sub(keys);
-        RespValue::Integer(i64::try_from(items).unwrap_or(i64::MAX))
-    };
-    let result = match (command.name.as_str(), command.arguments.len()) {
-        ("DEL" | "UNLINK", _) => count_after(0),
-        ("HDEL" | "ZREM" | "SREM" | "XDEL" | "SADD" | "LPUSH" | "RPUSH", _) => count_after(1),
-        ("XACK", _) => count_after(2),
-        ("LREM" | "EXPIRE" | "PEXPIRE" | "ZADD", _) => RespValue::Integer(1),
-        ("SET", 2) => RespValue::Status(Bytes::from_static(b"OK")),
-        (name, _) => {
-            return Err(format!(
-                "fake success replies are not supported for `{name}`"
-            ));
-        }
-    };
-    Ok(RedisReply {
-        results: vec![result],
-        ..RedisReply::default()
-    })
-}
-
 impl ProtocolRequest for RedisRequest {
     fn takes_permanent_lock(&self) -> bool {
         self.commands
@@ -179,10 +148,6 @@ impl ProtocolRequest for RedisRequest {
         commands
             .flat_map(|command| command.arguments.iter().cloned())
             .collect()
-    }
-
-    fn fake_success(&self) -> Result<Reply, String> {
-        fake_success_reply(self).map(Reply::new)
     }
 }
 

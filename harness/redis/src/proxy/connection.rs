@@ -314,13 +314,6 @@ impl RedisConnection {
             .await?
         {
             RequestAction::Forward | RequestAction::ForwardWithBody(_) => {}
-            RequestAction::ForwardAndReplay(_)
-            | RequestAction::RollBack
-            | RequestAction::AcknowledgeEarly(_)
-            | RequestAction::Corrupt => {
-                let reason = "this fault is not supported for Redis";
-                self.interceptor().on_mutation_result(&call, Err(reason));
-            }
             RequestAction::ForwardTwice => {
                 self.send_first_of_duplicate(&call, request_bytes, transaction)
                     .await?;

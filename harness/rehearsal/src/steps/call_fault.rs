@@ -9,7 +9,7 @@ use rehearsal_engine::fault::{Effect, Fault, Point};
 use rehearsal_gherkin::{
     Arguments, ProcessRef, ScenarioIssue, StepDefinition, StepError, StepIssue, Table, Value,
 };
-use rehearsal_manifest::protocol::{CallPattern, Capability};
+use rehearsal_manifest::protocol::CallPattern;
 use rehearsal_manifest::{Manifest, nearest};
 
 use super::fault::{AT_STAGE, CHILD, KILL, PROCESS, arm, check_code, fault_step};
@@ -52,45 +52,6 @@ pub(super) fn process_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
              The call proceeds.")
             .example("Given the worker exceeds the visibility timeout before \"update parcels\" of M1 once")
             .read_and_run(manifest, at_call(Some(Side::Before), |()| Effect::Redeliver), arm),
-    ]
-}
-
-/// Returns the steps that affect the call itself, for example by dropping it. The type of fault
-/// determines whether it is injected before or after the call.
-pub(super) fn network_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
-    vec![
-        definition(PROCESS, "gets a fake success reply to")
-            .doc("Discards the call and reports success, as if the system had skipped the call. SQL \
-             statements are run and then rolled back. `COMMIT` is replaced with `ROLLBACK`. \
-             Other calls are not forwarded.")
-            .example("Given the worker gets a fake success reply to \"DeleteMessage\" of M1 once")
-            .read_and_run(manifest, at_call(None, |()| Effect::FakeSuccess), arm),
-        definition(PROCESS, "sends a corrupted request at")
-            .doc("Changes one character in the request's longest string, ignoring IDs. Supported for \
-             HTTP and databases.")
-            .example("Given the worker sends a corrupted request at \"insert into parcels\" of M1 once")
-            .read_and_run(manifest, at_call(None, |()| Effect::Corrupt), arm),
-        definition(PROCESS, "keeps polling at")
-            .doc("Simulates a worker that keeps polling after it should have stopped or paused. The \
-             harness repeats the worker's receive call every 250 ms. The received messages are \
-             not processed.")
-            .example("Given the worker keeps polling at \"ReceiveMessage\" of any message every time")
-            .read_and_run(manifest, at_call(None, |()| Effect::KeepPolling), arm),
-        definition(PROCESS, "sets an excessive visibility timeout at")
-            .doc("Changes the visibility timeout in the request to twelve hours. Applies to \
-             `ReceiveMessage` and `ChangeMessageVisibility`.")
-            .example("Given the worker sets an excessive visibility timeout at \"ChangeMessageVisibility\" of M1 once")
-            .read_and_run(manifest, at_call(None, |()| Effect::ExtendVisibility), arm),
-        definition(PROCESS, "replays its request {duration} after")
-            .doc("Sends the request to the dependency again after the duration, which simulates a \
-             background retry. Supported for HTTP and SQS.")
-            .example("Given the worker replays its request 2s after \"POST /parcels\" of M1 once")
-            .read_and_run(manifest, at_call(None, Effect::Replay), arm),
-        definition(PROCESS, "gets a success reply {duration} before")
-            .doc("Acknowledges a commit immediately but applies it only after the duration. This \
-             simulates a system that does not wait for its commit.")
-            .example("Given the worker gets a success reply 1s before \"commit of update parcels\" of M1 once")
-            .read_and_run(manifest, at_call(None, Effect::EarlyReply), arm),
     ]
 }
 
@@ -267,7 +228,6 @@ fn check_supported(manifest: &Manifest, pattern: &CallPattern) -> StepResult {
 /// Checks that a call can match `pattern`, and that `effect` can be applied to such a call.
 pub(super) fn check(manifest: &Manifest, pattern: &CallPattern, effect: &Effect) -> StepResult {
     check_supported(manifest, pattern)?;
-    let protocol = pattern.protocol();
     match effect {
         Effect::ErrorReply(code) => {
             // PostgreSQL and MySQL have the same patterns, but different codes.
@@ -283,40 +243,7 @@ pub(super) fn check(manifest: &Manifest, pattern: &CallPattern, effect: &Effect)
         Effect::Duplicate => pattern
             .check_duplication()
             .map_err(super::fault::to_step_error),
-        Effect::EarlyReply(_) if !pattern.is_commit() => Err(StepError::invalid(
-            "an early success reply is only supported for commits",
-        )
-        .with_help("use `commit of` followed by part of a statement in the transaction")),
-        Effect::Corrupt if !protocol.supports(Capability::Corrupt) => Err(StepError::invalid(
-            "only SQL statements and HTTP requests can be corrupted",
-        )),
-        Effect::ExtendVisibility
-            if !pattern.action().is_some_and(|(action, _)| {
-                action == "ReceiveMessage" || action.starts_with("ChangeMessageVisibility")
-            }) =>
-        {
-            Err(
-                StepError::invalid("this call does not set a visibility timeout")
-                    .with_help("use `ReceiveMessage` or `ChangeMessageVisibility`"),
-            )
-        }
-        Effect::Replay(_) if !protocol.supports(Capability::Replay) => Err(StepError::invalid(
-            "only HTTP requests and SQS actions can be replayed",
-        )),
-        Effect::KeepPolling
-            if pattern
-                .action()
-                .is_none_or(|(action, _)| action != "ReceiveMessage") =>
-        {
-            Err(
-                StepError::invalid("`keeps polling` requires a receive call").with_help(
-                    "use `ReceiveMessage`, followed by the queue name if there are several queues",
-                ),
-            )
-        }
-        Effect::Delay(delay) | Effect::Pause(delay) | Effect::EarlyReply(delay)
-            if delay.is_zero() =>
-        {
+        Effect::Delay(delay) | Effect::Pause(delay) if delay.is_zero() => {
             Err(StepError::invalid("the delay must be greater than zero"))
         }
         _ => Ok(()),

@@ -132,7 +132,6 @@ fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
         ("faults", faults(fault::other_faults(manifest))),
         ("faults", faults(fault::recoveries())),
         ("faults", faults(call_fault::process_faults(manifest))),
-        ("faults", faults(call_fault::network_faults(manifest))),
         ("faults", faults(call_fault::child_faults(manifest))),
         ("outages", faults(outage::proxy_outages(manifest))),
         ("outages", faults(outage::reply_outages(manifest))),

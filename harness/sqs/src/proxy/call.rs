@@ -3,8 +3,7 @@
 use bytes::Bytes;
 use rehearsal_core::call::Payload;
 use rehearsal_core::redact::Redactor;
-use rehearsal_proxy::call::{Batch, ProtocolRequest, ProtocolResponse, Replayer};
-use rehearsal_proxy::http::connection::REPLAY_PREFIX;
+use rehearsal_proxy::call::{Batch, ProtocolRequest, ProtocolResponse};
 use rehearsal_proxy::intercept::Reply;
 use rehearsal_proxy::protocol::INJECTED_ERROR_TEXT;
 use serde_json::Value;
@@ -127,29 +126,12 @@ impl ProtocolRequest for SqsRequest {
         self.invocation.as_deref()
     }
 
-    fn fake_success(&self) -> Result<Reply, String> {
-        super::mutation::fake_success_reply(self)
-    }
-
     fn visibility_timeout(&self) -> Option<u64> {
         self.body["VisibilityTimeout"].as_u64()
     }
 
     fn may_change_state(&self) -> bool {
         !self.action.starts_with("Get") && !self.action.starts_with("List")
-    }
-
-    fn body_with_visibility_timeout(&self, seconds: u64) -> Option<Result<Bytes, String>> {
-        Some(super::mutation::with_visibility_timeout(self, seconds))
-    }
-
-    fn replayer(&self) -> Option<Replayer> {
-        Some(Replayer::Proxy)
-    }
-
-    fn is_replay(&self) -> bool {
-        self.invocation_id()
-            .is_some_and(|id| id.starts_with(REPLAY_PREFIX))
     }
 
     fn batch(&self) -> Option<&dyn Batch> {

@@ -23,7 +23,6 @@ mod confinement;
 mod correlation;
 mod effects;
 mod error;
-mod mutation;
 mod names;
 mod rewrite;
 mod signer;

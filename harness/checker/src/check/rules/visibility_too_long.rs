@@ -15,10 +15,8 @@ use crate::history::Event;
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let deliveries = ledger.deliveries();
-    // `receives` maps each receive call to the visibility timeout that it requested. If a fault
-    // replaced the timeout in a call, `extended` maps that call to the replacement.
+    // The visibility timeout that each receive call has requested.
     let mut receives: FxHashMap<CallId, u64> = FxHashMap::default();
-    let mut extended: FxHashMap<CallId, u64> = FxHashMap::default();
     // The visibility timeout of each receipt handle: (start in microseconds, length in seconds).
     let mut timeouts: FxHashMap<&str, (u64, u64)> = FxHashMap::default();
     let mut violations = Vec::new();
@@ -31,22 +29,15 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             } => {
                 receives.insert(*call, *seconds);
             }
-            Event::VisibilityExtended { call, seconds } => {
-                extended.insert(*call, *seconds);
-            }
             Event::Delivered { call, receipt, .. } => {
-                if let Some(seconds) = extended.get(call).or(receives.get(call)) {
+                if let Some(seconds) = receives.get(call) {
                     timeouts.insert(receipt, (entry.at_us, *seconds));
                 }
             }
             Event::VisibilityChanged {
-                call,
-                receipt,
-                seconds,
-                ..
+                receipt, seconds, ..
             } => {
-                let requested = u64::try_from(*seconds).unwrap_or_default();
-                let seconds = extended.get(call).copied().unwrap_or(requested);
+                let seconds = u64::try_from(*seconds).unwrap_or_default();
                 timeouts.insert(receipt, (entry.at_us, seconds));
             }
             Event::Expired {
@@ -142,18 +133,6 @@ mod tests {
         // parent exits afterwards.
         let history = HistoryBuilder::from_events(events).exited(ExitCause::Requested, &["M1"]);
         assert_eq!(history.violated_rules(), [Rule::VisibilityTooLong]);
-    }
-
-    #[test]
-    fn uses_timeout_set_by_fault() {
-        let mut events = with_timeout(30, true).events().to_vec();
-        let call = CallId(90);
-        let seconds = 43_200;
-        events.insert(1, Event::VisibilityExtended { call, seconds });
-        assert_eq!(
-            HistoryBuilder::from_events(events).violated_rules(),
-            [Rule::VisibilityTooLong]
-        );
     }
 
     #[test]

@@ -17,11 +17,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
-use rehearsal_checker::history::{Event, Tally};
+use rehearsal_checker::history::Tally;
 use rehearsal_checker::model::Delivery;
 use rehearsal_core::ids::{CallId, FaultId, MessageName, RoleName};
 use rehearsal_core::message_filter::MessageFilter;
-use rehearsal_proxy::call::{RefusedEntry, Replayer};
+use rehearsal_proxy::call::RefusedEntry;
 use rehearsal_proxy::intercept::{Call, CloseMode, Reply, RequestAction};
 
 use super::child_kill::ChildKiller;
@@ -289,17 +289,6 @@ impl FaultEffects {
             .as_ref()
             .map(|disposition| &disposition.injection.decision);
         let injected = match (effect, decision) {
-            // A replay is a separate request, so it cannot conflict with another disposition.
-            (Effect::Replay(delay), _)
-                if call.request.inner().replayer() == Some(Replayer::Engine) =>
-            {
-                if let Some(injector) = self.shared.injector() {
-                    tokio::spawn(injector.replay(Arc::new(call.clone()), *delay));
-                }
-                let confirmation =
-                    Confirmation::Immediate("scheduled a replay of the request".to_owned());
-                return self.log.expect_confirmation(call, *fault, &confirmation);
-            }
             (Effect::LoseRequest | Effect::LoseReply, Some(RequestAction::Disconnect(_))) => {
                 let confirmation =
                     Confirmation::Immediate("another fault dropped the call".to_owned());
@@ -332,13 +321,6 @@ impl FaultEffects {
         };
         match injected {
             Ok(injection) => {
-                if *effect == Effect::ExtendVisibility {
-                    let call = call.id;
-                    let seconds = inject::MAX_VISIBILITY_SECONDS;
-                    self.shared
-                        .history()
-                        .append(Event::VisibilityExtended { call, seconds });
-                }
                 self.log
                     .expect_confirmation(call, *fault, &injection.confirmation);
                 *disposition = Some(Disposition {
@@ -503,9 +485,6 @@ impl GroupedFaults {
                         message: message.clone(),
                     });
                 }
-                // This effect makes a new call instead of changing the current one.
-                // `ForcedReceives` applies it.
-                Effect::KeepPolling => {}
                 _ => grouped.dispositions.push(entry),
             }
         }

@@ -97,11 +97,6 @@ impl FaultLog {
                 .state()
                 .interventions
                 .expect_two_replies(call.id, fault),
-            Confirmation::ByProxy => self
-                .shared
-                .state()
-                .interventions
-                .expect_alteration(call.id, fault),
         }
     }
 
@@ -125,14 +120,6 @@ impl FaultLog {
             Ok(format!("forwarded the request twice ({})", call.id))
         };
         self.record_outcome_for_all(faults, &result);
-    }
-
-    /// Records whether the proxy was able to modify a call.
-    pub(super) fn record_mutation(&self, call: &Call, outcome: Result<&str, &str>) {
-        let faults = self.shared.state().interventions.take_alterations(call.id);
-        let with_call_id = |evidence: &str| format!("{evidence} ({})", call.id);
-        let result = outcome.map(with_call_id).map_err(with_call_id);
-        self.record_outcome_for_all(faults.unwrap_or_default(), &result);
     }
 
     /// Returns the stages at which a non-optional fault is still waiting to trigger.

@@ -125,7 +125,6 @@ impl FaultSchedule {
     /// definition decides.
     fn side_of(&self, fault: &Fault) -> Option<Side> {
         let stage = match &fault.scope.point {
-            _ if fault.effect == Effect::KeepPolling => return None,
             Point::Call { side, .. } => return Some(*side),
             Point::Exact { reply, .. } => return Some(reply.map_or(Side::Before, |_| Side::After)),
             // A call pattern in place of a stage has only one moment, which is after its call.

@@ -16,7 +16,6 @@ mod delivery_order;
 mod fault_effects;
 mod fault_log;
 mod fault_schedule;
-mod forced_receive;
 mod message_tracker;
 mod outage_filter;
 mod outages;
@@ -54,7 +53,6 @@ use self::delivery_order::{DeliveryGate, Target};
 use self::fault_effects::{Disposition, FaultEffects};
 use self::fault_log::FaultLog;
 use self::fault_schedule::FaultSchedule;
-use self::forced_receive::ForcedReceives;
 use self::message_tracker::MessageTracker;
 use self::outage_filter::OutageFilter;
 use self::outages::Outages;
@@ -94,7 +92,6 @@ struct CoordinatorInner {
     redelivery: Redelivery,
     processes: ProcessTracker,
     effects: FaultEffects,
-    forced_receives: ForcedReceives,
     messages: MessageTracker,
     stages: StageRecorder,
     triggers: Triggers,
@@ -125,7 +122,6 @@ impl Coordinator {
             redelivery: Redelivery::new(&shared),
             processes: ProcessTracker::new(&shared),
             effects: FaultEffects::new(&shared),
-            forced_receives: ForcedReceives::new(&shared),
             stages: StageRecorder::new(&shared, Arc::clone(&faults), messages.clone()),
             triggers: Triggers::new(&shared, messages.clone(), call_survey.clone()),
             queue_events: QueueRecorder::new(&shared, messages.clone()),
@@ -356,12 +352,7 @@ impl Coordinator {
             );
             return decision;
         }
-        match self.0.outage_filter.filter_request(call, messages).await {
-            RequestAction::Forward if self.0.forced_receives.matching_fault(call).is_some() => {
-                RequestAction::ForwardAndReplay(None)
-            }
-            decision => decision,
-        }
+        self.0.outage_filter.filter_request(call, messages).await
     }
 
     /// Decides what happens to a reply. The faults that the reply triggers are applied first, and
@@ -657,14 +648,6 @@ impl Interceptor for Coordinator {
         }
         self.0.redelivery.requeue(orphans);
         self.0.shared.history().wake_watchers();
-    }
-
-    fn on_mutation_result(&self, call: &Call, outcome: Result<&str, &str>) {
-        self.0.log.record_mutation(call, outcome);
-    }
-
-    fn wait_for_replay(&self, call: &Call) -> BoxFuture<'static, bool> {
-        self.0.forced_receives.wait_to_repeat(call)
     }
 
     fn on_abandoned(&self, call: &Call, side: Side) {

@@ -5,7 +5,6 @@
 //! trigger. No other call may be handled between these steps.
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
-use std::time::Duration;
 
 use futures::future::BoxFuture;
 use nix::sys::signal::Signal;
@@ -65,9 +64,6 @@ pub(crate) trait Injector: Send + Sync {
     /// Ends the visibility timeouts of deliveries that a consumer still owns. This happens even if
     /// the user passed `--real-time`. Returns the number of queue messages that became visible.
     fn force_visible(&self, deliveries: Vec<Delivery>) -> BoxFuture<'static, usize>;
-
-    /// Repeats a request to a dependency after a delay, bypassing the proxies.
-    fn replay(&self, call: Arc<Call>, delay: Duration) -> BoxFuture<'static, ()>;
 }
 
 /// The mutable state behind the coordinator's lock.

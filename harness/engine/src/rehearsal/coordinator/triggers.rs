@@ -24,7 +24,7 @@ use super::pending_kill::Signals;
 use super::shared::{Shared, State};
 use super::stage_recorder::{HitAttribution, each_or_none};
 use super::survey::{Survey, is_checkpoint, reply_kind, value_digests};
-use crate::fault::{Effect, Point, Times, inject};
+use crate::fault::{Effect, Point, Times};
 use crate::rehearsal::correlation::Correlation;
 use crate::rehearsal::correlation::deferred::{ProvisionalInjection, RecordKind, UndecidedFault};
 use crate::stage;
@@ -307,8 +307,6 @@ impl Triggers {
         let candidates = candidates.filter(|armed| {
             armed.side == side && hit_point.matches(&armed.fault.scope.point, call)
         });
-        let candidates =
-            candidates.filter(|armed| !inject::is_replayed_call(&armed.fault.effect, call));
         for id in candidates.map(|armed| armed.id).collect::<Vec<_>>() {
             if !is_counted(state, id, hit_point, call) {
                 continue;

@@ -10,7 +10,6 @@ use rehearsal_checker::history::ExitCause;
 use rehearsal_checker::model::Delivery;
 use rehearsal_core::ids::{DependencyName, FaultId, Incarnation};
 use rehearsal_process::{Child, ProcessState};
-use rehearsal_proxy::intercept::Call;
 
 use super::super::coordinator::Injector;
 use super::super::tracking::lifecycles::Lifecycle;
@@ -94,14 +93,6 @@ impl Injector for Processes {
                     })
                 }
             }
-        })
-    }
-
-    fn replay(&self, call: Arc<Call>, delay: Duration) -> BoxFuture<'static, ()> {
-        let address = self.0.dependencies.address(&call.dependency);
-        Box::pin(async move {
-            tokio::time::sleep(delay).await;
-            call.request.inner().resend(address).await;
         })
     }
 

@@ -179,12 +179,6 @@ impl Activity {
         self.receives.values().any(|receive| receive.call == call)
     }
 
-    pub(crate) fn has_received_after(&self, consumer: &Incarnation, call: CallId) -> bool {
-        self.receives
-            .iter()
-            .any(|((process, ..), receive)| process == consumer && receive.call > call)
-    }
-
     pub(crate) fn latest_tick(&self, timer: usize, incarnation: &Incarnation) -> Option<Tick> {
         self.ticks.get(&(timer, incarnation.clone())).copied()
     }

@@ -14,8 +14,6 @@ pub(crate) struct Interventions {
     /// The calls that are forwarded twice. Each value lists the faults that requested the
     /// duplicate, and counts the replies so far.
     duplicated: BTreeMap<CallId, (Vec<FaultId>, u32)>,
-    /// The calls that the proxy modifies, and the faults that requested each modification.
-    altered: BTreeMap<CallId, Vec<FaultId>>,
     /// The calls that were forwarded normally, but whose reply an outage will hold, drop or
     /// replace.
     reply_outages: BTreeMap<CallId, (FaultId, Effect)>,
@@ -49,14 +47,6 @@ impl Interventions {
             return None;
         }
         self.duplicated.remove(&call).map(|(faults, _)| faults)
-    }
-
-    pub(crate) fn expect_alteration(&mut self, call: CallId, fault: FaultId) {
-        self.altered.entry(call).or_default().push(fault);
-    }
-
-    pub(crate) fn take_alterations(&mut self, call: CallId) -> Option<Vec<FaultId>> {
-        self.altered.remove(&call)
     }
 
     pub(crate) fn set_reply_outage(&mut self, call: CallId, outage: (FaultId, Effect)) {

@@ -9,10 +9,10 @@ use self::method::{ACK, PUBLISH};
 use crate::Noun;
 use crate::protocol::config::SERVER_PROVIDE_VALUES;
 use crate::protocol::{
-    CallPatternError, Capability, ManifestSyntax, Protocol, ProtocolMutation, ProtocolTerms,
-    QueueOperation, ReceiveMode, Unsupported,
+    CallPatternError, Capability, ManifestSyntax, Protocol, ProtocolTerms, QueueOperation,
+    ReceiveMode, Unsupported,
 };
-use rehearsal_core::normalized::{Signature, SignaturePattern};
+use rehearsal_core::normalized::SignaturePattern;
 
 pub const AMQP: &dyn Protocol = &Amqp;
 
@@ -99,16 +99,6 @@ impl Protocol for Amqp {
             PUBLISH => Some(QueueOperation::Send),
             ACK => Some(QueueOperation::Delete),
             _ => method::is_receive(action).then_some(QueueOperation::Receive),
-        }
-    }
-
-    fn mutations(&self, request: &Signature) -> &'static [ProtocolMutation] {
-        match request {
-            Signature::Action {
-                action,
-                queue: Some(_),
-            } if action == ACK || action == PUBLISH => &[ProtocolMutation::FakeSuccess],
-            _ => &[],
         }
     }
 }

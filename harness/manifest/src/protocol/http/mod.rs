@@ -5,10 +5,8 @@ mod config;
 pub(crate) use self::config::is_write_by_default;
 pub use self::config::{HttpConfig, ReplyBody, Route, RouteReply};
 use crate::SelectorTarget;
-use crate::protocol::{
-    CallPatternError, Capability, ManifestSyntax, Protocol, ProtocolMutation, ProtocolTerms,
-};
-use rehearsal_core::normalized::{Signature, SignaturePattern, path};
+use crate::protocol::{CallPatternError, Capability, ManifestSyntax, Protocol, ProtocolTerms};
+use rehearsal_core::normalized::{SignaturePattern, path};
 
 pub const HTTP: &dyn Protocol = &Http;
 
@@ -85,27 +83,11 @@ impl Protocol for Http {
     }
 
     fn capabilities(&self) -> &'static [Capability] {
-        &[
-            Capability::ErrorStatus,
-            Capability::Replay,
-            Capability::Corrupt,
-        ]
+        &[Capability::ErrorStatus]
     }
 
     fn is_service(&self) -> bool {
         true
-    }
-
-    fn mutations(&self, request: &Signature) -> &'static [ProtocolMutation] {
-        match request {
-            Signature::Request { method, .. } if !is_read_only(method) => &[
-                ProtocolMutation::Duplicate,
-                ProtocolMutation::Replay,
-                ProtocolMutation::FakeSuccess,
-                ProtocolMutation::Corrupt,
-            ],
-            _ => &[],
-        }
     }
 }
 

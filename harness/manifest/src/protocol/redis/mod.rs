@@ -12,11 +12,9 @@ pub use self::config::RedisConfig;
 pub use self::queue::{KeyKind, RedisQueue};
 use crate::SelectorTarget;
 use crate::protocol::config::SERVER_PROVIDE_VALUES;
-use crate::protocol::{
-    CallPatternError, ManifestSyntax, Protocol, ProtocolMutation, ProtocolTerms, ReceiveMode,
-};
+use crate::protocol::{CallPatternError, ManifestSyntax, Protocol, ProtocolTerms, ReceiveMode};
 pub use crate::values::key_pattern::KeyPattern;
-use rehearsal_core::normalized::{Signature, SignaturePattern};
+use rehearsal_core::normalized::SignaturePattern;
 
 pub const REDIS: &dyn Protocol = &Redis;
 
@@ -71,42 +69,5 @@ impl Protocol for Redis {
 
     fn receive_mode(&self) -> Option<ReceiveMode> {
         Some(ReceiveMode::Popped)
-    }
-
-    fn mutations(&self, request: &Signature) -> &'static [ProtocolMutation] {
-        match request {
-            Signature::Commands(commands) if matches!(commands.as_slice(), [one] if can_fake_success(one)) => {
-                &[ProtocolMutation::FakeSuccess]
-            }
-            _ => &[],
-        }
-    }
-}
-
-/// Returns whether the proxy can fake a success reply to a command.
-///
-/// The listed commands enqueue, remove or acknowledge a job, or update a lease.
-fn can_fake_success(command: &str) -> bool {
-    const FAKEABLE: [&str; 12] = [
-        "DEL", "UNLINK", "HDEL", "ZREM", "SREM", "XDEL", "XACK", "LREM", "LPUSH", "RPUSH", "ZADD",
-        "SADD",
-    ];
-    let name = command.split(' ').next().unwrap_or_default();
-    FAKEABLE.contains(&name.to_ascii_uppercase().as_str())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn fakes_success_only_for_known_replies() {
-        let mutations = |commands: &[&str]| {
-            let commands = commands.iter().map(ToString::to_string);
-            REDIS.mutations(&Signature::Commands(commands.collect()))
-        };
-        assert_eq!(mutations(&["XACK jobs"]), [ProtocolMutation::FakeSuccess]);
-        assert!(mutations(&["GET jobs"]).is_empty());
-        assert!(mutations(&["LREM jobs", "LPUSH dead"]).is_empty());
     }
 }

@@ -5,10 +5,10 @@ mod config;
 pub use self::config::{FIFO_QUEUE, FIFO_SUFFIX, QUEUE_ATTRIBUTES, Queue, SqsConfig};
 use crate::protocol::config::SERVER_PROVIDE_VALUES;
 use crate::protocol::{
-    CallPatternError, Capability, ManifestSyntax, Protocol, ProtocolMutation, ProtocolTerms,
-    QueueOperation, ReceiveMode,
+    CallPatternError, Capability, ManifestSyntax, Protocol, ProtocolTerms, QueueOperation,
+    ReceiveMode,
 };
-use rehearsal_core::normalized::{Signature, SignaturePattern};
+use rehearsal_core::normalized::SignaturePattern;
 
 pub const SQS: &dyn Protocol = &Sqs;
 
@@ -70,7 +70,6 @@ impl Protocol for Sqs {
             Capability::ErrorCode,
             Capability::StopServer,
             Capability::RejectEntry,
-            Capability::Replay,
         ]
     }
 
@@ -84,25 +83,6 @@ impl Protocol for Sqs {
             "ReceiveMessage" => Some(QueueOperation::Receive),
             "DeleteMessage" | "DeleteMessageBatch" => Some(QueueOperation::Delete),
             _ => None,
-        }
-    }
-
-    fn mutations(&self, request: &Signature) -> &'static [ProtocolMutation] {
-        let Signature::Action { action, .. } = request else {
-            return &[];
-        };
-        match action.strip_suffix("Batch").unwrap_or(action) {
-            "DeleteMessage" => &[ProtocolMutation::FakeSuccess],
-            "SendMessage" => &[ProtocolMutation::FakeSuccess, ProtocolMutation::Replay],
-            "ChangeMessageVisibility" => &[
-                ProtocolMutation::FakeSuccess,
-                ProtocolMutation::LongVisibility,
-            ],
-            "ReceiveMessage" => &[
-                ProtocolMutation::LongVisibility,
-                ProtocolMutation::KeepPolling,
-            ],
-            _ => &[],
         }
     }
 }

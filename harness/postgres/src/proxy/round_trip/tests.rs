@@ -1,5 +1,6 @@
 //! Tests for tracking the reply to a round trip.
 
+use bytes::{BufMut as _, BytesMut};
 use proptest::prelude::*;
 
 use super::super::segment::Segmenter;
@@ -94,6 +95,6 @@ proptest! {
                 break;
             }
         }
-        let _ = (round_trip.reply(), round_trip.success_response(&round_trip.reply()));
+        let _ = round_trip.reply();
     }
 }

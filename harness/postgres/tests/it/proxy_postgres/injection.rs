@@ -3,7 +3,7 @@
 use futures::FutureExt;
 use rehearsal_postgres::proxy::{SqlError, SqlReply, TransactionStatus};
 use rehearsal_proxy::intercept::{CloseMode, Reply, ReplyAction, RequestAction};
-use sqlx::{Connection, Executor};
+use sqlx::Connection;
 
 use super::fixture::Fixture;
 use super::raw;
@@ -16,17 +16,6 @@ fn error() -> Reply {
             message: "injected".into(),
         }),
         status: TransactionStatus::Failed,
-        durable: Vec::new(),
-        effects: Vec::new(),
-        is_in_doubt: false,
-    })
-}
-
-fn success(tag: &str) -> Reply {
-    Reply::new(SqlReply {
-        tags: vec![tag.into()],
-        error: None,
-        status: TransactionStatus::Idle,
         durable: Vec::new(),
         effects: Vec::new(),
         is_in_doubt: false,
@@ -184,25 +173,6 @@ async fn replaced_reply_hides_committed_write() {
     );
     assert_eq!(raw.query("COMMIT").await, (None, 'I'));
     assert_eq!(fixture.rows().await, [1]);
-}
-
-#[tokio::test]
-async fn client_accepts_fake_success() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
-    let mut proxied = fixture.proxied().await;
-    fixture.recorder.before("INSERT", || {
-        async { RequestAction::Respond(success("INSERT 0 7")) }.boxed()
-    });
-    let insert = sqlx::query("INSERT INTO t VALUES ($1)")
-        .bind(1)
-        .execute(&mut proxied)
-        .await;
-    assert_eq!(insert.unwrap().rows_affected(), 7);
-    let insert = proxied.execute("INSERT INTO t VALUES (2)").await;
-    assert_eq!(insert.unwrap().rows_affected(), 7);
-    assert!(fixture.rows().await.is_empty());
 }
 
 #[tokio::test]

@@ -104,18 +104,6 @@ impl PgRecorder {
         durable.map(|statement| statement.sql.to_string()).collect()
     }
 
-    /// Returns the outcome of each attempted protocol mutation.
-    pub fn mutation_results(&self) -> Vec<Result<String, String>> {
-        let events = self.events();
-        events
-            .into_iter()
-            .filter_map(|event| match event {
-                ProxyEvent::MutationResult(outcome) => Some(outcome),
-                _ => None,
-            })
-            .collect()
-    }
-
     pub async fn wait_for_disconnect(&self) -> String {
         self.wait_until(|events| {
             events.iter().find_map(|event| match event {

@@ -274,45 +274,6 @@ async fn database_calls_cannot_be_duplicated() {
 }
 
 #[tokio::test]
-async fn mutation_is_confirmed_by_proxy() {
-    let fixture = armed(Effect::FakeSuccess, "shipped");
-    let call = fixture.insert("shipments", "job-M1");
-    assert!(matches!(
-        fixture.before(&call).await,
-        RequestAction::RollBack
-    ));
-    assert!(confirmed(&fixture).is_empty() && fixture.coordinator.log().has_faults_in_progress());
-    fixture
-        .coordinator
-        .on_mutation_result(&call, Ok("rolled back"));
-    assert_eq!(confirmed(&fixture).len(), 1);
-    assert!(!fixture.coordinator.log().has_faults_in_progress());
-
-    let fixture = armed(Effect::Corrupt, "shipped");
-    let call = fixture.insert("shipments", "job-M1");
-    assert!(matches!(
-        fixture.before(&call).await,
-        RequestAction::Corrupt
-    ));
-    fixture
-        .coordinator
-        .on_mutation_result(&call, Err("no text"));
-    assert!(confirmed(&fixture).is_empty() && unconfirmed(&fixture)[0].starts_with("no text"));
-}
-
-#[tokio::test]
-async fn extending_visibility_of_delete_is_unconfirmed() {
-    let fixture = armed(Effect::ExtendVisibility, "removed");
-    let _ = fixture.receive_messages(&fixture.packer, &["M1"]).await;
-    let call = deletion(&fixture, &["M1"]);
-    assert!(matches!(
-        fixture.before(&call).await,
-        RequestAction::Forward
-    ));
-    insta::assert_snapshot!(unconfirmed(&fixture)[0]);
-}
-
-#[tokio::test]
 async fn rejects_one_batch_entry() {
     let fixture = armed(Effect::RejectEntry("InternalError".to_owned()), "removed");
     let _ = fixture

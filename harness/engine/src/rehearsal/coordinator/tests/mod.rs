@@ -103,12 +103,6 @@ impl Injector for FakeInjector {
         .boxed()
     }
 
-    fn replay(&self, call: Arc<Call>, _: std::time::Duration) -> BoxFuture<'static, ()> {
-        let replayed = format!("again {}", call.id);
-        self.expired.lock().unwrap().push(replayed);
-        Box::pin(async {})
-    }
-
     fn process(&self, _: Incarnation) -> BoxFuture<'static, Option<rehearsal_process::Child>> {
         Box::pin(async { None })
     }

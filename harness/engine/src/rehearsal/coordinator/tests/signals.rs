@@ -1,7 +1,5 @@
 //! Tests faults that send a signal before or after a call.
 
-use std::time::Duration;
-
 use rehearsal_core::call::Side;
 use rehearsal_proxy::intercept::{CloseMode, Gate};
 
@@ -442,10 +440,6 @@ impl Injector for OwningInjector {
     }
 
     fn expire(&self, _: Vec<Delivery>) -> BoxFuture<'static, ()> {
-        Box::pin(async {})
-    }
-
-    fn replay(&self, _: Arc<Call>, _: Duration) -> BoxFuture<'static, ()> {
         Box::pin(async {})
     }
 }
