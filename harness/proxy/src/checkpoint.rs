@@ -8,7 +8,7 @@
 //! which pauses the process at the stage.
 //!
 //! The interceptor sees an announcement as a call to a dependency named `checkpoint`. This module
-//! invokes [`Interceptor::before`] when the announcement arrives, and [`Interceptor::on_forwarded`]
+//! invokes [`Interceptor::before`] when the announcement arrives, and reports [`ProxyEvent::Forwarded`]
 //! once the stage counts as reached. No server replies, so [`Interceptor::after`] is never invoked.
 //!
 //! The URL contains a token, so that other programs on the machine cannot announce stages. The
@@ -27,8 +27,8 @@ use crate::http::connection::ConnectionEnd;
 use crate::http::message::{RequestMessage, ResponseMessage};
 use crate::http::{HttpReply, HttpRequest};
 use crate::intercept::{
-    CloseMode, ConnectionContext, Gate, Interceptor, Proxy, ProxyContext, Reply, Request,
-    RequestAction,
+    CloseMode, ConnectionContext, Gate, Interceptor, Proxy, ProxyContext, ProxyEvent, Reply,
+    Request, RequestAction,
 };
 use crate::tls::{Stream, Tls};
 pub use rehearsal_core::call::CHECKPOINT as DEPENDENCY;
@@ -148,7 +148,10 @@ async fn serve_announcements(
             Ok(announcement) => announcement,
             Err((status, reason)) => {
                 let interceptor = &context.proxy.interceptor;
-                interceptor.on_invalid_announcement(&context.proxy.caller, &reason);
+                interceptor.on_event(ProxyEvent::InvalidAnnouncement(
+                    &context.proxy.caller,
+                    &reason,
+                ));
                 let refusal = ResponseMessage::error(status, &reason);
                 client.send(&refusal, &request, false).await;
                 return ConnectionEnd::with_close(reason);
@@ -213,7 +216,7 @@ async fn handle_announcement(
         .await
     {
         None => {
-            interceptor.on_abandoned(&call, Side::Before);
+            interceptor.on_event(ProxyEvent::Abandoned(&call, Side::Before));
             return Break(ConnectionEnd::client_closed());
         }
         Some(RequestAction::Disconnect(mode)) => return Break(ConnectionEnd::discarded(mode)),
@@ -230,7 +233,7 @@ async fn handle_announcement(
         ) => {
             let forwarded = context.proxy.gate.forward(async { Ok(()) }).await;
             let extent = forwarded.unwrap_or(Extent::Nothing);
-            interceptor.on_forwarded(&call, extent);
+            interceptor.on_event(ProxyEvent::Forwarded(&call, extent));
             if extent != Extent::Full {
                 return Break(ConnectionEnd::gate_closed());
             }

@@ -25,7 +25,8 @@ use rehearsal_core::ids::CallId;
 use rehearsal_proxy::call::{ProtocolResponse, QueueEffect};
 use rehearsal_proxy::intercept::socket::{self, BufferedSocket, Interrupted, close_reason};
 use rehearsal_proxy::intercept::{
-    Call, CloseMode, ConnectionContext, Interceptor, Reply, ReplyAction, Request, RequestAction,
+    Call, CloseMode, ConnectionContext, Interceptor, ProxyEvent, Reply, ReplyAction, Request,
+    RequestAction,
 };
 use rehearsal_proxy::protocol::INJECTED_ERROR_TEXT;
 use rehearsal_proxy::tls::Stream;
@@ -698,7 +699,8 @@ impl AmqpConnection {
                     .await
             }
         };
-        self.interceptor().on_forwarded(call, extent);
+        self.interceptor()
+            .on_event(ProxyEvent::Forwarded(call, extent));
         if let Some(interrupted) = interrupted {
             return Err(interrupted.into());
         }
@@ -712,7 +714,7 @@ impl AmqpConnection {
             channel.on_forwarded(command, &mut view.queues(), &mut forwarded);
             if !forwarded.effects.is_empty() {
                 self.interceptor()
-                    .on_queue_effects(call, &forwarded.effects);
+                    .on_event(ProxyEvent::QueueEffects(call, &forwarded.effects));
             }
             let is_moving = !forwarded.effects.is_empty() || !forwarded.unconfirmed.is_empty();
             current.in_transit = is_moving.then_some(in_transit);
@@ -969,8 +971,10 @@ impl AmqpConnection {
     /// their unacknowledged deliveries.
     pub(super) fn release(&mut self, channel: u16) {
         for (call, receipt) in self.forget(channel) {
-            self.interceptor()
-                .on_queue_effects(&call, &[QueueEffect::Released(receipt)]);
+            self.interceptor().on_event(ProxyEvent::QueueEffects(
+                &call,
+                &[QueueEffect::Released(receipt)],
+            ));
         }
     }
 
@@ -1073,7 +1077,8 @@ impl AmqpConnection {
                         reason: "its channel was closed".to_owned(),
                     }
                 };
-                self.interceptor().on_forwarded(call, Extent::Full);
+                self.interceptor()
+                    .on_event(ProxyEvent::Forwarded(call, Extent::Full));
                 self.held_delivery = Some(self.hold_after(call, reply, true));
                 return Ok(());
             }
@@ -1142,7 +1147,8 @@ impl AmqpConnection {
             // For a held reply, poll the decision future once before dropping it. The first poll
             // records the stages that the process reached with this call.
             if held.side == Side::Before || held.decision.now_or_never().is_none() {
-                self.interceptor().on_abandoned(&held.call, held.side);
+                self.interceptor()
+                    .on_event(ProxyEvent::Abandoned(&held.call, held.side));
             }
         }
     }
@@ -1184,7 +1190,8 @@ impl AmqpConnection {
         let Some(current) = self.current.as_ref().filter(|_| self.is_awaiting_broker()) else {
             return;
         };
-        self.interceptor().on_abandoned(&current.call, Side::After);
+        self.interceptor()
+            .on_event(ProxyEvent::Abandoned(&current.call, Side::After));
         while self.read_broker().await.is_ok() && self.is_awaiting_broker() {
             self.broker.socket.close_reason = close_reason(self.broker.socket.fill().await);
         }

@@ -8,10 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
-use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName};
 use rehearsal_proxy::intercept::{
-    Call, Gate, Interceptor, ProxyContext, Reply, ReplyAction, RequestAction,
+    Call, Gate, Interceptor, ProxyContext, ProxyEvent, Reply, ReplyAction, RequestAction,
 };
 use rehearsal_proxy::tls::Tls;
 use tokio::io::copy_bidirectional;
@@ -26,15 +25,14 @@ impl Interceptor for PassThrough {
     fn on_connect(&self, _: &Caller, _: &DependencyName) -> ConnectionId {
         ConnectionId(1)
     }
-    fn on_disconnect(&self, _: ConnectionId, _: &str) {}
+    fn on_event(&self, _: ProxyEvent<'_>) {}
+
     fn before(&self, _: Arc<Call>) -> BoxFuture<'static, RequestAction> {
         Box::pin(async { RequestAction::Forward })
     }
-    fn on_forwarded(&self, _: &Call, _: Extent) {}
     fn after(&self, _: Arc<Call>, _: Arc<Reply>, _: bool) -> BoxFuture<'static, ReplyAction> {
         Box::pin(async { ReplyAction::Deliver })
     }
-    fn on_abandoned(&self, _: &Call, _: Side) {}
 }
 
 /// Returns a proxy context that forwards every call to `upstream`.

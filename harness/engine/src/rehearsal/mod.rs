@@ -63,7 +63,7 @@ use rehearsal_core::ids::{
 };
 use rehearsal_core::state::Store;
 use rehearsal_manifest::Manifest;
-use rehearsal_proxy::intercept::Interceptor as _;
+use rehearsal_proxy::intercept::{Interceptor as _, ProxyEvent};
 
 use self::bypass::BypassAudit;
 use self::coordinator::{Coordinator, CoordinatorSlot, Injector};
@@ -587,7 +587,8 @@ impl Rehearsal {
 
         self.processes.shut_down().await;
         for reason in self.dependencies.redirects.refusals() {
-            self.coordinator.on_connection_error(&reason);
+            self.coordinator
+                .on_event(ProxyEvent::ConnectionError(&reason));
         }
         for warning in self.network_warnings() {
             self.coordinator.warn_once(warning);

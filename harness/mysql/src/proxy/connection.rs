@@ -8,7 +8,7 @@ use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::sql::StatementKind;
 use rehearsal_proxy::intercept::socket::{self, BufferedSocket, Interrupted, close_reason};
 use rehearsal_proxy::intercept::{
-    Call, CloseMode, ConnectionContext, Reply, ReplyAction, Request, RequestAction,
+    Call, CloseMode, ConnectionContext, ProxyEvent, Reply, ReplyAction, Request, RequestAction,
 };
 use rehearsal_proxy::tls::{Authority, Stream};
 use rehearsal_sql::SqlReply;
@@ -281,7 +281,12 @@ impl Connection {
             MAX_READ_AHEAD,
         )
         .await;
-        call.inspect(|call| self.context.proxy.interceptor.on_forwarded(call, extent));
+        call.inspect(|call| {
+            self.context
+                .proxy
+                .interceptor
+                .on_event(ProxyEvent::Forwarded(call, extent));
+        });
         if extent == Extent::Nothing {
             call.inspect(|call| self.watcher.forget(call.id));
         } else {
@@ -417,7 +422,7 @@ impl Connection {
                     .await,
             );
         } else if let Some(call) = &last_call {
-            interceptor.on_abandoned(call, Side::After);
+            interceptor.on_event(ProxyEvent::Abandoned(call, Side::After));
         }
         self.server.shutdown().await;
         // A statement that waits for a lock outlives its client, and takes effect later.

@@ -42,7 +42,7 @@ use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::sql::StatementKind;
 use rehearsal_proxy::intercept::socket::{self, BufferedSocket, Interrupted, close_reason};
 use rehearsal_proxy::intercept::{
-    Call, CloseMode, ConnectionContext, Reply, ReplyAction, Request, RequestAction,
+    Call, CloseMode, ConnectionContext, ProxyEvent, Reply, ReplyAction, Request, RequestAction,
 };
 
 use super::copy::{CopyContext, CopyIn};
@@ -222,9 +222,12 @@ impl PgConnection {
         let mut texts = texts.split(|&byte| byte == 0).map(frame::lossy);
         if let (Some(channel), Some(payload)) = (texts.next(), texts.next()) {
             let proxy = &self.context.proxy;
-            proxy
-                .interceptor
-                .on_notify(&proxy.caller, &proxy.dependency, &channel, &payload);
+            proxy.interceptor.on_event(ProxyEvent::Pushed {
+                caller: &proxy.caller,
+                dependency: &proxy.dependency,
+                channel: &channel,
+                payload: &payload,
+            });
         }
     }
 
@@ -338,7 +341,10 @@ impl PgConnection {
             if extent == Extent::Nothing {
                 self.watcher.forget(call.id);
             }
-            self.context.proxy.interceptor.on_forwarded(&call, extent);
+            self.context
+                .proxy
+                .interceptor
+                .on_event(ProxyEvent::Forwarded(&call, extent));
         }
         if extent == Extent::Nothing {
             self.outstanding = None;
@@ -786,7 +792,7 @@ impl PgConnection {
             .as_ref()
             .and_then(|outstanding| outstanding.call.as_ref())
         {
-            interceptor.on_abandoned(call, Side::After);
+            interceptor.on_event(ProxyEvent::Abandoned(call, Side::After));
         }
         upstream.shutdown().await;
         let mut late = outstanding.filter(|outstanding| outstanding.call.is_some());

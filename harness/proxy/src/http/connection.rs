@@ -23,7 +23,7 @@ use super::reader::{MAX_BODY_LEN, MalformedHttp, ReadError, StreamEnd};
 use super::upstream::{Buffering, Fallback, Forwarded, ReplyError, Upstream};
 use super::{HttpRequest, chunked};
 use crate::intercept::{
-    Call, CloseMode, ConnectionContext, Gate, Interceptor, Reply, ReplyAction, Request,
+    Call, CloseMode, ConnectionContext, Gate, Interceptor, ProxyEvent, Reply, ReplyAction, Request,
     RequestAction,
 };
 use crate::tls::Stream;
@@ -196,7 +196,8 @@ impl<D: Dialect> Connection<D> {
         let mut forward_twice = false;
         match self.await_decision(&call, client).await {
             None => {
-                self.interceptor().on_abandoned(&call, Side::Before);
+                self.interceptor()
+                    .on_event(ProxyEvent::Abandoned(&call, Side::Before));
                 return Break(ConnectionEnd::client_closed());
             }
             Some(RequestAction::Forward) => {}
@@ -289,7 +290,8 @@ impl<D: Dialect> Connection<D> {
             client_closed,
             connect_error,
         } = forwarded;
-        self.interceptor().on_forwarded(&call, extent);
+        self.interceptor()
+            .on_event(ProxyEvent::Forwarded(&call, extent));
         let client_closed = client_closed || client.is_detached();
         if client_closed {
             let side = if extent == Extent::Nothing {
@@ -297,7 +299,8 @@ impl<D: Dialect> Connection<D> {
             } else {
                 Side::After
             };
-            self.interceptor().on_abandoned(&call, side);
+            self.interceptor()
+                .on_event(ProxyEvent::Abandoned(&call, side));
         }
         let is_head = request.method == "HEAD";
         if client_closed || (self.gate().is_closed() && extent != Extent::Full) {
@@ -320,7 +323,8 @@ impl<D: Dialect> Connection<D> {
         } else {
             let on_client_closed = || {
                 client_closed = true;
-                self.interceptor().on_abandoned(&call, Side::After);
+                self.interceptor()
+                    .on_event(ProxyEvent::Abandoned(&call, Side::After));
             };
             upstream
                 .read_reply(
@@ -398,7 +402,8 @@ impl<D: Dialect> Connection<D> {
             .after(Arc::clone(&call), Arc::clone(&recorded), deliverable);
         match client.unless_closed(after).await {
             None => {
-                self.interceptor().on_abandoned(&call, Side::After);
+                self.interceptor()
+                    .on_event(ProxyEvent::Abandoned(&call, Side::After));
                 Break(ConnectionEnd::client_closed())
             }
             Some(ReplyAction::Deliver) => match reply {
@@ -462,13 +467,15 @@ impl<D: Dialect> Connection<D> {
         client: &mut Client,
     ) -> ControlFlow<ConnectionEnd> {
         if self.gate().is_closed() {
-            self.interceptor().on_abandoned(call, Side::After);
+            self.interceptor()
+                .on_event(ProxyEvent::Abandoned(call, Side::After));
             return Break(ConnectionEnd::gate_closed());
         }
         let wants_keep_alive = request.keep_alive();
         let keep_alive = wants_keep_alive && response.keep_alive;
         if !client.send(response, request, keep_alive).await {
-            self.interceptor().on_abandoned(call, Side::After);
+            self.interceptor()
+                .on_event(ProxyEvent::Abandoned(call, Side::After));
             return Break(ConnectionEnd::client_closed());
         }
         match (wants_keep_alive, response.keep_alive) {
@@ -550,7 +557,8 @@ impl<D: Dialect> Connection<D> {
         upstream: &mut Upstream,
     ) -> ControlFlow<ConnectionEnd> {
         if self.gate().is_closed() {
-            self.interceptor().on_abandoned(call, Side::After);
+            self.interceptor()
+                .on_event(ProxyEvent::Abandoned(call, Side::After));
             return Break(ConnectionEnd::gate_closed());
         }
         let framing = match (rest.length(), request.version) {
@@ -594,7 +602,8 @@ impl<D: Dialect> Connection<D> {
         self.report_streamed(call, Side::After, digest, end.is_none());
         if let Some(end) = end {
             if end.close != ClientClose::Disconnect(CloseMode::Reset) {
-                self.interceptor().on_abandoned(call, Side::After);
+                self.interceptor()
+                    .on_event(ProxyEvent::Abandoned(call, Side::After));
             }
             upstream.abandon();
             return Break(end);
@@ -612,8 +621,13 @@ impl<D: Dialect> Connection<D> {
 
     fn report_streamed(&self, call: &Call, side: Side, digest: BodyDigest, is_complete: bool) {
         let (len, sha256) = digest.finish();
-        self.interceptor()
-            .on_body_streamed(call, side, len, &sha256, is_complete);
+        self.interceptor().on_event(ProxyEvent::BodyStreamed {
+            call,
+            side,
+            len,
+            sha256: &sha256,
+            is_complete,
+        });
     }
 }
 

@@ -7,7 +7,7 @@ use std::io;
 
 use bytes::BytesMut;
 
-use crate::intercept::ProxyContext;
+use crate::intercept::{ProxyContext, ProxyEvent};
 use crate::tls::{Stream, is_tls_error};
 
 const MAX_CONNECT_LEN: usize = 16 * 1024;
@@ -55,11 +55,13 @@ pub(super) async fn accept_tunnel(client: &mut Stream, proxy: &ProxyContext) -> 
     }
     let accepted = Box::pin(authority.accept_as(&host, client)).await;
     if let Some(error) = accepted.as_ref().err().filter(|error| is_tls_error(error)) {
-        proxy.interceptor.on_connection_error(&format!(
-            "the TLS handshake for `{host}` with the proxy for `{}` failed: {error}; configure \
+        proxy
+            .interceptor
+            .on_event(ProxyEvent::ConnectionError(&format!(
+                "the TLS handshake for `{host}` with the proxy for `{}` failed: {error}; configure \
              the process to trust the file that its variable `SSL_CERT_FILE` names",
-            proxy.dependency
-        ));
+                proxy.dependency
+            )));
     }
     accepted
 }

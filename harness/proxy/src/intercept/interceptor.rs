@@ -19,8 +19,8 @@ use crate::call::QueueEffect;
 /// immediately and return a future that resolves to the decision. While that future is pending, the
 /// call is *held*.
 ///
-/// If the client disconnects while its call is held, the proxy drops the future and invokes
-/// [`Self::on_abandoned`]. The exception is a call for which [`Self::is_delayed`] returns `true`.
+/// If the client disconnects while its call is held, the proxy drops the future and reports
+/// [`ProxyEvent::Abandoned`]. The exception is a call for which [`Self::is_delayed`] returns `true`.
 pub trait Interceptor: Send + Sync + 'static {
     /// Allocates an ID for a new call.
     fn next_call_id(&self) -> CallId;
@@ -28,26 +28,8 @@ pub trait Interceptor: Send + Sync + 'static {
     /// Reports a new client connection and returns its ID.
     fn on_connect(&self, caller: &Caller, dependency: &DependencyName) -> ConnectionId;
 
-    /// Reports the source and destination addresses of a client connection. Closing `gate` stops
-    /// all forwarding on that connection.
-    fn on_accept(
-        &self,
-        connection: ConnectionId,
-        addresses: (SocketAddr, SocketAddr),
-        gate: &Arc<Gate>,
-    ) {
-        let _ = (connection, addresses, gate);
-    }
-
-    /// Reports the local address of a connection from the proxy to a dependency. The harness
-    /// compares these addresses with the dependency's log to detect clients that bypass the proxy.
-    fn on_upstream_connect(&self, dependency: &DependencyName, local: SocketAddr) {
-        let _ = (dependency, local);
-    }
-
-    /// Reports that a connection has ended completely. The client has disconnected, and the proxy
-    /// has no open connection to the dependency.
-    fn on_disconnect(&self, connection: ConnectionId, reason: &str);
+    /// Reports something that needs no decision.
+    fn on_event(&self, event: ProxyEvent<'_>);
 
     /// Returns whether the application keeps its own address, and so its own login, for
     /// `dependency`.
@@ -56,22 +38,8 @@ pub trait Interceptor: Send + Sync + 'static {
         false
     }
 
-    /// Reports where a call's request ends in its connection, before [`Self::before`].
-    fn on_position(&self, call: CallId, position: Position) {
-        let _ = (call, position);
-    }
-
-    /// Reports that a client has subscribed to a pub/sub channel.
-    fn on_subscribe(&self, caller: &Caller, dependency: &DependencyName) {
-        let _ = (caller, dependency);
-    }
-
     /// Decides what happens to a call before it is forwarded.
     fn before(&self, call: Arc<Call>) -> BoxFuture<'static, RequestAction>;
-
-    /// Reports how much of a call the dependency received. The proxy always invokes this method
-    /// before [`Self::after`].
-    fn on_forwarded(&self, call: &Call, extent: Extent);
 
     /// Decides what happens to a reply before it is delivered. `deliverable` is `false` if the
     /// client has already disconnected.
@@ -95,51 +63,11 @@ pub trait Interceptor: Send + Sync + 'static {
         false
     }
 
-    /// Reports the length and SHA-256 digest of a streamed body, and whether it was complete.
-    fn on_body_streamed(
-        &self,
-        call: &Call,
-        side: Side,
-        len: u64,
-        sha256: &[u8],
-        is_complete: bool,
-    ) {
-        let _ = (call, side, len, sha256, is_complete);
-    }
-
-    /// Reports a connection that the harness could not serve, such as a failed TLS handshake. Calls
-    /// that fail for this reason do not indicate bugs in the system under test.
-    fn on_connection_error(&self, reason: &str) {
-        let _ = reason;
-    }
-
-    /// Reports an invalid request to a checkpoint URL.
-    fn on_invalid_announcement(&self, caller: &Caller, reason: &str) {
-        let _ = (caller, reason);
-    }
-
     /// Returns whether `call` is being held to simulate a slow network. Such a call reaches the
     /// dependency even if its client disconnects.
     fn is_delayed(&self, call: &Call) -> bool {
         let _ = call;
         false
-    }
-
-    /// Reports a pub/sub message that a dependency pushed to a client, such as a PostgreSQL
-    /// `NOTIFY`.
-    fn on_notify(
-        &self,
-        caller: &Caller,
-        dependency: &DependencyName,
-        channel: &str,
-        payload: &str,
-    ) {
-        let _ = (caller, dependency, channel, payload);
-    }
-
-    /// Reports an ID that belongs to no message, such as a periodic job's row ID.
-    fn on_unrelated_id(&self, id: String) {
-        drop(id);
     }
 
     /// Keeps the rehearsal's clock from skipping while a client waits for another thread.
@@ -172,16 +100,54 @@ pub trait Interceptor: Send + Sync + 'static {
         let _ = caller;
         Box::pin(async { false })
     }
+}
 
-    /// Reports queue changes from `call` that the proxy detected only after invoking
-    /// [`Self::after`].
-    fn on_queue_effects(&self, call: &Call, effects: &[QueueEffect]) {
-        let _ = (call, effects);
-    }
-
-    /// Reports that the client disconnected during a call. `side` is [`Side::Before`] if the call
-    /// had not been forwarded yet. It is [`Side::After`] if the client was waiting for the reply.
-    fn on_abandoned(&self, call: &Call, side: Side);
+/// Something that a proxy reports to its [`Interceptor`].
+pub enum ProxyEvent<'a> {
+    /// A client connection has these source and destination addresses. Closing `gate` stops all
+    /// forwarding on that connection.
+    Accepted {
+        connection: ConnectionId,
+        endpoints: (SocketAddr, SocketAddr),
+        gate: &'a Arc<Gate>,
+    },
+    /// The proxy has connected to a dependency from this local address. The harness compares these
+    /// addresses with the dependency's log to detect clients that bypass the proxy.
+    UpstreamConnected(&'a DependencyName, SocketAddr),
+    /// Both the client's and the dependency's side of a connection have ended, for this reason.
+    Disconnected(ConnectionId, &'a str),
+    /// The harness could not serve a connection for this reason, such as a failed TLS handshake. The
+    /// calls that then fail do not indicate bugs in the system under test.
+    ConnectionError(&'a str),
+    /// A call's request ends at this position of its connection. This precedes [`Interceptor::before`].
+    Position(CallId, Position),
+    /// The dependency has received this much of a call. This precedes [`Interceptor::after`].
+    Forwarded(&'a Call, Extent),
+    /// A body of `len` bytes has passed without being buffered.
+    BodyStreamed {
+        call: &'a Call,
+        side: Side,
+        len: u64,
+        sha256: &'a [u8],
+        is_complete: bool,
+    },
+    /// The client has disconnected before its call was forwarded, or while it waited for the reply.
+    Abandoned(&'a Call, Side),
+    /// The proxy has detected these changes to queues only after [`Interceptor::after`].
+    QueueEffects(&'a Call, &'a [QueueEffect]),
+    /// A client has subscribed to a pub/sub channel.
+    Subscribed(&'a Caller, &'a DependencyName),
+    /// A dependency has pushed a pub/sub message to a client, such as a PostgreSQL `NOTIFY`.
+    Pushed {
+        caller: &'a Caller,
+        dependency: &'a DependencyName,
+        channel: &'a str,
+        payload: &'a str,
+    },
+    /// A request to a checkpoint URL is invalid for this reason.
+    InvalidAnnouncement(&'a Caller, &'a str),
+    /// This ID belongs to no message. An example is the row ID of a periodic job.
+    UnrelatedId(String),
 }
 
 /// The interceptor's decision on a request.

@@ -16,7 +16,7 @@ use tokio_util::task::TaskTracker;
 
 use super::control::ListenerControl;
 use super::drain::drain;
-use super::{Gate, Interceptor};
+use super::{Gate, Interceptor, ProxyEvent};
 use crate::call::{Call, Request};
 use crate::tls::{Authority, Received, Remote, Stream, Tls, is_tls_error};
 
@@ -49,7 +49,10 @@ impl ProxyContext {
         let interceptor = Arc::clone(&self.interceptor);
         let connecting = tokio::spawn(async move {
             let stream = TcpStream::connect(upstream).await?;
-            interceptor.on_upstream_connect(&dependency, stream.local_addr()?);
+            interceptor.on_event(ProxyEvent::UpstreamConnected(
+                &dependency,
+                stream.local_addr()?,
+            ));
             stream.set_nodelay(true)?;
             io::Result::Ok(stream)
         });
@@ -77,7 +80,8 @@ impl ProxyContext {
                 let name = &self.dependency;
                 let hint = Remote::hint(error);
                 let reason = format!("cannot connect to `{name}` over TLS: {error}; {hint}");
-                self.interceptor.on_connection_error(&reason);
+                self.interceptor
+                    .on_event(ProxyEvent::ConnectionError(&reason));
             }
             secured?;
         }
@@ -99,9 +103,9 @@ impl ProxyContext {
                 format!("`{}`", incarnation.role)
             });
         let name = &self.dependency;
-        (self.interceptor).on_connection_error(&format!(
+        (self.interceptor).on_event(ProxyEvent::ConnectionError(&format!(
             "the proxy for `{name}` refused {client}: {reason}"
-        ));
+        )));
     }
 
     /// Reports a call that was refused because it reaches beyond the run's part of an external
@@ -122,10 +126,11 @@ impl ProxyContext {
                 .incarnation()
                 .map_or("client", |incarnation| incarnation.role.as_str());
             let name = &self.dependency;
-            self.interceptor.on_connection_error(&format!(
-                "the TLS handshake between the {role} and the proxy for `{name}` failed: \
+            self.interceptor
+                .on_event(ProxyEvent::ConnectionError(&format!(
+                    "the TLS handshake between the {role} and the proxy for `{name}` failed: \
                  {error}; configure the {role} to trust the file `${{{name}.ca}}`"
-            ));
+                )));
         }
         accepted
     }
@@ -155,7 +160,9 @@ impl ConnectionContext {
     pub fn new_call(&self, request: Request, unread: usize) -> Arc<Call> {
         let call = self.new_pushed_call(request);
         if let Some(position) = self.received.position(self.ports, unread) {
-            self.proxy.interceptor.on_position(call.id, position);
+            self.proxy
+                .interceptor
+                .on_event(ProxyEvent::Position(call.id, position));
         }
         call
     }
@@ -373,7 +380,11 @@ where
         let mut ports = (0, 0);
         if let (Ok(from), Ok(to)) = (client.peer_addr(), client.local_addr()) {
             ports = (from.port(), to.port());
-            context.interceptor.on_accept(id, (from, to), &gate);
+            context.interceptor.on_event(ProxyEvent::Accepted {
+                connection: id,
+                endpoints: (from, to),
+                gate: &gate,
+            });
         }
         let connection = ConnectionContext {
             proxy: ProxyContext {
@@ -398,7 +409,7 @@ where
                 Err(reason) => reason,
             };
             drop(guard);
-            interceptor.on_disconnect(id, &reason);
+            interceptor.on_event(ProxyEvent::Disconnected(id, &reason));
         });
     }
 }

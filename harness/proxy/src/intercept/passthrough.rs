@@ -5,11 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures::future::BoxFuture;
-use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName};
 use rehearsal_core::redact::redactor;
 
-use super::{Call, Interceptor, Reply, ReplyAction, RequestAction};
+use super::{Call, Interceptor, ProxyEvent, Reply, ReplyAction, RequestAction};
 
 /// Forwards everything and records only refusals.
 #[derive(Default)]
@@ -28,7 +27,7 @@ impl Passthrough {
         }
     }
 
-    /// Returns the reasons that [`Interceptor::on_connection_error`] has got.
+    /// Returns the reason of each [`ProxyEvent::ConnectionError`].
     pub fn refusals(&self) -> BTreeSet<String> {
         self.refusals
             .lock()
@@ -50,12 +49,12 @@ impl Interceptor for Passthrough {
         self.accepts_any_login
     }
 
-    fn on_connection_error(&self, reason: &str) {
-        let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
-        refusals.insert(reason.to_owned());
+    fn on_event(&self, event: ProxyEvent<'_>) {
+        if let ProxyEvent::ConnectionError(reason) = event {
+            let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
+            refusals.insert(reason.to_owned());
+        }
     }
-
-    fn on_disconnect(&self, _: ConnectionId, _: &str) {}
 
     fn before(&self, call: Arc<Call>) -> BoxFuture<'static, RequestAction> {
         // A `prepare` command may print what it has sent.
@@ -63,11 +62,7 @@ impl Interceptor for Passthrough {
         Box::pin(async { RequestAction::Forward })
     }
 
-    fn on_forwarded(&self, _: &Call, _: Extent) {}
-
     fn after(&self, _: Arc<Call>, _: Arc<Reply>, _: bool) -> BoxFuture<'static, ReplyAction> {
         Box::pin(async { ReplyAction::Deliver })
     }
-
-    fn on_abandoned(&self, _: &Call, _: Side) {}
 }

@@ -11,14 +11,14 @@ use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName};
 use tokio::sync::{oneshot, watch};
 
-use super::{Call, Interceptor, Reply, ReplyAction, RequestAction};
+use super::{Call, Interceptor, ProxyEvent, Reply, ReplyAction, RequestAction};
 
 /// How long to wait for an expected event. Only a failing test waits this long.
 const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// An event that a proxy reported to its interceptor.
 #[derive(Clone, Debug)]
-pub enum ProxyEvent {
+pub enum Recorded {
     Connected(ConnectionId),
     Disconnected(ConnectionId, String),
     Before(Arc<Call>),
@@ -36,7 +36,7 @@ pub enum ProxyEvent {
     Notified(String),
 }
 
-impl ProxyEvent {
+impl Recorded {
     /// Returns a short label, for asserting on the order of events.
     pub fn label(&self) -> String {
         match self {
@@ -98,7 +98,7 @@ impl<Input, Decision: Send + 'static> Decisions<Input, Decision> {
 pub struct Recorder {
     calls: AtomicU64,
     connections: AtomicU64,
-    log: watch::Sender<Vec<ProxyEvent>>,
+    log: watch::Sender<Vec<Recorded>>,
     before: Mutex<Decisions<Call, RequestAction>>,
     after: Mutex<Decisions<Reply, ReplyAction>>,
     streams_bodies: AtomicBool,
@@ -162,11 +162,11 @@ impl Recorder {
         locked(&self.after).rule = Some(Box::new(rule));
     }
 
-    pub fn events(&self) -> Vec<ProxyEvent> {
+    pub fn events(&self) -> Vec<Recorded> {
         self.log.borrow().clone()
     }
 
-    pub fn filter_events<T>(&self, pick: impl FnMut(ProxyEvent) -> Option<T>) -> Vec<T> {
+    pub fn filter_events<T>(&self, pick: impl FnMut(Recorded) -> Option<T>) -> Vec<T> {
         self.events().into_iter().filter_map(pick).collect()
     }
 
@@ -176,14 +176,14 @@ impl Recorder {
 
     pub fn calls(&self) -> Vec<Arc<Call>> {
         self.filter_events(|event| match event {
-            ProxyEvent::Before(call) => Some(call),
+            Recorded::Before(call) => Some(call),
             _ => None,
         })
     }
 
     pub fn replies(&self) -> Vec<Arc<Reply>> {
         self.filter_events(|event| match event {
-            ProxyEvent::After(_, reply, _) => Some(reply),
+            Recorded::After(_, reply, _) => Some(reply),
             _ => None,
         })
     }
@@ -191,7 +191,7 @@ impl Recorder {
     /// Returns the reason for each disconnect so far.
     pub fn disconnect_reasons(&self) -> Vec<String> {
         self.filter_events(|event| match event {
-            ProxyEvent::Disconnected(_, reason) => Some(reason),
+            Recorded::Disconnected(_, reason) => Some(reason),
             _ => None,
         })
     }
@@ -204,7 +204,7 @@ impl Recorder {
     ///
     /// # Panics
     /// Panics if `find` has not succeeded after one minute.
-    pub async fn wait_until<T>(&self, mut find: impl FnMut(&[ProxyEvent]) -> Option<T>) -> T {
+    pub async fn wait_until<T>(&self, mut find: impl FnMut(&[Recorded]) -> Option<T>) -> T {
         let mut events = self.log.subscribe();
         let mut found = None;
         let waiting = events.wait_for(|events| {
@@ -215,7 +215,7 @@ impl Recorder {
         found.unwrap_or_else(|| panic!("timed out waiting for an event; got {:#?}", self.events()))
     }
 
-    /// Waits for an event with this [label](ProxyEvent::label).
+    /// Waits for an event with this [label](Recorded::label).
     pub async fn wait_for(&self, label: &str) {
         self.wait_for_count(label, 1).await;
     }
@@ -231,7 +231,7 @@ impl Recorder {
         .await;
     }
 
-    fn record(&self, event: ProxyEvent) {
+    fn record(&self, event: Recorded) {
         self.log.send_modify(|all| all.push(event));
     }
 }
@@ -243,22 +243,38 @@ impl Interceptor for Recorder {
 
     fn on_connect(&self, _: &Caller, _: &DependencyName) -> ConnectionId {
         let id = ConnectionId(self.connections.fetch_add(1, Ordering::Relaxed) + 1);
-        self.record(ProxyEvent::Connected(id));
+        self.record(Recorded::Connected(id));
         id
     }
 
-    fn on_disconnect(&self, connection: ConnectionId, reason: &str) {
-        self.record(ProxyEvent::Disconnected(connection, reason.to_owned()));
+    fn on_event(&self, event: ProxyEvent<'_>) {
+        self.record(match event {
+            ProxyEvent::Disconnected(connection, reason) => {
+                Recorded::Disconnected(connection, reason.to_owned())
+            }
+            ProxyEvent::Forwarded(call, extent) => Recorded::Forwarded(call.id, extent),
+            ProxyEvent::BodyStreamed {
+                side,
+                len,
+                sha256,
+                is_complete,
+                ..
+            } => Recorded::Streamed(side, len, sha256.to_vec(), is_complete),
+            ProxyEvent::InvalidAnnouncement(_, reason) => {
+                Recorded::InvalidAnnouncement(reason.to_owned())
+            }
+            ProxyEvent::Pushed {
+                channel, payload, ..
+            } => Recorded::Notified(format!("{channel} {payload}")),
+            ProxyEvent::Abandoned(call, side) => Recorded::Abandoned(call.id, side),
+            _ => return,
+        });
     }
 
     fn before(&self, call: Arc<Call>) -> BoxFuture<'static, RequestAction> {
         let decision = locked(&self.before).next(&call, RequestAction::Forward);
-        self.record(ProxyEvent::Before(call));
+        self.record(Recorded::Before(call));
         decision
-    }
-
-    fn on_forwarded(&self, call: &Call, extent: Extent) {
-        self.record(ProxyEvent::Forwarded(call.id, extent));
     }
 
     fn after(
@@ -268,7 +284,7 @@ impl Interceptor for Recorder {
         deliverable: bool,
     ) -> BoxFuture<'static, ReplyAction> {
         let decision = locked(&self.after).next(&reply, ReplyAction::Deliver);
-        self.record(ProxyEvent::After(call.id, reply, deliverable));
+        self.record(Recorded::After(call.id, reply, deliverable));
         decision
     }
 
@@ -276,32 +292,11 @@ impl Interceptor for Recorder {
         !self.streams_bodies.load(Ordering::Relaxed)
     }
 
-    fn on_body_streamed(&self, _: &Call, side: Side, len: u64, sha256: &[u8], is_complete: bool) {
-        self.record(ProxyEvent::Streamed(
-            side,
-            len,
-            sha256.to_vec(),
-            is_complete,
-        ));
-    }
-
-    fn on_invalid_announcement(&self, _: &Caller, reason: &str) {
-        self.record(ProxyEvent::InvalidAnnouncement(reason.to_owned()));
-    }
-
     fn is_delayed(&self, call: &Call) -> bool {
         let is_delayed = self.is_delayed.load(Ordering::Relaxed);
         if is_delayed {
-            self.record(ProxyEvent::Delayed(call.id));
+            self.record(Recorded::Delayed(call.id));
         }
         is_delayed
-    }
-
-    fn on_notify(&self, _: &Caller, _: &DependencyName, channel: &str, payload: &str) {
-        self.record(ProxyEvent::Notified(format!("{channel} {payload}")));
-    }
-
-    fn on_abandoned(&self, call: &Call, side: Side) {
-        self.record(ProxyEvent::Abandoned(call.id, side));
     }
 }

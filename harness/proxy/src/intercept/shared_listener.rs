@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::listener::BACKLOG;
-use super::{ListenerControl, Proxy, ProxyContext};
+use super::{ListenerControl, Proxy, ProxyContext, ProxyEvent};
 
 /// How long after a process's exit a closed connection may still be one of its own.
 const EXIT_GRACE: Duration = Duration::from_secs(1);
@@ -186,12 +186,14 @@ impl Router {
             return;
         }
         for context in contexts {
-            context.interceptor.on_connection_error(&format!(
-                "a client sent data to the stable address of `{}` and disconnected before the \
+            context
+                .interceptor
+                .on_event(ProxyEvent::ConnectionError(&format!(
+                    "a client sent data to the stable address of `{}` and disconnected before the \
                  harness could identify its process, so the data was not forwarded; make the \
                  client wait for the reply",
-                context.dependency
-            ));
+                    context.dependency
+                )));
         }
     }
 }

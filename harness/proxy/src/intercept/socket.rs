@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use rehearsal_core::call::{Extent, Side};
 
-use super::{Call, ConnectionContext, Reply, ReplyAction, RequestAction};
+use super::{Call, ConnectionContext, ProxyEvent, Reply, ReplyAction, RequestAction};
 use crate::tls::Stream;
 
 /// A socket with a read buffer. The fields can be borrowed separately, so that a read and a write
@@ -111,7 +111,7 @@ pub async fn await_decision(
             () = context.closing.cancelled() => break Interrupted::Closing,
         }
     };
-    interceptor.on_abandoned(call, Side::Before);
+    interceptor.on_event(ProxyEvent::Abandoned(call, Side::Before));
     Err(interrupted)
 }
 
@@ -131,7 +131,7 @@ pub async fn await_reply_decision(
         reason = client.wait_closed(read_ahead) => Interrupted::Client(reason),
         () = context.closing.cancelled() => Interrupted::Closing,
     };
-    interceptor.on_abandoned(call, Side::After);
+    interceptor.on_event(ProxyEvent::Abandoned(call, Side::After));
     Err(interrupted)
 }
 

@@ -13,7 +13,7 @@ use crate::intercept::socket::{
     BufferedSocket, Interrupted, await_decision, close_reason, wait_while_hanging,
 };
 use crate::intercept::{
-    Call, CloseMode, ConnectionContext, Reply, ReplyAction, Request, RequestAction,
+    Call, CloseMode, ConnectionContext, ProxyEvent, Reply, ReplyAction, Request, RequestAction,
 };
 use crate::protocol::INJECTED_ERROR_TEXT;
 use crate::tls::{Authority, Stream};
@@ -208,7 +208,7 @@ impl Connection {
             self.context
                 .proxy
                 .interceptor
-                .on_abandoned(&call, Side::After);
+                .on_event(ProxyEvent::Abandoned(&call, Side::After));
             return Err(end);
         }
         if code == CLOSING {
@@ -238,7 +238,11 @@ impl Connection {
             reason = self.client.wait_closed(READ_AHEAD) => Err(Interrupted::Client(reason)),
             () = self.context.closing.cancelled() => Err(Interrupted::Closing),
         };
-        match decision.inspect_err(|_| proxy.interceptor.on_abandoned(call, Side::After))? {
+        match decision.inspect_err(|_| {
+            proxy
+                .interceptor
+                .on_event(ProxyEvent::Abandoned(call, Side::After));
+        })? {
             ReplyAction::Deliver => Ok(reply),
             ReplyAction::Replace(reply) => Ok(reply),
             ReplyAction::Disconnect(mode) => Err(self.disconnect(mode)),
@@ -248,7 +252,11 @@ impl Connection {
     /// Returns `false` if the gate stopped the mail.
     async fn send_to_stub(&self, call: &Call, json: &[u8]) -> io::Result<bool> {
         let proxy = &self.context.proxy;
-        let report = |extent| proxy.interceptor.on_forwarded(call, extent);
+        let report = |extent| {
+            proxy
+                .interceptor
+                .on_event(ProxyEvent::Forwarded(call, extent));
+        };
         let stub = proxy.connect().await;
         let stub = stub.inspect_err(|_| report(Extent::Nothing))?;
         let head = format!(

@@ -11,7 +11,8 @@ use rehearsal_core::call::{Extent, Side};
 use rehearsal_process::admission;
 use rehearsal_proxy::intercept::socket::{self, BufferedSocket, Interrupted, close_reason};
 use rehearsal_proxy::intercept::{
-    Call, CloseMode, ConnectionContext, Interceptor, Reply, ReplyAction, Request, RequestAction,
+    Call, CloseMode, ConnectionContext, Interceptor, ProxyEvent, Reply, ReplyAction, Request,
+    RequestAction,
 };
 use rehearsal_proxy::tls::Stream;
 
@@ -190,7 +191,7 @@ impl RedisConnection {
                         if !command.name.contains("UNSUBSCRIBE") {
                             let proxy = &self.context.proxy;
                             self.interceptor()
-                                .on_subscribe(&proxy.caller, &proxy.dependency);
+                                .on_event(ProxyEvent::Subscribed(&proxy.caller, &proxy.dependency));
                         }
                         self.forward(&request_bytes).await?;
                     }
@@ -390,7 +391,7 @@ impl RedisConnection {
             reason = self.client.wait_closed(MAX_BUFFERED_BYTES) => CloseReason::Client(reason),
             () = self.context.closing.cancelled() => CloseReason::Closing,
         };
-        interceptor.on_abandoned(call, Side::After);
+        interceptor.on_event(ProxyEvent::Abandoned(call, Side::After));
         Err(cause)
     }
 
@@ -404,7 +405,8 @@ impl RedisConnection {
             self.view.on_send(&call.caller, call.id, request);
         }
         let (extent, interrupted) = self.write_upstream(request_bytes).await;
-        self.interceptor().on_forwarded(call, extent);
+        self.interceptor()
+            .on_event(ProxyEvent::Forwarded(call, extent));
         if extent == Extent::Nothing {
             self.view.on_unsent(call.id);
             self.outstanding = None;
@@ -573,7 +575,7 @@ impl RedisConnection {
         let mut client = needs_drain.then_some(client);
         let interceptor = &context.proxy.interceptor;
         if let Some(call) = &late {
-            interceptor.on_abandoned(call, Side::After);
+            interceptor.on_event(ProxyEvent::Abandoned(call, Side::After));
         }
         upstream.shutdown().await;
         let mut decision = futures::future::pending().boxed();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use rehearsal_core::call::Extent;
 use rehearsal_core::ids::{CallId, Caller};
 use rehearsal_proxy::intercept::{
-    CloseMode, Gate, Proxy, ProxyContext, ProxyEvent, Recorder, Reply, ReplyAction, RequestAction,
+    CloseMode, Gate, Proxy, ProxyContext, Recorded, Recorder, Reply, ReplyAction, RequestAction,
 };
 use rehearsal_proxy::tls::Tls;
 use tempfile::TempDir;
@@ -19,28 +19,28 @@ use super::{RedisReply, describe, open_with_view};
 
 /// Formats the recorded events as lines. Omits `Forwarded` events unless the request was only
 /// partly forwarded.
-fn lines(events: &[ProxyEvent]) -> Vec<String> {
+fn lines(events: &[Recorded]) -> Vec<String> {
     let commands = |id: &CallId| {
         let call = events.iter().find_map(|event| match event {
-            ProxyEvent::Before(call) if call.id == *id => call.request.get(),
+            Recorded::Before(call) if call.id == *id => call.request.get(),
             _ => None,
         });
         describe::request(call.unwrap())
     };
-    let line = |event: &ProxyEvent| {
+    let line = |event: &Recorded| {
         Some(match event {
-            ProxyEvent::Disconnected(_, reason) => format!("closed: {reason}"),
-            ProxyEvent::Before(call) => format!("before {}", commands(&call.id)),
-            ProxyEvent::Forwarded(id, extent) if *extent != Extent::Full => {
+            Recorded::Disconnected(_, reason) => format!("closed: {reason}"),
+            Recorded::Before(call) => format!("before {}", commands(&call.id)),
+            Recorded::Forwarded(id, extent) if *extent != Extent::Full => {
                 format!("{extent:?} of {}", commands(id))
             }
-            ProxyEvent::After(_, reply, delivered) => format!(
+            Recorded::After(_, reply, delivered) => format!(
                 "after {}{}",
                 reply.describe(),
                 if *delivered { "" } else { " (lost)" }
             ),
-            ProxyEvent::Delayed(id) => format!("delayed {}", commands(id)),
-            ProxyEvent::Abandoned(id, side) => format!("abandoned {} {side:?}", commands(id)),
+            Recorded::Delayed(id) => format!("delayed {}", commands(id)),
+            Recorded::Abandoned(id, side) => format!("abandoned {} {side:?}", commands(id)),
             _ => return None,
         })
     };
@@ -143,7 +143,7 @@ impl Fixture {
     }
 
     async fn wait_for(&self, expected: &str) {
-        let seen = |events: &[ProxyEvent]| lines(events).into_iter().find(|line| line == expected);
+        let seen = |events: &[Recorded]| lines(events).into_iter().find(|line| line == expected);
         self.recorder.wait_until(seen).await;
     }
 }

@@ -17,7 +17,8 @@ use rehearsal_proxy::call::{
 };
 use rehearsal_proxy::dependency::ProtocolRuntime;
 use rehearsal_proxy::intercept::{
-    Call, ConnectionContext, Proxy, ProxyContext, Reply, ReplyAction, Request, RequestAction,
+    Call, ConnectionContext, Proxy, ProxyContext, ProxyEvent, Reply, ReplyAction, Request,
+    RequestAction,
 };
 use rehearsal_proxy::tls::Stream;
 
@@ -175,7 +176,7 @@ async fn serve(client: &Stream, connection: &ConnectionContext) -> io::Result<()
             RequestAction::Respond(reply) => reply,
             RequestAction::Forward => {
                 let extent = gate.forward(write_line(&server, &line)).await?;
-                interceptor.on_forwarded(&call, extent);
+                interceptor.on_event(ProxyEvent::Forwarded(&call, extent));
                 if extent != Extent::Full {
                     break;
                 }

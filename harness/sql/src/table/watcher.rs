@@ -17,7 +17,7 @@ use rehearsal_core::ids::{CallId, Caller, ConnectionId, RoleName};
 use rehearsal_manifest::protocol::sql::{SqlConfig, TableQueue};
 use rehearsal_proxy::call::{Item, QueueEffect};
 use rehearsal_proxy::dependency::{Expiry, QueueCounts, QueueFailure, Queues, ServerContext};
-use rehearsal_proxy::intercept::{Call, ConnectionContext, Interceptor};
+use rehearsal_proxy::intercept::{Call, ConnectionContext, Interceptor, ProxyEvent};
 use tokio::time::Instant;
 
 use super::change::{self, Actor};
@@ -183,7 +183,7 @@ impl TableWatcher {
     /// connections cannot deliver a reply before the rows are reported.
     fn report_unrelated_rows(&self, interceptor: &dyn Interceptor) {
         for row in self.unrelated_rows().drain(..) {
-            interceptor.on_unrelated_id(row);
+            interceptor.on_event(ProxyEvent::UnrelatedId(row));
         }
     }
 
@@ -235,7 +235,7 @@ impl TableWatcher {
             if other.id == call.id {
                 own.extend(effects);
             } else {
-                interceptor.on_queue_effects(&other, &effects);
+                interceptor.on_event(ProxyEvent::QueueEffects(&other, &effects));
             }
         }
         self.report_unrelated_rows(interceptor.as_ref());
@@ -246,7 +246,7 @@ impl TableWatcher {
     pub async fn on_close(&self, last: Option<&Arc<Call>>, context: &ConnectionContext) {
         let interceptor = &context.proxy.interceptor;
         for (call, effects) in self.close_changes(context.id, last, interceptor).await {
-            interceptor.on_queue_effects(&call, &effects);
+            interceptor.on_event(ProxyEvent::QueueEffects(&call, &effects));
         }
     }
 
@@ -642,7 +642,7 @@ impl TableWatcher {
         let mut changes = self.attribute_changes(&mut state, None);
         self.refresh_finished(&mut changes).await;
         for (call, effects) in changes {
-            interceptor.on_queue_effects(&call, &effects);
+            interceptor.on_event(ProxyEvent::QueueEffects(&call, &effects));
         }
         self.report_unrelated_rows(interceptor.as_ref());
         Ok(())

@@ -31,7 +31,6 @@ mod survey;
 mod triggers;
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
 use futures::future::BoxFuture;
@@ -41,11 +40,10 @@ use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName, MessageName};
 use rehearsal_core::text::hex;
 use rehearsal_manifest::Manifest;
-use rehearsal_preload::stacks::Position;
 use rehearsal_proxy::call::{ConfirmedEffect, IdCandidate, ProtocolResponse, QueueEffect};
 use rehearsal_proxy::checkpoint::unknown_stage;
 use rehearsal_proxy::intercept::{
-    Call, CloseMode, Gate, Interceptor, Reply, ReplyAction, RequestAction,
+    Call, CloseMode, Interceptor, ProxyEvent, Reply, ReplyAction, RequestAction,
 };
 
 use self::call_recorder::CallRecorder;
@@ -355,6 +353,58 @@ impl Coordinator {
         self.0.outage_filter.filter_request(call, messages).await
     }
 
+    fn record_disconnect(&self, connection: ConnectionId, reason: &str) {
+        self.0.shared.state().connections.close(connection);
+        self.0.deliveries.record_close(connection);
+        self.0.call_survey.record_disconnect(connection);
+        self.0.shared.history().append(Event::Disconnected {
+            connection,
+            reason: reason.to_owned(),
+        });
+    }
+
+    fn record_push(
+        &self,
+        caller: &Caller,
+        dependency: &DependencyName,
+        channel: &str,
+        payload: &str,
+    ) {
+        let ids = [IdCandidate::TextWithoutSmallNumbers(payload.to_owned())];
+        let messages = self.0.shared.state().correlator.messages_of(&ids);
+        self.0.shared.history().append(Event::Notified {
+            caller: caller.clone(),
+            dependency: dependency.clone(),
+            channel: channel.to_owned(),
+            payload: payload.to_owned(),
+            messages: messages.into_iter().collect(),
+        });
+    }
+
+    fn record_invalid_announcement(&self, caller: &Caller, reason: &str) {
+        let sender = caller.incarnation().map_or_else(
+            || "an unknown process".to_owned(),
+            |incarnation| format!("the {}", incarnation.role),
+        );
+        self.0.shared.record_ambiguous_once(&format!(
+            "{sender} sent an invalid checkpoint request: {reason}"
+        ));
+    }
+
+    fn record_queue_effects(&self, call: &Call, effects: &[QueueEffect]) {
+        let mut orphans = Vec::new();
+        for effect in effects {
+            let confirmed = call.confirm_effect(self.0.shared.manifest(), effect);
+            orphans.extend(
+                self.0
+                    .queue_events
+                    .apply_queue_effect(call, confirmed, true),
+            );
+        }
+        self.0.redelivery.requeue(orphans);
+        self.0.shared.history().wake_watchers();
+    }
+
     /// Decides what happens to a reply. The faults that the reply triggers are applied first, and
     /// the active outages second.
     async fn decide_after(&self, call: &Call, reply: &Reply, deliverable: bool) -> ReplyAction {
@@ -457,27 +507,6 @@ impl Interceptor for Coordinator {
         connection
     }
 
-    fn on_accept(
-        &self,
-        connection: ConnectionId,
-        endpoints: (SocketAddr, SocketAddr),
-        gate: &Arc<Gate>,
-    ) {
-        self.0
-            .shared
-            .state()
-            .connections
-            .open(connection, endpoints, Arc::clone(gate));
-    }
-
-    fn on_upstream_connect(&self, dependency: &DependencyName, local: SocketAddr) {
-        self.0
-            .shared
-            .state()
-            .connections
-            .add_proxy_port(dependency, local.port());
-    }
-
     fn needs_request_bodies(&self, dependency: &DependencyName) -> bool {
         stage::reads_bodies(self.0.shared.manifest(), dependency)
     }
@@ -489,24 +518,88 @@ impl Interceptor for Coordinator {
             || stage::reads_columns(self.0.shared.manifest(), dependency)
     }
 
-    fn on_body_streamed(&self, call: &Call, side: Side, len: u64, sha256: &[u8], complete: bool) {
-        self.0.shared.history().append(Event::Streamed {
-            call: call.id,
-            side,
-            len,
-            sha256: hex(sha256),
-            complete,
-        });
-    }
-
-    fn on_disconnect(&self, connection: ConnectionId, reason: &str) {
-        self.0.shared.state().connections.close(connection);
-        self.0.deliveries.record_close(connection);
-        self.0.call_survey.record_disconnect(connection);
-        self.0.shared.history().append(Event::Disconnected {
-            connection,
-            reason: reason.to_owned(),
-        });
+    fn on_event(&self, event: ProxyEvent<'_>) {
+        let shared = &self.0.shared;
+        match event {
+            ProxyEvent::Accepted {
+                connection,
+                endpoints,
+                gate,
+            } => {
+                shared
+                    .state()
+                    .connections
+                    .open(connection, endpoints, Arc::clone(gate));
+            }
+            ProxyEvent::UpstreamConnected(dependency, local) => {
+                shared
+                    .state()
+                    .connections
+                    .add_proxy_port(dependency, local.port());
+            }
+            ProxyEvent::Disconnected(connection, reason) => {
+                self.record_disconnect(connection, reason);
+            }
+            ProxyEvent::ConnectionError(reason) => {
+                // A client usually retries, and would fill the history with the same reason.
+                if self.is_new(reason) {
+                    let reason = reason.to_owned();
+                    self.history().append(Event::Refused { reason });
+                }
+            }
+            ProxyEvent::Position(call, position) => {
+                self.0.call_recording.record_position(call, position);
+            }
+            ProxyEvent::Forwarded(_, Extent::Full) => {}
+            ProxyEvent::Forwarded(call, extent) => {
+                self.history().append(Event::NotForwarded {
+                    call: call.id,
+                    extent,
+                });
+            }
+            ProxyEvent::BodyStreamed {
+                call,
+                side,
+                len,
+                sha256,
+                is_complete,
+            } => {
+                self.history().append(Event::Streamed {
+                    call: call.id,
+                    side,
+                    len,
+                    sha256: hex(sha256),
+                    complete: is_complete,
+                });
+            }
+            ProxyEvent::Abandoned(call, side) => {
+                shared.state().interventions.end_delay(call.id);
+                self.history().append(Event::Abandoned {
+                    call: call.id,
+                    side,
+                });
+            }
+            ProxyEvent::QueueEffects(call, effects) => self.record_queue_effects(call, effects),
+            ProxyEvent::Subscribed(caller, dependency) => {
+                if let Some(process) = caller.incarnation() {
+                    shared
+                        .state()
+                        .activity
+                        .record_subscription(process, dependency);
+                    self.history().wake_watchers();
+                }
+            }
+            ProxyEvent::Pushed {
+                caller,
+                dependency,
+                channel,
+                payload,
+            } => self.record_push(caller, dependency, channel, payload),
+            ProxyEvent::InvalidAnnouncement(caller, reason) => {
+                self.record_invalid_announcement(caller, reason);
+            }
+            ProxyEvent::UnrelatedId(id) => shared.state().correlator.add_unrelated(id),
+        }
     }
 
     fn before(&self, call: Arc<Call>) -> BoxFuture<'static, RequestAction> {
@@ -522,15 +615,6 @@ impl Interceptor for Coordinator {
             let _hold = hold;
             coordinator.decide_before(&call, &messages).await
         })
-    }
-
-    fn on_forwarded(&self, call: &Call, extent: Extent) {
-        if extent != Extent::Full {
-            self.0.shared.history().append(Event::NotForwarded {
-                call: call.id,
-                extent,
-            });
-        }
     }
 
     fn after(
@@ -553,63 +637,9 @@ impl Interceptor for Coordinator {
         })
     }
 
-    fn on_notify(
-        &self,
-        caller: &Caller,
-        dependency: &DependencyName,
-        channel: &str,
-        payload: &str,
-    ) {
-        let ids = [IdCandidate::TextWithoutSmallNumbers(payload.to_owned())];
-        let messages = self.0.shared.state().correlator.messages_of(&ids);
-        self.0.shared.history().append(Event::Notified {
-            caller: caller.clone(),
-            dependency: dependency.clone(),
-            channel: channel.to_owned(),
-            payload: payload.to_owned(),
-            messages: messages.into_iter().collect(),
-        });
-    }
-
-    fn on_unrelated_id(&self, id: String) {
-        self.0.shared.state().correlator.add_unrelated(id);
-    }
-
-    fn on_connection_error(&self, reason: &str) {
-        if self.is_new(reason) {
-            let reason = reason.to_owned();
-            self.history().append(Event::Refused { reason });
-        }
-    }
-
     fn accepts_any_login(&self, dependency: &DependencyName) -> bool {
         let declared = self.manifest().dependencies.get(dependency);
         declared.is_some_and(|declared| !declared.addresses.is_empty())
-    }
-
-    fn on_position(&self, call: CallId, position: Position) {
-        self.0.call_recording.record_position(call, position);
-    }
-
-    fn on_subscribe(&self, caller: &Caller, dependency: &DependencyName) {
-        if let Some(process) = caller.incarnation() {
-            self.0
-                .shared
-                .state()
-                .activity
-                .record_subscription(process, dependency);
-            self.history().wake_watchers();
-        }
-    }
-
-    fn on_invalid_announcement(&self, caller: &Caller, reason: &str) {
-        let sender = caller.incarnation().map_or_else(
-            || "an unknown process".to_owned(),
-            |incarnation| format!("the {}", incarnation.role),
-        );
-        self.0.shared.record_ambiguous_once(&format!(
-            "{sender} sent an invalid checkpoint request: {reason}"
-        ));
     }
 
     fn is_delayed(&self, call: &Call) -> bool {
@@ -634,28 +664,6 @@ impl Interceptor for Coordinator {
 
     fn confirm_exit(&self, caller: &Caller) -> BoxFuture<'static, bool> {
         Box::pin(self.0.processes.clone().wait_for_exit(caller.clone()))
-    }
-
-    fn on_queue_effects(&self, call: &Call, effects: &[QueueEffect]) {
-        let mut orphans = Vec::new();
-        for effect in effects {
-            let confirmed = call.confirm_effect(self.0.shared.manifest(), effect);
-            orphans.extend(
-                self.0
-                    .queue_events
-                    .apply_queue_effect(call, confirmed, true),
-            );
-        }
-        self.0.redelivery.requeue(orphans);
-        self.0.shared.history().wake_watchers();
-    }
-
-    fn on_abandoned(&self, call: &Call, side: Side) {
-        self.0.shared.state().interventions.end_delay(call.id);
-        self.0.shared.history().append(Event::Abandoned {
-            call: call.id,
-            side,
-        });
     }
 }
 

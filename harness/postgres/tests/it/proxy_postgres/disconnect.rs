@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use futures::FutureExt;
-use rehearsal_proxy::intercept::{Gate, ProxyEvent, Reply, ReplyAction};
+use rehearsal_proxy::intercept::{Gate, Recorded, Reply, ReplyAction};
 use sqlx::Connection;
 use test_support::wording::assert_wording;
 use tokio::net::TcpSocket;
@@ -55,7 +55,7 @@ async fn lock_is_free_when_mid_call_disconnect_is_reported() {
             .wait_until(|events| {
                 events
                     .iter()
-                    .find(|event| matches!(event, ProxyEvent::After(..)))
+                    .find(|event| matches!(event, Recorded::After(..)))
                     .map(|_| ())
             })
             .await;
@@ -133,7 +133,7 @@ async fn forwards_fatal_error_before_closing() {
         .recorder
         .wait_until(|events| {
             events.iter().find_map(|event| match event {
-                ProxyEvent::After(_, reply, true) => match &**reply {
+                Recorded::After(_, reply, true) => match &**reply {
                     Reply::Broken { reason } => Some(reason.clone()),
                     Reply::Received(_) => None,
                 },

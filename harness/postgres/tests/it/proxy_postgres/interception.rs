@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use rehearsal_core::call::{Extent, Side};
 use rehearsal_postgres::proxy::SqlReply;
-use rehearsal_proxy::intercept::{Gate, ProxyEvent, ReplyAction, RequestAction};
+use rehearsal_proxy::intercept::{Gate, Recorded, ReplyAction, RequestAction};
 use test_support::wording::assert_wording;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -26,10 +26,10 @@ async fn interceptor_sees_request_and_reply_in_order() {
     assert!(matches!(
         events.as_slice(),
         [
-            ProxyEvent::Connected(_),
-            ProxyEvent::Before(call),
-            ProxyEvent::Forwarded(forwarded, Extent::Full),
-            ProxyEvent::After(answered, _, true),
+            Recorded::Connected(_),
+            Recorded::Before(call),
+            Recorded::Forwarded(forwarded, Extent::Full),
+            Recorded::After(answered, _, true),
         ] if call.id == *forwarded && call.id == *answered
     ));
 }
@@ -64,7 +64,7 @@ async fn closed_gate_blocks_killed_client() {
         .wait_until(|events| {
             events
                 .iter()
-                .find(|event| matches!(event, ProxyEvent::Forwarded(..)))
+                .find(|event| matches!(event, Recorded::Forwarded(..)))
                 .map(|_| ())
         })
         .await;
@@ -138,7 +138,7 @@ async fn disconnect_abandons_held_reply() {
         .wait_until(|events| {
             events
                 .iter()
-                .find(|event| matches!(event, ProxyEvent::After(..)))
+                .find(|event| matches!(event, Recorded::After(..)))
                 .map(|_| ())
         })
         .await;
@@ -186,7 +186,7 @@ async fn reply_after_disconnect_is_undeliverable() {
     let reply = recorder
         .wait_until(|events| {
             events.iter().find_map(|event| match event {
-                ProxyEvent::After(_, reply, false) => Some(Arc::clone(reply)),
+                Recorded::After(_, reply, false) => Some(Arc::clone(reply)),
                 _ => None,
             })
         })
@@ -195,7 +195,7 @@ async fn reply_after_disconnect_is_undeliverable() {
         panic!("{reply:?}")
     };
     assert_eq!((reply.tags.len(), reply.durable.len()), (2, 2));
-    let ended = |event: &ProxyEvent| matches!(event, ProxyEvent::Disconnected(..));
+    let ended = |event: &Recorded| matches!(event, Recorded::Disconnected(..));
     assert!(
         !recorder.events().iter().any(ended),
         "the disconnect should not be reported while the server's side is open"
@@ -252,7 +252,7 @@ async fn pipelined_call_waits_for_previous_reply() {
         .wait_until(|events| {
             events
                 .iter()
-                .find(|event| matches!(event, ProxyEvent::After(..)))
+                .find(|event| matches!(event, Recorded::After(..)))
                 .map(|_| ())
         })
         .await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use rehearsal_core::call::{Extent, Side};
 use rehearsal_postgres::proxy::{SqlReply, SqlRequest};
-use rehearsal_proxy::intercept::{Interceptor, ProxyEvent, Recorder, ReplyAction, RequestAction};
+use rehearsal_proxy::intercept::{Interceptor, Recorded, Recorder, ReplyAction, RequestAction};
 
 /// Timeout for a single wait. It only guards against hangs.
 pub const TIMEOUT: Duration = Duration::from_mins(1);
@@ -60,7 +60,7 @@ impl PgRecorder {
     /// Returns the channel and payload of the latest `NOTIFY`.
     pub fn last_notification(&self) -> Option<String> {
         self.events().iter().rev().find_map(|event| match event {
-            ProxyEvent::Notified(text) => Some(text.clone()),
+            Recorded::Notified(text) => Some(text.clone()),
             _ => None,
         })
     }
@@ -70,7 +70,7 @@ impl PgRecorder {
         events
             .iter()
             .filter_map(|event| match event {
-                ProxyEvent::Before(call) => call.request.get().cloned(),
+                Recorded::Before(call) => call.request.get().cloned(),
                 _ => None,
             })
             .collect()
@@ -92,7 +92,7 @@ impl PgRecorder {
         events
             .iter()
             .filter_map(|event| match event {
-                ProxyEvent::After(_, reply, _) => reply.get().cloned(),
+                Recorded::After(_, reply, _) => reply.get().cloned(),
                 _ => None,
             })
             .collect()
@@ -107,7 +107,7 @@ impl PgRecorder {
     pub async fn wait_for_disconnect(&self) -> String {
         self.wait_until(|events| {
             events.iter().find_map(|event| match event {
-                ProxyEvent::Disconnected(_, reason) => Some(reason.clone()),
+                Recorded::Disconnected(_, reason) => Some(reason.clone()),
                 _ => None,
             })
         })
@@ -117,7 +117,7 @@ impl PgRecorder {
     pub async fn wait_for_abandon(&self) -> Side {
         self.wait_until(|events| {
             events.iter().find_map(|event| match event {
-                ProxyEvent::Abandoned(_, side) => Some(*side),
+                Recorded::Abandoned(_, side) => Some(*side),
                 _ => None,
             })
         })
@@ -128,7 +128,7 @@ impl PgRecorder {
     pub async fn wait_for_call(&self, text: &str) {
         self.wait_until(|events| {
             events.iter().find_map(|event| match event {
-                ProxyEvent::Before(call) => call
+                Recorded::Before(call) => call
                     .request
                     .get::<SqlRequest>()?
                     .statements
@@ -146,7 +146,7 @@ impl PgRecorder {
         events
             .iter()
             .filter_map(|event| match event {
-                ProxyEvent::Forwarded(_, extent) => Some(*extent),
+                Recorded::Forwarded(_, extent) => Some(*extent),
                 _ => None,
             })
             .collect()

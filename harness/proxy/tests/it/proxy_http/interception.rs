@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use rehearsal_proxy::http::HttpReply;
-use rehearsal_proxy::intercept::{CloseMode, ProxyEvent, Reply, ReplyAction, RequestAction};
+use rehearsal_proxy::intercept::{CloseMode, Recorded, Reply, ReplyAction, RequestAction};
 use test_support::wording::assert_wording;
 
 use crate::proxy_http::support::HttpRecorderExt;
@@ -288,7 +288,7 @@ async fn incomplete_reply_is_reported_as_broken() {
     drop(peer);
     client.assert_closed().await;
     fixture.recorder.wait_for("broken").await;
-    let ProxyEvent::After(_, reply, true) = &fixture.recorder.events()[3] else {
+    let Recorded::After(_, reply, true) = &fixture.recorder.events()[3] else {
         panic!("expected a reply event")
     };
     let Reply::Broken { reason } = &**reply else {

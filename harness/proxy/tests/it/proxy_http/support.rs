@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rehearsal_core::call::Side;
 use rehearsal_core::ids::{Caller, Incarnation};
 use rehearsal_proxy::http::HttpRequest;
-use rehearsal_proxy::intercept::{Call, Gate, Interceptor, ProxyContext, ProxyEvent, Recorder};
+use rehearsal_proxy::intercept::{Call, Gate, Interceptor, ProxyContext, Recorded, Recorder};
 use rehearsal_proxy::tls::Tls;
 pub(crate) use test_support::socket::{Dependency, Peer, with_timeout};
 
@@ -24,16 +24,14 @@ impl HttpRecorderExt for Recorder {
 
     fn streams(&self) -> Vec<(Side, u64, Vec<u8>, bool)> {
         self.filter_events(|event| match event {
-            ProxyEvent::Streamed(side, len, sha256, complete) => {
-                Some((side, len, sha256, complete))
-            }
+            Recorded::Streamed(side, len, sha256, complete) => Some((side, len, sha256, complete)),
             _ => None,
         })
     }
 
     fn invalid_announcements(&self) -> Vec<String> {
         self.filter_events(|event| match event {
-            ProxyEvent::InvalidAnnouncement(reason) => Some(reason),
+            Recorded::InvalidAnnouncement(reason) => Some(reason),
             _ => None,
         })
     }

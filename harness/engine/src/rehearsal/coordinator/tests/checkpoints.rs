@@ -1,6 +1,7 @@
 //! Tests that an invalid checkpoint request gets an error reply and is reported once.
 
 use super::*;
+use rehearsal_proxy::intercept::ProxyEvent;
 
 fn ambiguities(fixture: &Fixture) -> Vec<String> {
     fixture
@@ -68,7 +69,7 @@ async fn reports_malformed_request() {
     let caller = Caller::Process(packer(1));
     fixture
         .coordinator
-        .on_invalid_announcement(&caller, "invalid token");
+        .on_event(ProxyEvent::InvalidAnnouncement(&caller, "invalid token"));
     let reasons = ambiguities(&fixture);
     assert_eq!(reasons.len(), 1, "{reasons:?}");
     for data in ["packer", "invalid token"] {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rehearsal_core::call::Extent;
 use rehearsal_postgres::proxy::SqlError;
-use rehearsal_proxy::intercept::CloseMode;
+use rehearsal_proxy::intercept::{CloseMode, ProxyEvent};
 
 use super::*;
 use crate::fault::HoldCondition;
@@ -463,7 +463,9 @@ async fn records_call_that_was_not_forwarded() {
         fixture.before(&call).await,
         RequestAction::Forward
     ));
-    fixture.coordinator.on_forwarded(&call, Extent::Nothing);
+    fixture
+        .coordinator
+        .on_event(ProxyEvent::Forwarded(&call, Extent::Nothing));
     let is_not_forwarded = |entry: &Entry| matches!(entry.event, Event::NotForwarded { .. });
     assert!(fixture.entries().iter().any(is_not_forwarded));
 }

@@ -1,7 +1,7 @@
 //! Tests faults that send a signal before or after a call.
 
 use rehearsal_core::call::Side;
-use rehearsal_proxy::intercept::{CloseMode, Gate};
+use rehearsal_proxy::intercept::{CloseMode, Gate, ProxyEvent};
 
 use super::*;
 use crate::rehearsal::coordinator::triggers::HitPoint;
@@ -141,7 +141,9 @@ async fn kill_completes_after_call_is_dropped() {
         .after(Arc::clone(&call), success_reply(&call), true);
     assert!(is_pending(&mut held).await);
     drop(held);
-    fixture.coordinator.on_abandoned(&call, Side::After);
+    fixture
+        .coordinator
+        .on_event(ProxyEvent::Abandoned(&call, Side::After));
     fixture.unblock_injector();
     fixture
         .coordinator
