@@ -2,6 +2,11 @@
 
 use clap::{Arg, Command};
 
+/// The help says this once, instead of naming the variable of each option.
+pub(super) const HELP: &str = "\
+Environment:
+  Every option has a variable, such as REHEARSE_FAIL_FAST for --fail-fast.";
+
 /// Makes each long option of `command` and its subcommands fall back to an environment variable.
 pub(super) fn with_env_fallbacks(command: Command) -> Command {
     command
@@ -22,7 +27,7 @@ pub(super) fn variable_name(flag: &str) -> String {
 fn with_env_fallback(argument: Arg) -> Arg {
     let name = argument.get_long().map(variable_name);
     match name {
-        Some(name) if !is_help_or_version(&argument) => argument.env(name).hide_env_values(true),
+        Some(name) if !is_help_or_version(&argument) => argument.env(name).hide_env(true),
         _ => argument,
     }
 }

@@ -13,6 +13,7 @@ mod explore;
 mod help;
 mod init;
 mod known_failures;
+mod layout;
 mod list;
 mod lsp;
 mod merge;
@@ -375,9 +376,13 @@ pub fn main(application: &Application, arguments: Vec<OsString>, console: &mut C
 
 /// Builds the full command definition, with environment variables, examples and exit codes.
 pub fn root_command() -> clap::Command {
-    environment::with_env_fallbacks(Arguments::command())
-        .after_help(exit_codes())
-        .after_long_help(format!("{}\n\n{}", examples::REHEARSE, exit_codes()))
+    let command = environment::with_env_fallbacks(Arguments::command());
+    layout::arrange(command).after_long_help(format!(
+        "{}\n\n{}\n\n{}",
+        examples::REHEARSE,
+        environment::HELP,
+        exit_codes()
+    ))
 }
 
 fn exit_codes() -> String {
